@@ -36,7 +36,7 @@ pub struct JaasFile {
 }
 
 /// One module of a section. Its `Debug` form shows no values of options.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 pub struct LoginModule {
     /// The full name of its Java class.
     pub class: String,
@@ -67,6 +67,13 @@ impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}", self.line)?;
         self.section.as_ref().map_or(Ok(()), |section| write!(f, ", section {section}"))
+    }
+}
+
+/// Positions only serve error messages, so the layout of a file makes no difference.
+impl PartialEq for LoginModule {
+    fn eq(&self, other: &Self) -> bool {
+        self.class == other.class && self.options == other.options
     }
 }
 
