@@ -5,7 +5,7 @@ use oxkeeper_kerberos::Kerberos;
 use oxkeeper_keystore::{Certificate, is_name};
 use oxkeeper_sasl::{
     Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiative, Initiator, JaasFile, KerberosLogin, Login, Members, Progress,
-    QuorumAcceptor, QuorumInitiator, Service, Users, Verdict,
+    QuorumAcceptor, QuorumInitiator, Refusal, Service, Users, Verdict,
 };
 use oxkeeper_tls::{Context, Family, FirstBytes, Options, Phase, PortMode, Side, first_bytes};
 use sha1::{Digest, Sha1};
@@ -126,7 +126,11 @@ fn users() -> Arc<Users> {
 /// DIGEST-MD5: a client's response, and a server's challenge. Neither proves anything.
 pub fn digest_login(bytes: &[u8]) {
     let mut server = DigestAcceptor::new(Service::Clients, users(), [7; 30]);
-    server.step(bytes).expect("the first token does not count");
+    // The first token is ignored, unless it begins with the tag of GSSAPI.
+    match (server.step(bytes), bytes.first() == Some(&0x60)) {
+        (Ok(Verdict::Continue(_)), false) | (Err(Refusal::OtherMechanism { .. }), true) => {}
+        (other, _) => panic!("the first token has led to {other:?}"),
+    }
     assert!(within(bytes, 8, |bytes| server.step(bytes)).is_err());
     let mut client = DigestInitiator::new(Service::Clients, "bob", "guess", None, [7; 30]);
     client.step(b"").expect("the beginning");
