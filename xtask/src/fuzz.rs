@@ -1,5 +1,5 @@
-//! `cargo xtask fuzz [--seconds N] [target...]`: runs the decoders under libFuzzer, as many targets at once as there
-//! are processors. `fuzz/src/lib.rs` describes the targets and their invariants.
+//! `cargo xtask fuzz [--seconds N] [--seed N] [target...]`: runs the decoders under libFuzzer, as many targets at once as there
+//! are processors. Without a seed libFuzzer draws one. `fuzz/src/lib.rs` describes the targets and their invariants.
 //!
 //! Stable Rust accepts LLVM's coverage flags, so neither nightly nor cargo-fuzz is needed, only a C++ compiler for
 //! libFuzzer. New inputs go to `fuzz/target/found`, failing ones to `fuzz/artifacts/<target>-...`; copy those to
@@ -44,7 +44,7 @@ const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer
 /// # Errors
 /// If an argument is wrong, the build fails, or a target fails; the message names the targets.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let (seconds, chosen) = parse(arguments)?;
+    let (options, chosen) = parse(arguments)?;
     let fuzz = root.join("fuzz");
     let host = host()?;
     // With an explicit target triple, the flags do not apply to build scripts and macros.
@@ -63,10 +63,12 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     std::fs::create_dir_all(&artifacts).map_err(|error| format!("{}: {error}", artifacts.display()))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut failed = Vec::new();
+    // In the form of failed tests, which `cargo xtask test` repeats at its end.
+    let mut reports = String::new();
     for group in chosen.chunks(cores) {
         let mut running = Vec::new();
         for target in group {
-            running.push((target.0, start(root, &host, target, seconds)?));
+            running.push((target.0, start(root, &host, target, options)?));
         }
         for (name, mut child) in running {
             let ended = child.wait().map_err(|error| error.to_string())?;
@@ -76,11 +78,12 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             println!("   {name}: {} inputs, {ended}", inputs.trim());
             if !ended.success() {
                 let tail: Vec<&str> = text.lines().filter(|line| !line.contains("NEW_FUNC")).collect();
-                println!("{}", tail[tail.len().saturating_sub(60)..].join("\n"));
+                reports += &format!("---- {name} stdout ----\n{}\n", tail[tail.len().saturating_sub(60)..].join("\n"));
                 failed.push(name);
             }
         }
     }
+    print!("{reports}");
     if failed.is_empty() {
         Ok(())
     } else {
@@ -90,19 +93,30 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 
 type Target = (&'static str, u32, &'static [&'static str]);
 
-fn parse(arguments: &[String]) -> Result<(u32, Vec<Target>), String> {
-    let mut seconds = SECONDS;
+/// How each target runs.
+#[derive(Clone, Copy)]
+struct Options {
+    seconds: u32,
+    /// 0 lets libFuzzer draw one.
+    seed: u32,
+}
+
+fn parse(arguments: &[String]) -> Result<(Options, Vec<Target>), String> {
+    let mut options = Options { seconds: SECONDS, seed: 0 };
     let mut chosen = Vec::new();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
+        let mut number = || rest.next().and_then(|text| text.parse().ok()).ok_or_else(|| format!("{argument} needs a number"));
         if argument == "--seconds" {
-            seconds = rest.next().and_then(|text| text.parse().ok()).ok_or("--seconds needs a number")?;
+            options.seconds = number()?;
+        } else if argument == "--seed" {
+            options.seed = number()?;
         } else {
             let known = TARGETS.iter().find(|(name, ..)| name == argument);
             chosen.push(*known.ok_or_else(|| format!("unknown target {argument}; targets: {}", names().join(", ")))?);
         }
     }
-    Ok((seconds, if chosen.is_empty() { TARGETS.to_vec() } else { chosen }))
+    Ok((options, if chosen.is_empty() { TARGETS.to_vec() } else { chosen }))
 }
 
 fn names() -> Vec<&'static str> {
@@ -123,13 +137,13 @@ fn log_of(fuzz: &Path, name: &str) -> PathBuf {
     fuzz.join("target").join(format!("{name}.log"))
 }
 
-fn start(root: &Path, host: &str, (name, most_bytes, seeds): &Target, seconds: u32) -> Result<Child, String> {
+fn start(root: &Path, host: &str, (name, most_bytes, seeds): &Target, Options { seconds, seed }: Options) -> Result<Child, String> {
     let fuzz = root.join("fuzz");
     let found = fuzz.join("target/found").join(name);
     std::fs::create_dir_all(&found).map_err(|error| format!("{}: {error}", found.display()))?;
     let mut command = Command::new(fuzz.join("target").join(host).join("release").join(name));
     command.arg(&found).arg(fuzz.join("corpus").join(name)).args(seeds.iter().map(|seed| root.join(seed)));
-    command.arg(format!("-max_total_time={seconds}")).arg(format!("-max_len={most_bytes}"));
+    command.arg(format!("-max_total_time={seconds}")).arg(format!("-max_len={most_bytes}")).arg(format!("-seed={seed}"));
     command.arg(format!("-artifact_prefix={}/{name}-", fuzz.join("artifacts").display()));
     // The inputs are small, so more memory or time is a defect, even on a busy machine.
     command.args(["-rss_limit_mb=1024", "-timeout=60", "-verbosity=0", "-print_final_stats=1"]);

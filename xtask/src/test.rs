@@ -54,7 +54,7 @@ const BACKGROUND_STEPS: &[(&str, &[&str])] = &[
     ("instructions", &["nice", "-n", "19", "cargo", "xtask", "bench", "counts"]),
     // The simulator's tests, with coverage counters.
     ("simulator", &["nice", "-n", "19", "cargo", "xtask", "coverage"]),
-    ("fuzz", &["nice", "-n", "19", "cargo", "xtask", "fuzz", "--seconds", "5"]),
+    ("fuzz", &["nice", "-n", "19", "cargo", "xtask", "fuzz", "--seconds", "5", "--seed", "1"]),
 ];
 
 /// Tests that depend on the machine's speed or start whole ensembles: their cases run one at a time.
