@@ -92,7 +92,7 @@ fn end_of_entry(text: &str) -> usize {
 fn masked_entry(entry: &str) -> Option<String> {
     let masked = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
         let Ok(entries) = properties::parse(text.as_bytes()) else { return Some(format!("{begin}{MASK}")) };
-        let secret = entries.iter().find(|entry| is_secret(trim(&entry.key)) && is_meant(&entry.key))?;
+        let secret = entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
         Some(format!("{begin}{}={MASK}", shown_key(trim(&secret.key), trim(&secret.value))))
     };
     if !entry.trim_start().starts_with(['#', '!']) {

@@ -121,13 +121,16 @@ pub fn nearest(name: &str) -> Option<&'static str> {
 #[must_use]
 pub fn nearest_of(name: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
-    let allowed = (name.chars().count() / 4).clamp(1, 4);
+    let length = name.chars().count();
+    let allowed = (length / 4).clamp(1, 4);
     let letters = |name: &str| {
         let mut letters: Vec<char> = name.to_ascii_lowercase().chars().collect();
         letters.sort_unstable();
         letters
     };
     known
+        // The distance is at least the difference of the lengths, which is much cheaper to find.
+        .filter(|known| known.chars().count().abs_diff(length) <= allowed)
         .map(|known| (edit_distance(&lower, &known.to_ascii_lowercase()), known))
         // Two exchanged letters are one mistake, though a distance of two.
         .filter(|&(distance, known)| distance <= allowed || (distance == 2 && letters(known) == letters(name)))
