@@ -383,6 +383,10 @@ fn a_leader_is_reached_behind_a_silent_address() {
         let lines = format!("{host}:2889:3889|{host}:2888:3888;{host}:2181");
         let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
         plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
+        if voters[0] != Subject::Oxkeeper {
+            // Java's learner waits for all addresses, by default for initLimit: just as long as its leader waits for it.
+            plan = plan.line("connectToLearnerMasterLimit", "4");
+        }
         let mut ensemble = Ensemble::at(&format!("silent address {} {}", voters[0], voters[1]), &plan, site);
         ensemble.start_all();
         assert_eq!(ensemble.wait_for_leader(), 1, "the higher number wins");
