@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Plan, TIMEOUT, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan, TIMEOUT, run_cases};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_consistent, assert_consistent_among};
@@ -202,6 +202,31 @@ fn operators_move_the_leader() {
         assert!(expected.map_or(leader != before, |expected| leader == expected), "{word} at {index}: {leader} leads");
     }
     assert_consistent(&ensemble, load);
+}
+
+/// Scripts that promote an observer wait for `Mode: follower`, so a member between two leaders must not say that.
+#[test]
+fn an_observer_never_passes_for_a_follower() {
+    let plan = Plan::new(&[OURS; 3], &[OURS]).line("4lw.commands.whitelist", "srvr,ydld").line("observer.election.DelayMs", "0");
+    let mut ensemble = Ensemble::new("observer between leaders", &plan);
+    ensemble.start_led_by(2);
+    let ensemble = &ensemble;
+    for _ in 0..40 {
+        let (leader, mark) = (ensemble.wait_for_leader(), ensemble.log_positions());
+        let is_back = || ensemble.log_since(3, &mark).contains("Back to the election") && ensemble.mode(3) == Some(Mode::Observer);
+        let begun = Instant::now();
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    while !is_back() {
+                        assert!(begun.elapsed() < TIMEOUT, "the leader does not move: {}", ensemble.modes());
+                        assert_ne!(ensemble.mode(3), Some(Mode::Follower));
+                    }
+                });
+            }
+            four_letter(ensemble.address(leader), b"ydld").expect("an answer");
+        });
+    }
 }
 
 /// A follower on Java's server would stay with a silent leader, so the others do, too.

@@ -84,7 +84,7 @@ impl HealthMonitor {
     fn facts(&self, dispatcher: &Dispatcher) -> Facts {
         let services = &dispatcher.services;
         let now = services.now();
-        let (ensemble, is_read_only) = {
+        let (ensemble, is_read_only, status) = {
             let core = dispatcher.core();
             let peer = core.peer();
             let ensemble = dispatcher.links.is_some().then(|| EnsembleFacts {
@@ -97,9 +97,8 @@ impl HealthMonitor {
                 learners: peer.learners(),
                 last_proposed: peer.last_proposed(),
             });
-            (ensemble, core.is_read_only())
+            (ensemble, core.is_read_only(), services.status.get())
         };
-        let status = services.status.get();
         let (since_ms, terms_ms) = {
             let service = unpoisoned(self.service.lock());
             (service.since_ms, service.terms_ms.clone())

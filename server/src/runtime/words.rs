@@ -8,6 +8,7 @@ use super::hand_over::{self, Wish};
 use super::locks::unpoisoned;
 use super::reactor::ReactorTask;
 use super::services::Services;
+use super::status::Status;
 use crate::config::MetricsProvider;
 use crate::four_letter::environment;
 use crate::four_letter::{
@@ -121,8 +122,7 @@ impl Words {
             return text.into_bytes();
         }
         self.carry_out(question);
-        let takes_clients = self.services.status.get().takes_clients();
-        self.gather_as(command.needs(), takes_clients, |view| self.render(command, view))
+        self.gather_as(command.needs(), Status::takes_clients, |view| self.render(command, view))
     }
 
     /// Answers the words that move the leader, as ClickHouse Keeper does.
@@ -139,21 +139,20 @@ impl Words {
     /// Gathers what the AdminServer needs, under one lock at a time, and passes it to `with`. A leader without clients answers,
     /// too.
     pub fn gather<R>(&self, needs: Needs, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
-        self.gather_as(needs, self.is_serving(), with)
+        self.gather_as(needs, Status::is_serving, with)
     }
 
     /// Whether requests are answered, at least reads.
     pub fn is_serving(&self) -> bool {
-        self.services.status.get().is_serving() || self.mode() == Mode::ReadOnly
+        self.mode_and_service(Status::is_serving).1
     }
 
-    fn gather_as<R>(&self, needs: Needs, serving: bool, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
+    fn gather_as<R>(&self, needs: Needs, serves: fn(Status) -> bool, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
         let reading = self.services.metrics.read();
-        let mode = self.mode();
-        let serving = serving || mode == Mode::ReadOnly;
+        let (mode, serving) = self.mode_and_service(serves);
         let gauges = match needs.metrics {
             true if !serving => GaugeValues::without_server(),
-            true => self.gauges(),
+            true => self.gauges(mode),
             false => GaugeValues::default(),
         };
         let families = match &self.services.config.operator.metrics {
@@ -195,7 +194,7 @@ impl Words {
                 gauges: &gauges,
                 families: families.as_deref(),
                 peer_state: self.peer_state(),
-                observer_master_id: self.observer_master_id(),
+                observer_master_id: self.observer_master_id(mode),
             });
         }
         let by_path = if needs.watches_by_path { self.watches_by_path() } else { Vec::new() };
@@ -214,7 +213,8 @@ impl Words {
         // From the first question on: the buckets cost memory.
         services.metrics.keep_all_distributions();
         let reading = services.metrics.read();
-        let gauges = if self.is_serving() { self.gauges() } else { GaugeValues::without_server() };
+        let (mode, serving) = self.mode_and_service(Status::is_serving);
+        let gauges = if serving { self.gauges(mode) } else { GaugeValues::without_server() };
         let mut families = services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
         families.extend(prometheus::health(&services.health.check(dispatcher), &self.version));
         if dispatcher.links.is_some() {
@@ -259,22 +259,25 @@ impl Words {
         })
     }
 
-    fn observer_master_id(&self) -> Option<i64> {
-        let is_observer = self.mode() == Mode::Observer;
-        is_observer.then(|| self.dispatcher.core().peer().upstream().map_or(-1, |leader| leader.0))
+    fn observer_master_id(&self, mode: Mode) -> Option<i64> {
+        (mode == Mode::Observer).then(|| self.dispatcher.core().peer().upstream().map_or(-1, |leader| leader.0))
     }
 
-    fn mode(&self) -> Mode {
+    /// Returns the mode, and whether the server serves in it: read-only, or with a status that `serves` accepts. Role and status change
+    /// under the core's lock and are read under it, or a member that has just lost its role would pass for a serving follower.
+    fn mode_and_service(&self, serves: fn(Status) -> bool) -> (Mode, bool) {
+        let status = &self.services.status;
         if self.services.config.ensemble.is_none() {
-            return Mode::Standalone;
+            return (Mode::Standalone, serves(status.get()));
         }
         let core = self.dispatcher.core();
-        match core.peer().role() {
-            _ if core.is_read_only() => Mode::ReadOnly,
+        let mode = match core.peer().role() {
+            _ if core.is_read_only() => return (Mode::ReadOnly, true),
             Role::Leading => Mode::Leader,
             Role::Observing => Mode::Observer,
             Role::Following | Role::Looking => Mode::Follower,
-        }
+        };
+        (mode, serves(status.get()))
     }
 
     /// Carries out what a word does beside printing.
@@ -417,7 +420,7 @@ impl Words {
         by_session
     }
 
-    fn gauges(&self) -> GaugeValues {
+    fn gauges(&self, mode: Mode) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
         // The other locks come before that of the tree.
         let fronts = self.each_front(|front| (front.connections().count(), front.connection_drop_chance()));
@@ -432,7 +435,6 @@ impl Words {
             let members = dispatcher.links.is_some().then(|| core.peer().config().clone());
             (core.peer().learners(), core.peer().leading(), core.peer().is_observer_master(), members)
         };
-        let mode = self.mode();
         let (open_files, most_files) = (open_files(), most_files());
         let tree = dispatcher.tree();
         let mut gauges = GaugeValues::default();
