@@ -59,6 +59,7 @@ oxkeeper-bench echo --port P --directory DIR
 
 /// Runs one command and prints its result.
 pub fn main(arguments: &[String]) -> ExitCode {
+    oxkeeper_net::reserve_descriptors();
     let outcome = match arguments.split_first() {
         Some((command, rest)) => Options::parse(rest).and_then(|options| match command.as_str() {
             _ if options.flag("help") => {

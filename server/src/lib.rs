@@ -50,6 +50,7 @@ fn run(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> O
         Invocation::Serve(request) => request,
     };
     use_kerberos_configuration(&request);
+    oxkeeper_net::reserve_descriptors();
     if let Err(error) = runtime::answer_sigquit() {
         eprintln!("oxkeeper: SIGQUIT would end this server: {error}");
     }

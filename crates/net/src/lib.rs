@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod descriptors;
 mod limits;
 mod listener;
 mod protected;
@@ -10,6 +11,7 @@ mod read;
 mod stream;
 mod write;
 
+pub use descriptors::reserve_descriptors;
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_ipv4_only};
 pub use protected::{Opened, Protection};
