@@ -213,8 +213,6 @@ impl Handshaker {
                 count += 1;
                 if event.token() != WAKE {
                     self.advance(event.token().0 as u32);
-                    // The kernel may let this thread work until its next tick, which can be 4 ms, before it lets a reactor run.
-                    std::thread::yield_now();
                 }
             }
             self.begin_some();
@@ -268,6 +266,8 @@ impl Handshaker {
     /// Goes on with a handshake as far as the client's bytes allow.
     fn advance(&mut self, slot: u32) {
         let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer) else { return };
+        // The kernel may let this thread work until its next tick, which can be 4 ms, before it lets a reactor run.
+        std::thread::yield_now();
         let peer = client.guest.accepted.peer;
         self.waiting_bytes -= client.session.waiting_bytes();
         let progress = if client.is_refused { client.discard_input(&mut self.scratch) } else { client.advance(&mut self.scratch) };
