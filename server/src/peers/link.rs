@@ -5,6 +5,7 @@
 use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
 use super::transport::Transport;
 use crate::metrics::Metrics;
+use crate::runtime::locks::unpoisoned;
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
@@ -36,13 +37,23 @@ pub struct Link {
     learner: OnceLock<Sid>,
     /// Since 1970.
     established_ms: i64,
+    /// Locked during system calls, and before `state`.
     socket: Mutex<Socket>,
+    /// Not locked while bytes are sent or read, since packets are queued under the core's lock.
+    state: Mutex<State>,
     /// Notified when the socket has taken bytes or the link has failed.
     writable: Condvar,
 }
 
 struct Socket {
     stream: Transport,
+    sending: WriteBuffer,
+}
+
+struct State {
+    /// The bytes in [`Socket::sending`].
+    sending_bytes: usize,
+    /// Encoded packets behind those.
     out: WriteBuffer,
     /// Packets behind the encoded ones.
     queue: PacketQueue,
@@ -114,8 +125,9 @@ impl Link {
     /// `tracked_packets` is the length of the history that is logged at the end of the link, if there is to be one.
     pub fn new(id: LinkId, peer: SocketAddr, stream: Transport, tracked_packets: Option<u32>) -> Arc<Self> {
         let is_emptied_by_short_read = stream.is_emptied_by_short_read();
-        let socket = Socket {
-            stream,
+        let socket = Mutex::new(Socket { stream, sending: WriteBuffer::default() });
+        let state = State {
+            sending_bytes: 0,
             out: WriteBuffer::default(),
             queue: PacketQueue::default(),
             is_synchronising: false,
@@ -128,12 +140,16 @@ impl Link {
             history: tracked_packets.map(PacketHistory::new),
         };
         let established_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-        let (learner, socket, writable) = (OnceLock::new(), Mutex::new(socket), Condvar::new());
-        Arc::new(Self { id, peer, is_emptied_by_short_read, learner, established_ms, socket, writable })
+        let (learner, state, writable) = (OnceLock::new(), Mutex::new(state), Condvar::new());
+        Arc::new(Self { id, peer, is_emptied_by_short_read, learner, established_ms, socket, state, writable })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Socket> {
-        self.socket.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        unpoisoned(self.state.lock())
+    }
+
+    fn socket(&self) -> MutexGuard<'_, Socket> {
+        unpoisoned(self.socket.lock())
     }
 
     /// Sets the learner at the other end, the first time.
@@ -148,20 +164,20 @@ impl Link {
     }
 
     pub fn with_stream<T>(&self, f: impl FnOnce(&mut Transport) -> T) -> T {
-        f(&mut self.lock().stream)
+        f(&mut self.socket().stream)
     }
 
     /// # Errors
     /// Those of the socket.
     pub fn read(&self, into: &mut [u8]) -> io::Result<usize> {
-        self.lock().stream.read(into)
+        self.socket().stream.read(into)
     }
 
     /// Counts a received packet.
     pub fn count_received(&self, kind: PacketKind) {
-        let mut socket = self.lock();
-        socket.counts.receive(kind);
-        if let Some(history) = &mut socket.history {
+        let mut state = self.lock();
+        state.counts.receive(kind);
+        if let Some(history) = &mut state.history {
             history.add_received(kind);
         }
     }
@@ -181,60 +197,90 @@ impl Link {
     }
 
     pub fn traffic(&self) -> Traffic {
-        let socket = self.lock();
-        let queued_packets = socket.meter.packets.unsigned_abs();
+        let state = self.lock();
+        let queued_packets = state.meter.packets.unsigned_abs();
         Traffic {
             established_ms: self.established_ms,
             queued_packets,
-            queued_bytes: (socket.out.pending_bytes() + socket.queue.bytes) as u64,
-            received: socket.counts.received,
-            sent: socket.counts.queued_ever.saturating_sub(queued_packets),
-            requests: socket.counts.requests,
-            last_zxid: socket.counts.last_zxid,
+            queued_bytes: (state.unsent_bytes() + state.queue.bytes) as u64,
+            received: state.counts.received,
+            sent: state.counts.queued_ever.saturating_sub(queued_packets),
+            requests: state.counts.requests,
+            last_zxid: state.counts.last_zxid,
         }
     }
 
     /// Sets the counts of [`Self::traffic`] to zero. Packets that are queued now count when they have been sent.
     pub fn reset_traffic(&self) {
-        let mut socket = self.lock();
-        let queued = socket.meter.packets.unsigned_abs();
-        (socket.counts.received, socket.counts.requests, socket.counts.queued_ever) = (0, 0, queued);
+        let mut state = self.lock();
+        let queued = state.meter.packets.unsigned_abs();
+        (state.counts.received, state.counts.requests, state.counts.queued_ever) = (0, 0, queued);
     }
 
     /// Queues a packet; [`Self::flush`] sends it.
     pub fn push(&self, packet: &Packet) {
-        let socket = &mut *self.lock();
-        if socket.has_failed {
+        let state = &mut *self.lock();
+        if state.has_failed {
             return;
         }
-        socket.meter.add();
-        socket.counts.queue(packet);
-        if let Some(history) = &mut socket.history {
+        state.meter.add();
+        state.counts.queue(packet);
+        if let Some(history) = &mut state.history {
             history.add_sent(packet.kind);
         }
-        if !socket.is_synchronising && socket.queue.packets.is_empty() && socket.out.pending_bytes() < ENCODED_AHEAD_BYTES {
-            return packet.encode(socket.out.tail());
+        if !state.is_synchronising && state.queue.packets.is_empty() && state.unsent_bytes() < ENCODED_AHEAD_BYTES {
+            return packet.encode(state.out.tail());
         }
-        socket.queue.push(packet);
-        if socket.queue.bytes > LONGEST_QUEUE_BYTES {
-            warn!("The link with {} is dropped: {} bytes wait to be sent", self.peer, socket.queue.bytes);
-            socket.has_failed = true;
-            socket.queue = PacketQueue::default();
+        state.queue.push(packet);
+        if state.queue.bytes > LONGEST_QUEUE_BYTES {
+            warn!("The link with {} is dropped: {} bytes wait to be sent", self.peer, state.queue.bytes);
+            state.has_failed = true;
+            state.queue = PacketQueue::default();
         }
     }
 
     /// Sends what the socket takes. Returns false if the link has failed.
     pub fn flush(&self) -> bool {
-        let mut socket = self.lock();
-        if !socket.has_failed {
-            socket.flush();
-        }
-        let (is_alive, has_waiter) = (!socket.has_failed, socket.has_waiter);
-        drop(socket);
+        let state = self.send(&mut self.socket());
+        let (is_alive, has_waiter) = (!state.has_failed, state.has_waiter);
+        drop(state);
         if has_waiter {
             self.writable.notify_all();
         }
         is_alive
+    }
+
+    /// Sends until the socket is full or nothing is left, also what other threads queue meanwhile.
+    fn send(&self, Socket { stream, sending }: &mut Socket) -> MutexGuard<'_, State> {
+        let mut state = self.lock();
+        if !state.has_failed && !state.is_synchronising {
+            state.meter.record_size();
+        }
+        while !state.has_failed {
+            if state.sending_bytes == 0 {
+                state.refill(sending);
+            }
+            drop(state);
+            let sent = stream.send(sending);
+            state = self.lock();
+            state.sending_bytes = sending.pending_bytes();
+            match sent {
+                Ok(FlushOutcome::Done) if state.out.pending_bytes() > 0 => {}
+                Ok(FlushOutcome::Done) if state.is_synchronising => break,
+                Ok(FlushOutcome::Done) if state.queue.packets.is_empty() => {
+                    state.meter.finish();
+                    if state.is_closing {
+                        state.has_failed = true;
+                        let _ = stream.shutdown();
+                    }
+                    break;
+                }
+                Ok(FlushOutcome::Done) => {}
+                Ok(FlushOutcome::WouldBlock) => break,
+                Err(_) => state.has_failed = true,
+            }
+        }
+        state
     }
 
     /// Ends the link when all queued packets have been sent.
@@ -244,11 +290,11 @@ impl Link {
 
     /// Ends the link now.
     pub fn fail(&self) {
-        let mut socket = self.lock();
-        socket.has_failed = true;
-        socket.queue = PacketQueue::default();
-        let _ = socket.stream.shutdown();
-        drop(socket);
+        let mut state = self.lock();
+        state.has_failed = true;
+        state.queue = PacketQueue::default();
+        drop(state);
+        let _ = self.socket().stream.shutdown();
         self.writable.notify_all();
     }
 
@@ -263,16 +309,16 @@ impl Link {
     /// The link has failed.
     pub fn send_synchronisation(&self, bytes: &[u8]) -> io::Result<()> {
         {
-            let mut socket = self.lock();
-            while socket.out.pending_bytes() > SYNC_WINDOW_BYTES && !socket.has_failed {
-                socket.has_waiter = true;
-                socket = self.writable.wait_timeout(socket, SYNC_CHECK_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+            let mut state = self.lock();
+            while state.unsent_bytes() > SYNC_WINDOW_BYTES && !state.has_failed {
+                state.has_waiter = true;
+                state = self.writable.wait_timeout(state, SYNC_CHECK_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
             }
-            socket.has_waiter = false;
-            if socket.has_failed {
+            state.has_waiter = false;
+            if state.has_failed {
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
-            socket.out.tail().extend_from_slice(bytes);
+            state.out.tail().extend_from_slice(bytes);
         }
         if self.flush() { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
@@ -283,9 +329,9 @@ impl Link {
     /// The learner cannot continue from there.
     pub fn end_synchronisation(&self, through: Zxid) -> Result<(), &'static str> {
         {
-            let socket = &mut *self.lock();
-            socket.contained = socket.queue.drop_through(through)?;
-            socket.is_synchronising = false;
+            let state = &mut *self.lock();
+            state.contained = state.queue.drop_through(through)?;
+            state.is_synchronising = false;
         }
         self.flush();
         Ok(())
@@ -301,36 +347,22 @@ impl Link {
     }
 }
 
-impl Socket {
-    fn flush(&mut self) {
-        let Self { stream, out, queue, is_synchronising, is_closing, has_failed, meter, .. } = self;
-        if !*is_synchronising {
-            meter.record_size();
+impl State {
+    /// Returns the encoded bytes that the socket has not taken.
+    fn unsent_bytes(&self) -> usize {
+        self.sending_bytes + self.out.pending_bytes()
+    }
+
+    /// Moves the next bytes into a buffer that has been sent.
+    fn refill(&mut self, sending: &mut WriteBuffer) {
+        while !self.is_synchronising
+            && self.out.pending_bytes() < ENCODED_AHEAD_BYTES
+            && let Some(packet) = self.queue.pop()
+        {
+            packet.encode(self.out.tail());
         }
-        loop {
-            match stream.send(out) {
-                Ok(FlushOutcome::Done) if *is_synchronising => return,
-                Ok(FlushOutcome::Done) if queue.packets.is_empty() => {
-                    meter.finish();
-                    if *is_closing {
-                        *has_failed = true;
-                        let _ = stream.shutdown();
-                    }
-                    return;
-                }
-                Ok(FlushOutcome::Done) => {}
-                Ok(FlushOutcome::WouldBlock) => return,
-                Err(_) => {
-                    *has_failed = true;
-                    return;
-                }
-            }
-            while out.pending_bytes() < ENCODED_AHEAD_BYTES
-                && let Some(packet) = queue.pop()
-            {
-                packet.encode(out.tail());
-            }
-        }
+        std::mem::swap(&mut self.out, sending);
+        self.sending_bytes = sending.pending_bytes();
     }
 }
 
@@ -375,16 +407,44 @@ mod tests {
         let mut expected = Vec::new();
         packets.iter().for_each(|packet| packet.encode(&mut expected));
         for (link, learner) in links {
-            let socket = link.lock();
-            let own = socket.out.held_bytes();
+            let sending = link.socket().sending.held_bytes();
+            let state = link.lock();
+            let own = sending + state.out.held_bytes();
             assert!(own <= 2 * (ENCODED_AHEAD_BYTES + (2 << 20)), "{own} bytes were encoded ahead");
             assert!(
-                socket.queue.bytes > 20 << 20
-                    && socket.queue.packets.iter().all(|one| one.data.as_ref().unwrap().as_ptr() == payload.as_ptr())
+                state.queue.bytes > 20 << 20
+                    && state.queue.packets.iter().all(|one| one.data.as_ref().unwrap().as_ptr() == payload.as_ptr())
             );
-            drop(socket);
+            drop(state);
             assert!(deliver(&link, learner) == expected, "in order, each once");
         }
+    }
+
+    /// As under the core's lock, one thread at a time queues, and each sends afterwards.
+    #[test]
+    fn packets_of_several_threads_arrive_in_the_order_of_the_queue() {
+        let (link, learner) = link();
+        let expected = Mutex::new(Vec::new());
+        let push = |bytes| {
+            let mut expected = unpoisoned(expected.lock());
+            let packet = Packet::with_data(PacketKind::PROPOSAL, Zxid(expected.len() as i64), Bytes::from(vec![7; bytes]));
+            packet.encode(&mut expected);
+            link.push(&packet);
+        };
+        // Queueing does not wait for the socket.
+        link.with_stream(|_| push(1));
+        std::thread::scope(|scope| {
+            for bytes in [10, 1000, 10_000] {
+                let (link, push) = (&link, &push);
+                scope.spawn(move || {
+                    for _ in 0..2000 {
+                        push(bytes);
+                        assert!(link.flush());
+                    }
+                });
+            }
+        });
+        assert!(deliver(&link, learner) == *unpoisoned(expected.lock()), "in order, each once");
     }
 
     #[test]
@@ -396,7 +456,7 @@ mod tests {
             link.flush()
         });
         assert!((32..=34).contains(&pushed.count()));
-        assert_eq!(link.traffic().queued_bytes, link.lock().out.pending_bytes() as u64, "the queue has been freed");
+        assert_eq!(link.traffic().queued_bytes, link.lock().unsent_bytes() as u64, "the queue has been freed");
     }
 
     /// The snapshot was taken when 5 was committed; the synchronisation was to reach 3.
@@ -412,7 +472,7 @@ mod tests {
         let all = [new_leader.clone(), proposal(4), commit(4), proposal(5), proposal(6), commit(5), commit(6)];
         all.iter().for_each(|packet| link.push(packet));
         assert!(link.flush());
-        assert_eq!(link.lock().out.pending_bytes(), 0, "the packets are held back");
+        assert_eq!(link.lock().unsent_bytes(), 0, "the packets are held back");
         link.end_synchronisation(at(5)).expect("no member has changed");
         let mut expected = Vec::new();
         [new_leader, proposal(6), commit(6)].iter().for_each(|packet| packet.encode(&mut expected));
