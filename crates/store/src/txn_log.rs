@@ -25,9 +25,11 @@ const FIRST_CHUNK_BYTES: u64 = 64 << 10;
 /// The size of one write of the helper that fills space ahead. The log may have to wait for one.
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
 /// The helper syncs after so many bytes, since a sync of the log waits for its zeros, too.
-const ZERO_SYNC_BYTES: u64 = 512 << 10;
+const ZERO_SYNC_BYTES: u64 = 256 << 10;
 /// The space that is filled ahead of the log: more than a fast client can use while the helper sleeps (100 MB/s for 80 ms).
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
+/// The space that is filled beyond the expected end of a file. Half of it must be used up before more is filled.
+const ZERO_SPARE_BYTES: u64 = 512 << 10;
 
 /// The next file is prepared when this part of the current one is used. A log of few transactions needs none.
 const NEXT_FROM_PART: u64 = 16;
@@ -170,6 +172,8 @@ struct Current {
     /// The offset of the next record.
     position: u64,
     synced_position: u64,
+    /// The number of records before `position`.
+    records: u64,
     /// The length of the file.
     size: u64,
     frontier: Arc<Mutex<Frontier>>,
@@ -406,6 +410,7 @@ impl TxnLog {
                     indexed_offset: 0,
                     position: records_end,
                     synced_position: 0,
+                    records: payloads.len() as u64,
                     size,
                     frontier: Arc::new(Mutex::new(Frontier { written: records_end, zeroed: filled, busy: false })),
                     prepared_until: 0,
@@ -461,6 +466,7 @@ impl TxnLog {
                     current.indexed_offset = current.position;
                 }
                 current.position = end;
+                current.records += payloads.len() as u64;
                 current.size = current.size.max(end);
                 Ok(())
             }
@@ -536,14 +542,23 @@ impl TxnLog {
 
     /// Returns work for a helper thread if more space should be prepared. To be called after each append; costs nothing otherwise.
     pub fn prepare_ahead(&mut self) -> Option<ZeroAhead> {
+        self.prepare_for(u64::MAX)
+    }
+
+    /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further transactions. Zeros behind them would
+    /// take the disk's time and space for nothing.
+    pub fn prepare_for(&mut self, txns: u64) -> Option<ZeroAhead> {
         let current = self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
         let mut frontier = unpoisoned(&current.frontier);
         if self.failed.is_some() || frontier.busy {
             return None;
         }
-        let until = (current.position + ZERO_AHEAD_BYTES).min(current.size);
-        if frontier.zeroed >= until || frontier.zeroed >= current.position + ZERO_AHEAD_BYTES / 2 {
-            let enough_until = frontier.zeroed.saturating_sub(ZERO_AHEAD_BYTES / 2);
+        let expected = txns.saturating_mul(current.position.div_ceil(current.records));
+        let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
+        let least = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
+        let until = (current.position + ahead).min(current.size);
+        if frontier.zeroed >= until || frontier.zeroed >= current.position + least {
+            let enough_until = frontier.zeroed.saturating_sub(least);
             drop(frontier);
             return self.prepare_next(enough_until);
         }

@@ -74,6 +74,29 @@ fn filling_ahead_never_touches_a_record() {
 }
 
 #[test]
+fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
+    use std::os::unix::fs::MetadataExt as _;
+    const TXNS: i64 = 300;
+    let directory = std::env::temp_dir().join(format!("oxkeeper-planned-roll-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
+    let mut log = TxnLog::new(&oxkeeper_store::RealDisk::shared(), &directory, LogOptions::default(), None, 0);
+    let filled = || std::fs::metadata(directory.join("log.1")).unwrap().blocks() * 512;
+    let mut written = 0;
+    for zxid in 1..=TXNS {
+        // The first estimates are too low.
+        let transaction = payload(zxid, &vec![1; if zxid < 100 { 100 } else { 10_000 }]);
+        written += transaction.len() as u64;
+        log.append(&[transaction]).unwrap();
+        while let Some(helper) = log.prepare_for((TXNS - zxid) as u64) {
+            helper.run().unwrap();
+        }
+        assert!(filled() > written + (128 << 10), "{} bytes for {written}", filled());
+    }
+    assert!(filled() < written + (1 << 20), "{} bytes for {written}", filled());
+    std::fs::remove_dir_all(&directory).unwrap();
+}
+
+#[test]
 fn the_next_file_is_prepared_while_a_long_one_is_written() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 10, ..options() });

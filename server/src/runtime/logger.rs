@@ -53,6 +53,11 @@ impl SnapshotPace {
         });
     }
 
+    /// Returns the transactions until the next snapshot rolls the log. A member that joins puts it off, for any number of them.
+    fn txns_left(&self) -> u64 {
+        self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
+    }
+
     /// xorshift64*, which is good enough for this.
     fn random(&mut self) -> u64 {
         self.random ^= self.random >> 12;
@@ -144,7 +149,7 @@ impl Logger {
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
-            if let Some(work) = self.ledger.log().prepare_ahead() {
+            if let Some(work) = self.ledger.log().prepare_for(pace.txns_left()) {
                 // If the helper is busy, the log extends its file itself, which is slower.
                 let _ = self.zeros.try_send(work);
             }
