@@ -2,6 +2,7 @@
  * A shell for ZooKeeper over the C library: cli_mt with -DTHREADED, else cli_st. Its options, commands and lines are
  * those of the program that Apache's C client brings, since scripts use it.
  */
+#include <dlfcn.h>
 #include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
@@ -15,6 +16,19 @@
 
 enum { SESSION_TIMEOUT_MS = 30000, LINE_BYTES = 4096 };
 
+/* zookeeper.h has these only beside the headers of OpenSSL and Cyrus SASL, which building this program does not need. */
+struct login {
+    const char *service;
+    const char *host;
+    const char *mechanisms;
+    const void *callbacks;
+};
+zhandle_t *zookeeper_init_ssl(const char *, const char *, watcher_fn, int, const clientid_t *, void *, int);
+zhandle_t *zookeeper_init_sasl(const char *, watcher_fn, int, const clientid_t *, void *, int, log_callback_fn, struct login *);
+void *zoo_sasl_make_basic_callbacks(const char *user, const char *realm, const char *password_file);
+
+static const char *certificates;
+static struct login login = {"zookeeper", NULL, NULL, NULL};
 static zhandle_t *zh;
 static clientid_t session;
 static const char *session_file;
@@ -362,8 +376,25 @@ static void reconfig(char *line)
 
 static int open_handle(const clientid_t *id)
 {
-    zh = zookeeper_init(hosts, on_event, SESSION_TIMEOUT_MS, id, NULL, flags);
+    if (login.mechanisms)
+        zh = zookeeper_init_sasl(hosts, on_event, SESSION_TIMEOUT_MS, id, NULL, flags, NULL, &login);
+    else if (certificates)
+        zh = zookeeper_init_ssl(hosts, certificates, on_event, SESSION_TIMEOUT_MS, id, NULL, flags);
+    else
+        zh = zookeeper_init(hosts, on_event, SESSION_TIMEOUT_MS, id, NULL, flags);
     return zh ? 0 : errno;
+}
+
+/* Loads and initialises Cyrus SASL, which the library leaves to the program. Returns whether that has worked. */
+static int start_sasl(void)
+{
+    int (*init)(const void *) = NULL;
+    void *cyrus = dlopen("libsasl2.so.2", RTLD_NOW);
+    if (!cyrus)
+        cyrus = dlopen("libsasl2.so.3", RTLD_NOW);
+    if (cyrus)
+        init = (int (*)(const void *))dlsym(cyrus, "sasl_client_init");
+    return init && init(NULL) == 0;
 }
 
 static void command(char *text)
@@ -436,16 +467,39 @@ static void command(char *text)
     }
 }
 
+static const struct option OPTIONS[] = {
+    {"host", required_argument, NULL, 'h'},
+    {"myid", required_argument, NULL, 'm'},
+    {"cmd", required_argument, NULL, 'c'},
+    {"readonly", no_argument, NULL, 'r'},
+    {"debug", no_argument, NULL, 'd'},
+    {"ssl", required_argument, NULL, 's'},
+    {"mechlist", required_argument, NULL, 'n'},
+    {"user", required_argument, NULL, 'u'},
+    {"realm", required_argument, NULL, 'l'},
+    {"password-file", required_argument, NULL, 'p'},
+    {"server-fqdn", required_argument, NULL, 'o'},
+    {"service", required_argument, NULL, 'z'},
+    {NULL, 0, NULL, 0},
+};
+
 static int usage(const char *program)
 {
     fprintf(stderr,
-            "USAGE: %s -h host:port,... [-m clientid_file] [-c command] [-r] [-d]\n"
+            "USAGE: %s -h host:port,... [option...]\n"
             "    or %s host:port,... [clientid_file|cmd:command]\n"
-            "    -h  servers, with a chroot if wanted\n"
-            "    -m  reads the session from this file and writes a new one into it\n"
-            "    -c  does one command and ends\n"
-            "    -r  a read-only server will do\n"
-            "    -d  says everything in the log\n"
+            "    -h, --host LIST           servers, with a chroot if wanted\n"
+            "    -m, --myid FILE           reads the session from this file and writes a new one into it\n"
+            "    -c, --cmd COMMAND         does one command and ends\n"
+            "    -r, --readonly            a read-only server will do\n"
+            "    -d, --debug               says everything in the log\n"
+            "    -s, --ssl FILES           speaks TLS: CA,CERTIFICATE,KEY,PASSWORD\n"
+            "    -n, --mechlist LIST       logs in with SASL: GSSAPI, DIGEST-MD5\n"
+            "    -u, --user NAME           the user of the login\n"
+            "    -l, --realm REALM         its realm\n"
+            "    -p, --password-file FILE  its password\n"
+            "    -o, --server-fqdn NAME    the server's name in the login; DIGEST-MD5 needs zk-sasl-md5\n"
+            "    -z, --service NAME        the first part of the server's principal, in place of zookeeper\n"
             "Version: ZooKeeper cli (c client) version %s\n",
             program, program, ZOO_VERSION);
     return 2;
@@ -505,7 +559,7 @@ static void turn(int *reads_input)
 int main(int argc, char **argv)
 {
     static char command_text[LINE_BYTES];
-    const char *program = argv[0];
+    const char *program = argv[0], *user = NULL, *realm = NULL, *password_file = NULL;
     int is_old_style = argc > 1 && argv[1][0] != '-', option, rc;
 
     zoo_set_debug_level(ZOO_LOG_LEVEL_WARN);
@@ -521,7 +575,7 @@ int main(int argc, char **argv)
             session_file = argv[2];
         }
     } else {
-        while ((option = getopt(argc, argv, "h:m:c:rd")) != -1) {
+        while ((option = getopt_long(argc, argv, "h:m:c:rds:n:u:l:p:o:z:", OPTIONS, NULL)) != -1) {
             switch (option) {
             case 'h':
                 hosts = optarg;
@@ -540,12 +594,44 @@ int main(int argc, char **argv)
                 is_verbose = 1;
                 zoo_set_debug_level(ZOO_LOG_LEVEL_DEBUG);
                 break;
+            case 's':
+                certificates = optarg;
+                break;
+            case 'n':
+                login.mechanisms = optarg;
+                break;
+            case 'u':
+                user = optarg;
+                break;
+            case 'l':
+                realm = optarg;
+                break;
+            case 'p':
+                password_file = optarg;
+                break;
+            case 'o':
+                login.host = optarg;
+                break;
+            case 'z':
+                login.service = optarg;
+                break;
             default:
                 return usage(program);
             }
         }
         if (!hosts || optind != argc)
             return usage(program);
+    }
+    if (login.mechanisms) {
+        if (certificates) {
+            fprintf(stderr, "--ssl and --mechlist cannot be combined; `oxkeeper cli` logs in over TLS\n");
+            return 1;
+        }
+        if (!start_sasl()) {
+            fprintf(stderr, "Cyrus SASL cannot be started; install libsasl2-2 (Debian, Ubuntu) or cyrus-sasl-lib (Fedora, Red Hat)\n");
+            return 1;
+        }
+        login.callbacks = zoo_sasl_make_basic_callbacks(user, realm, password_file);
     }
     if (session_file) {
         FILE *file = fopen(session_file, "r");

@@ -86,7 +86,7 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
         if *library == "zookeeper_mt" {
             compile.arg("-DTHREADED");
         }
-        compile.arg("-I").arg(&include).arg("-L").arg(&lib).arg(format!("-l{library}")).arg("-lpthread");
+        compile.arg("-I").arg(&include).arg("-L").arg(&lib).arg(format!("-l{library}")).args(["-lpthread", "-ldl"]);
         execute(&mut compile)?;
     }
     println!("installed below {}", prefix.display());

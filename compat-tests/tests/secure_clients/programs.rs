@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading};
+use oxkeeper_compat_tests::c_library::{Implementation, Threading, installed, on};
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, target_directory, workspace};
 
@@ -140,6 +140,38 @@ fn the_original_c_client_speaks_tls_and_logs_in() {
         assert_eq!(run(&["ssl", &format!("localhost:{}", secure.tls_port), &certificates]), [CERTIFICATE], "{subject}");
         let plain = format!("127.0.0.1:{}", secure.server.port);
         assert_eq!(run(&["sasl", &plain, "bob", "zk-sasl-md5", &password.display().to_string()]), ["sasl:bob"], "{subject}");
+    }
+}
+
+#[test]
+fn our_c_shells_speak_tls_and_log_in() {
+    let files = TemporaryDirectory::new();
+    let [right, wrong] = ["bobsecret", "guess"].map(|password| {
+        let path = files.path.join(password);
+        fs::write(&path, password).expect("a file");
+        path.display().to_string()
+    });
+    let certificates = ["ca.pem", "client.crt", "client.key"].map(store).join(",");
+    for subject in BOTH {
+        let secure =
+            SecureServer::start(subject, |options| options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "sasl,x509"));
+        let (plain, tls) = (format!("127.0.0.1:{}", secure.server.port), format!("localhost:{}", secure.tls_port));
+        let cases: [(&[&str], bool); 6] = [
+            (&["--host", &tls, "--ssl", &certificates], true),
+            (&["--host", &plain, "--mechlist=DIGEST-MD5", "--server-fqdn=zk-sasl-md5", "--user=bob", "--password-file", &right], true),
+            (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-z", "zookeeper", "-u", "bob", "-p", &right], true),
+            (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &wrong], false),
+            // TLS is not left out in silence.
+            (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &right, "-s", &certificates], false),
+            (&["-h", &plain], false),
+        ];
+        for (program, threading) in [("bin/cli_mt", Threading::Multi), ("bin/cli_st", Threading::Single)] {
+            for (words, is_served) in cases {
+                let mut shell = on(&installed().join(program), threading, Implementation::Ours);
+                let text = output(shell.args(words).args(["--cmd", "ls /zookeeper"]));
+                assert_eq!(text.contains("quota"), is_served, "{subject}: {program} {words:?}: {text}");
+            }
+        }
     }
 }
 
