@@ -80,9 +80,10 @@ impl Links {
 
     /// Queues a packet if the link is still open, and adds the link to those that [`Self::flush`] has to send on.
     pub fn send(&self, id: LinkId, packet: &Packet, unsent: &mut Vec<Arc<Link>>) {
-        let Some(link) = self.get(id) else { return };
-        link.push(packet);
-        if !unsent.iter().any(|one| one.id == id) {
+        if let Some(link) = unsent.iter().find(|link| link.id == id) {
+            link.push(packet);
+        } else if let Some(link) = self.get(id) {
+            link.push(packet);
             unsent.push(link);
         }
     }
