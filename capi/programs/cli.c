@@ -16,7 +16,10 @@
 
 enum { SESSION_TIMEOUT_MS = 30000, LINE_BYTES = 4096 };
 
-/* zookeeper.h has these only beside the headers of OpenSSL and Cyrus SASL, which building this program does not need. */
+/*
+ * These declarations repeat those of zookeeper.h, which need the headers of OpenSSL and Cyrus SASL. struct login must
+ * keep the layout of zoo_sasl_params_t.
+ */
 struct login {
     const char *service;
     const char *host;

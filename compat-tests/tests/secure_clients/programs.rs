@@ -161,7 +161,7 @@ fn our_c_shells_speak_tls_and_log_in() {
             (&["--host", &plain, "--mechlist=DIGEST-MD5", "--server-fqdn=zk-sasl-md5", "--user=bob", "--password-file", &right], true),
             (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-z", "zookeeper", "-u", "bob", "-p", &right], true),
             (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &wrong], false),
-            // TLS is not left out in silence.
+            // SASL with TLS is refused, and does not fall back to plain text.
             (&["-h", &plain, "-n", "DIGEST-MD5", "-o", "zk-sasl-md5", "-u", "bob", "-p", &right, "-s", &certificates], false),
             (&["-h", &plain], false),
         ];

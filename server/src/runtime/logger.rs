@@ -53,7 +53,7 @@ impl SnapshotPace {
         });
     }
 
-    /// Returns the transactions until the next snapshot rolls the log. A member that joins puts it off, for any number of them.
+    /// Returns the transactions until the next snapshot rolls the log. The number has no bound while a joining member postpones it.
     fn txns_left(&self) -> u64 {
         self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
     }
