@@ -25,7 +25,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const HELP: &str = "\
 oxkeeper-bench compare [workload...] [options]   measures servers in turn and compares with the expected results
   --quick               5 alternations of 0.5 s, one of the heavy ones (default: 5 of 5 s, 5)
-  --servers LIST        of java-<version>, oxkeeper, echo; the first Java is the baseline
+  --servers LIST        of java-<version>, oxkeeper, echo, and paths of other builds of ours; the first Java is the baseline
                         (default java-3.8.0,oxkeeper,echo; oxkeeper is skipped if it is not built)
   --oxkeeper PROGRAM    (default target/release/oxkeeper)
   --alternations N      --heavy-alternations N      --seconds S      --warm S

@@ -21,21 +21,23 @@ const SETTLING: Duration = Duration::from_secs(8);
 pub enum Kind {
     Java { version: String, class_path: String, heap: String },
     Oxkeeper { program: PathBuf },
+    OtherBuild { program: PathBuf },
     Echo { program: PathBuf },
 }
 
 impl Kind {
-    /// Parses a name of the command line: `java-<version>`, `oxkeeper` or `echo`.
+    /// Parses a name of the command line: `java-<version>`, `oxkeeper`, `echo`, or the path of another build of Oxkeeper.
     pub fn named(name: &str, oxkeeper: &Path, heap: &str, scratch: &Path) -> Result<Self, String> {
         match name {
             "oxkeeper" if oxkeeper.is_file() => Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf() }),
             "oxkeeper" => Err(format!("{} does not exist: run cargo build --release", oxkeeper.display())),
             "echo" => std::env::current_exe().map(|program| Self::Echo { program }).map_err(|error| format!("own program: {error}")),
+            _ if name.contains('/') && Path::new(name).is_file() => Ok(Self::OtherBuild { program: name.into() }),
             _ => match name.strip_prefix("java-") {
                 Some(version) => {
                     Ok(Self::Java { version: version.to_string(), class_path: class_path(version, scratch)?, heap: heap.to_string() })
                 }
-                None => Err(format!("{name}: not java-<version>, oxkeeper or echo")),
+                None => Err(format!("{name}: not java-<version>, oxkeeper, echo or the path of a program")),
             },
         }
     }
@@ -44,6 +46,7 @@ impl Kind {
         match self {
             Self::Java { version, .. } => format!("java-{version}"),
             Self::Oxkeeper { .. } => "oxkeeper".to_string(),
+            Self::OtherBuild { program } => program.display().to_string(),
             Self::Echo { .. } => "echo".to_string(),
         }
     }
@@ -76,7 +79,7 @@ impl Kind {
                 command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(directory.join("zoo.cfg"));
                 command
             }
-            Self::Oxkeeper { program } => {
+            Self::Oxkeeper { program } | Self::OtherBuild { program } => {
                 let mut command = Command::new(program);
                 command.arg("-Dzookeeper.admin.enableServer=false").arg(directory.join("zoo.cfg"));
                 command
