@@ -5,6 +5,7 @@
 use crate::names;
 use std::fs;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -91,6 +92,10 @@ pub trait DiskFile: Send + Sync {
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
     /// Asks the system to drop the clean pages of the file from its cache, so that the next read shows what the disk holds.
     fn evict(&self) -> io::Result<()>;
+    /// Tells the system that the durable bytes before `end` need not stay in its cache.
+    fn evict_before(&self, _end: u64) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The longest file that [`Disk::read`] reads.
@@ -316,6 +321,12 @@ impl DiskFile for RealFile {
 
     fn evict(&self) -> io::Result<()> {
         Ok(rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?)
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        // No length means the whole file.
+        let Some(length) = NonZeroU64::new(end) else { return Ok(()) };
+        Ok(rustix::fs::fadvise(&self.0, 0, Some(length), rustix::fs::Advice::DontNeed)?)
     }
 }
 

@@ -60,6 +60,8 @@ pub struct Counts {
     pub syncs: u64,
     /// Bytes that were read from files.
     pub read_bytes: u64,
+    /// The argument of the last [`DiskFile::evict_before`].
+    pub evicted_before: u64,
 }
 
 #[derive(Clone)]
@@ -721,6 +723,13 @@ impl DiskFile for SimFile {
             if file.dirty.is_empty() && !file.size_is_dirty {
                 file.seen = file.durable.clone();
             }
+            Ok(())
+        })
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        self.with(|state| {
+            state.counts.evicted_before = end;
             Ok(())
         })
     }

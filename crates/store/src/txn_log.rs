@@ -7,7 +7,8 @@
 //! or space reserved with fallocate, costs a commit of the file system's journal in each sync. The first chunk is small, so that
 //! a new server's first write is quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
 //! would give it, and its rest is a hole. The next file is prepared in the same way while a long one is written, under a temporary
-//! name. Otherwise the batches that come when it begins would wait for space one after the other.
+//! name. Otherwise the batches that come when it begins would wait for space one after the other. A saturated log, whose
+//! batches are large, gets no zeros.
 
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
 use crate::log_format::{FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of};
@@ -30,6 +31,12 @@ const ZERO_SYNC_BYTES: u64 = 256 << 10;
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
 /// The space that is filled beyond the expected end of a file. Half of it must be used up before more is filled.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
+/// With such a backlog no space is filled: writing each byte twice then costs more than the metadata that it saves a sync.
+const SATURATED_BYTES: u64 = 48 << 10;
+const AVERAGED_BATCHES: u64 = 16;
+/// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves it.
+const CACHED_BYTES: u64 = 8 << 20;
+const EVICTED_BYTES: u64 = 2 << 20;
 
 /// The next file is prepared when this part of the current one is used. A log of few transactions needs none.
 const NEXT_FROM_PART: u64 = 16;
@@ -147,6 +154,8 @@ pub struct TxnLog {
     /// The prefix of its file names, which only a staged history has.
     prefix: &'static str,
     next: Arc<Mutex<Next>>,
+    /// Moving average of the bytes of a batch behind its first record. They have queued up during the sync before.
+    backlog_bytes: u64,
 }
 
 /// The file that is prepared for the records behind the current one.
@@ -179,6 +188,8 @@ struct Current {
     frontier: Arc<Mutex<Frontier>>,
     /// Before this position [`TxnLog::prepare_ahead`] has nothing to do.
     prepared_until: u64,
+    /// The records before this position have been dropped from the page cache.
+    evicted_until: u64,
     /// Whether the directory entry of the file is durable.
     is_named: bool,
 }
@@ -200,6 +211,7 @@ pub struct ZeroAhead(Task);
 enum Task {
     Fill(Filling),
     Begin(Beginning),
+    Evict { file: FileRef, until: u64 },
 }
 
 impl ZeroAhead {
@@ -208,6 +220,7 @@ impl ZeroAhead {
         match self.0 {
             Task::Fill(filling) => filling.run(),
             Task::Begin(beginning) => beginning.run(),
+            Task::Evict { file, until } => file.evict_before(until),
         }
     }
 }
@@ -315,6 +328,7 @@ impl TxnLog {
             index: LogIndex::default(),
             prefix: "",
             next: Arc::default(),
+            backlog_bytes: 0,
         }
     }
 
@@ -361,6 +375,8 @@ impl TxnLog {
             self.write_on(first, payloads, bytes as u64)?
         }
         self.last = last;
+        let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
+        self.backlog_bytes = (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
         // The buffer of an unusually long record is not kept.
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);
@@ -414,6 +430,7 @@ impl TxnLog {
                     size,
                     frontier: Arc::new(Mutex::new(Frontier { written: records_end, zeroed: filled, busy: false })),
                     prepared_until: 0,
+                    evicted_until: 0,
                     is_named: false,
                 });
                 Ok(())
@@ -548,6 +565,9 @@ impl TxnLog {
     /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further transactions. Zeros behind them would
     /// take the disk's time and space for nothing.
     pub fn prepare_for(&mut self, txns: u64) -> Option<ZeroAhead> {
+        if self.backlog_bytes >= SATURATED_BYTES {
+            return self.prepare_cache();
+        }
         let current = self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
         let mut frontier = unpoisoned(&current.frontier);
         if self.failed.is_some() || frontier.busy {
@@ -565,6 +585,14 @@ impl TxnLog {
         frontier.busy = true;
         let (path, frontier) = (current.path.clone(), current.frontier.clone());
         Some(ZeroAhead(Task::Fill(Filling { disk: self.disk.clone(), path, frontier, until })))
+    }
+
+    /// Has old records of a saturated log dropped from the page cache. The next ones then get the same pages, which is faster than new
+    /// ones, and much faster in a virtual machine whose host has to provide them first.
+    fn prepare_cache(&mut self) -> Option<ZeroAhead> {
+        let current = self.current.as_mut()?;
+        let until = current.synced_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
+        (std::mem::replace(&mut current.evicted_until, until) < until).then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
     }
 
     /// The current file has enough space until `enough_until`.

@@ -97,6 +97,41 @@ fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
 }
 
 #[test]
+fn a_saturated_log_gets_no_zeros_and_leaves_the_page_cache() {
+    const RECORD_BYTES: usize = 100_000;
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
+    let mut expected = Vec::new();
+    // Returns how often the helper has written.
+    let mut write = |batches: usize, records: usize| {
+        let mut writes = 0;
+        for _ in 0..batches {
+            let zxids = (1..=records).map(|nth| Zxid((expected.len() + nth) as i64));
+            let batch: Vec<_> = zxids.map(|zxid| (zxid, payload(zxid.0, &vec![zxid.0 as u8; RECORD_BYTES]))).collect();
+            log.append(&batch.iter().map(|(_, payload)| payload).collect::<Vec<_>>()).unwrap();
+            log.sync().unwrap();
+            expected.extend(batch);
+            let before = disk.counts().writes;
+            while let Some(helper) = log.prepare_ahead() {
+                helper.run().unwrap();
+            }
+            writes += disk.counts().writes - before;
+        }
+        writes
+    };
+    write(20, 1);
+    assert!(write(50, 1) > 0, "one client with large values does not saturate the log");
+    assert_eq!(disk.counts().evicted_before, 0);
+    write(2, 8);
+    assert_eq!(write(12, 8), 0);
+    // 18.2 MB are written.
+    assert_eq!(disk.counts().evicted_before, 8 << 20);
+    assert!(write(50, 1) > 0, "zeros are back when the load has fallen");
+    disk.crash();
+    assert!(history(&open(&disk).unwrap()) == expected);
+}
+
+#[test]
 fn the_next_file_is_prepared_while_a_long_one_is_written() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 10, ..options() });
