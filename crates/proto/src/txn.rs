@@ -304,7 +304,8 @@ impl Outlines<'_> {
 impl<'a> Iterator for Outlines<'a> {
     type Item = Result<Outline<'a>, JuteError>;
 
-    #[inline]
+    // A result that is returned through memory stalls the processor when the caller copies it.
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left <= 0 {
             return None;
@@ -315,7 +316,7 @@ impl<'a> Iterator for Outlines<'a> {
 }
 
 impl<'a> Outlines<'a> {
-    #[inline]
+    #[inline(always)]
     fn next_part(&mut self) -> Result<Outline<'a>, JuteError> {
         let head = self.r.long()?;
         let (op, length) = (OpCode((head >> 32) as i32), head as i32);

@@ -155,6 +155,8 @@ pub struct Overlay {
 
 /// Number of chains at the beginning.
 const FEWEST_HEADS: usize = 64;
+/// Number of nodes whose chains are next to each other.
+const NEIGHBOURS: u32 = 64;
 
 impl Overlay {
     /// Creates an empty overlay on a tree.
@@ -385,7 +387,9 @@ impl Overlay {
 
     #[inline]
     fn hash_of_node(&self, id: NodeId) -> u32 {
-        self.hasher.hash_one(id) as u32
+        // Neighbours in the tree, which are often written together, get chains in the same cache lines.
+        let (group, place) = (id.number() / NEIGHBOURS, id.number() % NEIGHBOURS);
+        self.hasher.hash_one(group) as u32 ^ place
     }
 
     fn hash_of_path(&self, path: &str) -> u32 {

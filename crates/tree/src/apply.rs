@@ -514,6 +514,8 @@ impl Tree {
         Ok(self.set_data_at(slot, &new, when, sink))
     }
 
+    // A Stat that is returned through memory stalls the processor when the caller copies it.
+    #[inline(always)]
     pub(crate) fn set_data_at(&mut self, slot: u32, new: &NewData<'_>, when: When, sink: &mut impl ChangeSink) -> Stat {
         let NewData { path, data, .. } = *new;
         self.preserve(slot);

@@ -30,6 +30,14 @@ pub fn compare_plans() {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct NodeId(pub(crate) u32);
 
+impl NodeId {
+    /// Returns the number of the slot. Nodes that are created one after the other usually get consecutive ones.
+    #[inline]
+    pub fn number(self) -> u32 {
+        self.0
+    }
+}
+
 /// Identifies a child of a node, which need not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChildKey {
