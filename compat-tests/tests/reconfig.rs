@@ -58,7 +58,10 @@ impl Scenario {
             plan = plan.line(key, value);
         }
         plan.observers_are_shadows = true;
-        let mut ensemble = Ensemble::new(name, &plan);
+        Scenario::start(Ensemble::new(name, &plan))
+    }
+
+    fn start(mut ensemble: Ensemble) -> Scenario {
         ensemble.start_led_by(LEADER);
         let clients = ensemble.addresses();
         let hosts = clients.iter().map(|address| address.ip().to_string().parse().expect("IPv4")).collect();
@@ -709,21 +712,40 @@ fn an_ensemble_changes_as_in_java_and_loses_no_write() {
     compare_with_java("changes", changes, &JUDGE, 1);
 }
 
+#[test]
+fn acknowledgements_are_counted_by_the_present_role() {
+    let plan = Plan::new(&[ours(); 3], &[ours()]).line("reconfigEnabled", "true").line("standaloneEnabled", "false");
+    let mut scenario = Scenario::start(Ensemble::new("reconfig-acknowledgements", &plan));
+    let joiner = scenario.line(JOINER, "participant");
+    scenario.change(LEADER, Change { joining: Some(&joiner), ..Change::default() });
+    scenario.wait_for(JOINER, Mode::Follower);
+    let observer = scenario.line(0, "observer");
+    scenario.change(LEADER, Change { joining: Some(&observer), ..Change::default() });
+    scenario.wait_for(0, Mode::Observer);
+    // Each write now needs the joiner's acknowledgement.
+    scenario.ensemble.kill(1);
+    let counted = |index| scenario.ensemble.monitor(index)["cnt_proposal_ack_creation_latency"].parse::<u64>().expect("a number");
+    let before = [counted(JOINER), counted(0)];
+    let mut session = ReadSession::open(scenario.clients[0]);
+    for number in 0..10 {
+        assert_eq!(session.ask(&[request::create(&format!("/{number}"), "x")])[0].0, 0);
+    }
+    assert!(counted(JOINER) >= before[0] + 10, "{} after {}", counted(JOINER), before[0]);
+    assert_eq!(counted(0), before[1]);
+}
+
 /// zoo.cfg cannot be written, as in a ConfigMap or below a read-only /etc, and old and new configuration share one
 /// voter. After a restart of all machines, removed ones first, acknowledged writes of the new ensemble exist.
 #[test]
 fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     let ours = ours();
     let plan = Plan::new(&[ours; 3], &[ours]).line("reconfigEnabled", "true").line("standaloneEnabled", "false");
-    let mut ensemble = Ensemble::new("reconfig-read-only", &plan);
+    let ensemble = Ensemble::new("reconfig-read-only", &plan);
     for member in &ensemble.members {
         // A directory in place of the temporary file stops even root.
         fs::create_dir(member.server.directory.join("zoo.cfg.oxkeeper-new")).expect("writable");
     }
-    ensemble.start_led_by(LEADER);
-    let clients = ensemble.addresses();
-    let hosts = clients.iter().map(|address| address.ip().to_string().parse().expect("IPv4")).collect();
-    let mut scenario = Scenario { ensemble, clients, hosts, seen: Vec::new() };
+    let mut scenario = Scenario::start(ensemble);
     // The observer must become a voter before it can be half of a quorum.
     let joiner = scenario.line(JOINER, "participant");
     scenario.change(LEADER, Change { joining: Some(&joiner), ..Change::default() });

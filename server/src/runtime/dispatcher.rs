@@ -27,7 +27,7 @@ use oxkeeper_tree::{DigestMismatch, Tree};
 use oxkeeper_zab::{Config, PacketKind, Role, Sid};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
 /// A set of reactors is a word with one bit each.
@@ -47,6 +47,8 @@ pub struct Dispatcher {
     pub links: Option<Arc<Links>>,
     /// Bytes of transactions that a member's log has not written yet.
     pub unwritten_bytes: AtomicUsize,
+    /// Whether a member serves as an observer. A reconfiguration may have changed the role that it was started with.
+    pub is_observing: AtomicBool,
     /// Has the committed zxid recorded at once; `None` when the server stops.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
     core: Mutex<RecordedCore>,
@@ -142,6 +144,7 @@ impl Dispatcher {
             log,
             links,
             unwritten_bytes: AtomicUsize::new(0),
+            is_observing: AtomicBool::new(false),
             milestones: Mutex::default(),
             tree: RwLock::new(tree),
             waiting_writers: AtomicUsize::new(0),
@@ -356,6 +359,7 @@ impl Dispatcher {
             self.services.begin_service(now_ms);
         }
         let leads = self.links.is_some() && role == Role::Leading;
+        self.is_observing.store(role == Role::Observing, Ordering::Relaxed);
         if let Some(unavailable_ms) = self.services.health.service_changed(service == Service::Full, now_ms) {
             self.services.metrics.record(|recorder| {
                 recorder.observe(Summary::UnavailableTime, unavailable_ms as i64);

@@ -223,7 +223,8 @@ impl Logger {
         let services = &self.dispatcher.services;
         let status = services.status.get();
         // Observers get transactions when they are committed, and acknowledge none.
-        let ensemble = services.config.ensemble.as_ref().filter(|ensemble| status.is_serving() && !ensemble.is_observer);
+        let acknowledges = status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
+        let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
         let Some(ensemble) = ensemble else { return };
         ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {
