@@ -11,6 +11,7 @@ use super::reactor::{Drivers, ReactorHandle, ReactorTask};
 use super::recording::{ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder};
 use super::services::Services;
 use super::status::Status;
+use super::synced::Synced;
 use crate::metrics::{Counter, Summary, SummarySet};
 use crate::peers::Host;
 use crate::peers::links::Links;
@@ -43,6 +44,8 @@ pub struct Dispatcher {
     pub drivers: Drivers,
     /// Work for the log's thread. The credits of the connections bound it.
     pub log: Arc<Queue<LogWork>>,
+    /// What the log of a standalone server has made durable, until it is committed.
+    pub synced: Synced,
     /// The links of a member of an ensemble.
     pub links: Option<Arc<Links>>,
     /// Bytes of transactions that a member's log has not written yet.
@@ -142,6 +145,7 @@ impl Dispatcher {
             reactors,
             drivers,
             log,
+            synced: Synced::default(),
             links,
             unwritten_bytes: AtomicUsize::new(0),
             is_observing: AtomicBool::new(false),
@@ -258,6 +262,28 @@ impl Dispatcher {
         }
     }
 
+    /// Commits what the log of a standalone server has made durable, unless another thread has begun to. With `reports_applied` the core
+    /// first forgets the changes that the tree contains.
+    pub fn commit_synced(&self, now: Now, reports_applied: bool) {
+        let mut applied = reports_applied.then(|| self.tree().last_zxid());
+        // Lazy, so that the announcement is taken under the core's lock.
+        let inputs = std::iter::from_fn(|| match applied.take() {
+            Some(through) => Some(Input::Applied { through }),
+            None => self.synced.take().map(|through| Input::LogSynced { through }),
+        });
+        self.handle(now, inputs);
+    }
+
+    /// Returns when the tree of a standalone server contains all that its log has made durable.
+    pub fn apply_synced(&self) {
+        if self.links.is_none() {
+            let now = self.services.now();
+            self.commit_synced(now, false);
+            // Another thread may have committed it and not applied it yet.
+            self.apply(now);
+        }
+    }
+
     /// Locks the commits that wait to be applied.
     pub fn lock_commits(&self) -> MutexGuard<'_, Vec<Commit>> {
         unpoisoned(self.commits.lock())
@@ -333,13 +359,15 @@ impl Dispatcher {
 
     /// Takes back all queued transactions from this zxid on, for which the log has no room. The core's lock keeps out new ones
     /// meanwhile.
-    pub fn refuse_log(&self, from: Zxid, applied: Zxid) {
+    pub fn refuse_log(&self, from: Zxid) {
+        // The core checks later writes against the tree alone.
+        self.apply_synced();
         let now = self.services.now();
         {
             let mut core = self.core();
             self.log.take(&mut Vec::new());
             let tree = self.tree();
-            core.handle(now, &tree, Input::Applied { through: applied });
+            core.handle(now, &tree, Input::Applied { through: tree.last_zxid() });
             core.handle(now, &tree, Input::LogRefused { from });
         }
         self.handle(now, []);
@@ -466,5 +494,48 @@ pub fn prepare_tree(members: Option<(Sid, &Config)>, reconfig_enabled: bool, tre
     match reconfig_enabled {
         true => oxkeeper_ledger::show_members(me, members, tree, now.wall_ms),
         false => tree.show_config(&members.to_text(), Zxid(members.version.cast_signed()), now.wall_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::args::{self, Invocation};
+    use crate::metrics::Metrics;
+    use crate::runtime::reactor::Threads;
+    use crate::runtime::recovery::{Recovered, recover};
+    use oxkeeper_auth::{SchemeOptions, Schemes};
+    use oxkeeper_net::Wakeup;
+    use oxkeeper_net::mio::Poll;
+    use oxkeeper_replica::request::ConnId;
+    use std::path::Path;
+
+    /// Returns the dispatcher of a standalone server without threads.
+    fn standalone(directory: &Path) -> Arc<Dispatcher> {
+        let arguments = ["0".to_owned(), directory.display().to_string()];
+        let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!("a port and a directory start a server") };
+        let config = crate::config::load(&request).expect("valid").config;
+        let (metrics, now) = (Metrics::new(), clock::now());
+        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else { panic!("an empty directory opens") };
+        let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the usual ones"));
+        let (core, front) = (Core::standalone(config.core_options(), schemes.clone(), &tree, now), config.front_options(now));
+        let services = Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+        let reactor = ReactorHandle::new(0, Poll::new().expect("a poll"), &services, front, &Arc::default()).expect("a waker");
+        let log = Queue::new(usize::MAX, Wakeup::of_thread(std::thread::current()));
+        Dispatcher::new(services, vec![reactor], Drivers::new(1, Threads::Best), log, None, core, tree)
+    }
+
+    #[test]
+    fn a_full_disk_takes_back_nothing_that_waits_for_its_commit() {
+        let directory = std::env::temp_dir().join(format!("oxkeeper-dispatcher-{}", std::process::id()));
+        let dispatcher = standalone(&directory);
+        let open = |slot| Input::OpenSession { connection: ConnId { front: 0, slot, generation: 0 }, timeout_ms: 30_000 };
+        dispatcher.handle(clock::now(), (0..3).map(open));
+        dispatcher.synced.announce(Zxid(2));
+        dispatcher.refuse_log(Zxid(3));
+        assert_eq!(dispatcher.tree().session_count(), 2);
+        assert_eq!(dispatcher.core().in_flight(), 0);
+        assert_eq!(dispatcher.core().last_proposed(), Zxid(2));
+        std::fs::remove_dir_all(directory).expect("it was created");
     }
 }

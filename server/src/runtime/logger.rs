@@ -1,5 +1,5 @@
-//! The thread of the transaction log: it appends all waiting transactions, syncs once for all of them and applies what this
-//! commits. No other thread writes the log.
+//! The thread of the transaction log: it appends all waiting transactions, syncs once for all of them and has them committed.
+//! No other thread writes the log.
 
 use super::clock;
 use super::dispatcher::Dispatcher;
@@ -31,6 +31,11 @@ const LEAST_FREE_BYTES: u64 = 1 << 20;
 const LEAST_GAIN_BYTES: u64 = 64 << 10;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
+/// A batch with fewer bytes behind its first transaction is applied in less time than a reactor takes to wake.
+const LARGE_BATCH_BYTES: usize = 10 << 10;
+/// The core of a standalone server hears of applied transactions with each small batch that contains a multiple of this zxid. It keeps
+/// their changes until then, which costs less than a report of each.
+const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from writing theirs at the same time.
 struct SnapshotPace {
@@ -77,16 +82,6 @@ pub struct Replayed {
     pub has_diverged: bool,
 }
 
-/// What the tree of a server alone contains, and what its core does not know of that.
-#[derive(Default)]
-struct Applied {
-    through: Zxid,
-    unreported_txns: usize,
-}
-
-/// The core hears of so many applied transactions at once. It keeps their changes until then, which costs less than a report of each.
-const REPORTED_TXNS: usize = 16;
-
 /// Records how long each entry has waited since it was queued.
 fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], now_ms: u64) {
     let waited_ms = |entry: &LogEntry| now_ms.saturating_sub(entry.queued.mono_ms) as i64;
@@ -118,7 +113,6 @@ impl Logger {
         let mut pace = self.begin_pace();
         let mut work: Vec<LogWork> = Vec::new();
         let mut entries: Vec<LogEntry> = Vec::new();
-        let mut applied = Applied::default();
         let _ = self.ledger.log().hold_reserve();
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
@@ -139,12 +133,12 @@ impl Logger {
                     }
                     LogWork::Config(step) => self.store_config(&step),
                     LogWork::Step(step) => {
-                        self.write(&mut entries, &mut applied, &mut pace);
+                        self.write(&mut entries, &mut pace);
                         self.step(step);
                     }
                 }
             }
-            self.write(&mut entries, &mut applied, &mut pace);
+            self.write(&mut entries, &mut pace);
             // Once for the whole batch: until then the leader may not be read if this is much.
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -154,6 +148,8 @@ impl Logger {
                 let _ = self.zeros.try_send(work);
             }
         }
+        // The reactors have ended.
+        dispatcher.apply_synced();
         match self.ledger.close() {
             Ok(()) => info!("The transaction log is closed"),
             Err(failure) => die(&failure.reason),
@@ -170,13 +166,13 @@ impl Logger {
     }
 
     /// Appends these transactions, syncs once for all of them, and reports them as durable.
-    fn write(&mut self, entries: &mut Vec<LogEntry>, applied: &mut Applied, pace: &mut SnapshotPace) {
+    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotPace) {
         if entries.is_empty() || self.ledger.is_refusing() {
             return entries.clear();
         }
         let dispatcher = self.dispatcher.clone();
         let taken_us = clock::now_us();
-        if self.append(entries, applied.through) == Appended::No {
+        if self.append(entries) == Appended::No {
             return entries.clear();
         }
         let written_us = clock::now_us();
@@ -186,19 +182,25 @@ impl Logger {
         if dispatcher.links.is_some() {
             self.record_acknowledgement(entries, through, now);
             // On a member other threads apply, too, when a quorum has acknowledged.
-            applied.through = dispatcher.tree().last_zxid();
-        }
-        applied.unreported_txns += entries.len();
-        if dispatcher.links.is_some() || applied.unreported_txns >= REPORTED_TXNS {
-            applied.unreported_txns = 0;
-            dispatcher.handle(now, [Input::Applied { through: applied.through }, Input::LogSynced { through }]);
+            let applied = dispatcher.tree().last_zxid();
+            dispatcher.handle(now, [Input::Applied { through: applied }, Input::LogSynced { through }]);
         } else {
-            dispatcher.handle(now, [Input::LogSynced { through }]);
+            self.commit(entries, through, now);
         }
-        applied.through = through;
         pace.txns += entries.len() as u64;
         entries.clear();
         self.snapshot_if_due(pace);
+    }
+
+    /// Has a batch of a standalone server committed: a small one here, a large one by a reactor.
+    fn commit(&self, entries: &[LogEntry], through: Zxid, now: Now) {
+        let Dispatcher { synced, reactors, .. } = &*self.dispatcher;
+        synced.announce(through);
+        if entries.iter().skip(1).map(|entry| entry.payload.len()).sum::<usize>() < LARGE_BATCH_BYTES {
+            self.dispatcher.commit_synced(now, through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64);
+        } else {
+            reactors[synced.reactor()].wakeup.wake();
+        }
     }
 
     /// Records when these transactions were taken from the queue, written and durable.
@@ -232,7 +234,7 @@ impl Logger {
         }
     }
 
-    fn append(&mut self, entries: &[LogEntry], applied: Zxid) -> Appended {
+    fn append(&mut self, entries: &[LogEntry]) -> Appended {
         loop {
             match self.ledger.append(entries) {
                 Ok(()) => return Appended::Yes,
@@ -250,7 +252,7 @@ impl Logger {
                     // A standalone server refuses writes from here on, and continues to serve reads.
                     let free_bytes = self.free_bytes();
                     self.tell_health(Space::None);
-                    self.dispatcher.refuse_log(entries[0].zxid, applied);
+                    self.dispatcher.refuse_log(entries[0].zxid);
                     if self.wait_for_space(free_bytes) == Space::Free {
                         self.dispatcher.handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
                         self.tell_health(Space::Free);
@@ -351,6 +353,8 @@ impl Logger {
         if let Err(failure) = self.ledger.log().roll() {
             die(&failure.0);
         }
+        // A start from this snapshot then needs nothing of the old log.
+        self.dispatcher.apply_synced();
         if self.snapshots.begin(&self.dispatcher) == Begun::Busy {
             warn!("Too busy to snap, skipping");
             if is_due_by_size || pace.skipped_txns > URGENT_TXNS {

@@ -2,7 +2,7 @@
 //!
 //! In each turn it reads the connections that have bytes, lets its front answer the reads, passes all writes to the core at
 //! once, and sends the output of each connection with one call. While it sleeps, the thread that has applied a few
-//! writes may send their replies (`standing_in`).
+//! writes may send their replies (`standing_in`). On a standalone server it also commits large batches (`super::synced`).
 
 mod drivers;
 mod driving;
@@ -284,6 +284,9 @@ impl Reactor {
                 Token(slot) => self.on_event(now, front, slot as u32, event),
             }
         }
+        if self.dispatcher.synced.is_waiting() {
+            self.commit(now, front);
+        }
         let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
         if is_due || front.has_closed_slots() || (has_mail && self.has_inbox_items()) {
             self.drain(now, front);
@@ -346,6 +349,17 @@ impl Reactor {
         self.resume();
     }
 
+    /// Commits the durable batch, and sends the replies before more is read: clients then work while this thread does.
+    #[inline(never)]
+    fn commit(&mut self, now: Now, front: &mut Front) {
+        // What has been read goes to the log first, which is idle.
+        self.submit(now, front);
+        self.dispatcher.commit_synced(clock::later(now), true);
+        let now = clock::later(now);
+        self.drain(now, front);
+        self.send_outputs(now, front);
+    }
+
     /// Lists the connections that the front no longer pauses.
     fn resume(&mut self) {
         for slot in self.outputs.resumes.drain(..) {
@@ -373,6 +387,11 @@ impl Reactor {
             if !is_alive {
                 tree.release();
                 self.close(front, slot);
+            }
+            // A long turn must not delay the writes of all clients.
+            if self.dispatcher.synced.is_waiting() {
+                tree.release();
+                self.commit(now, front);
             }
         }
         drop(tree);
@@ -572,6 +591,7 @@ impl Reactor {
             }
         }
         if !front.submissions.is_empty() {
+            self.dispatcher.synced.note_reactor(self.index);
             self.dispatcher.handle(now, front.submissions.drain(..));
         }
     }
