@@ -106,7 +106,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
             match workload.work {
                 Work::Fill { znodes } => measure_fill(kind, settings, znodes),
                 Work::StartEmpty => measure_start(kind, settings, None),
-                Work::StartFull { .. } => measure_start(kind, settings, prepared.as_ref()),
+                Work::StartFull { znodes, .. } => measure_start(kind, settings, prepared.as_ref().map(|left| (left, znodes))),
                 Work::Hostile { sockets } => measure_hostile(kind, settings, sockets),
                 _ => unreachable!("runs on the standing servers"),
             }
@@ -355,10 +355,10 @@ fn prepare_directory(kind: &Kind, settings: &Settings, znodes: u64, transactions
     server.kill()
 }
 
-/// Measures the time from the start of the process until the first write is answered.
-fn measure_start(kind: &Kind, settings: &Settings, left: Option<&Scratch>) -> io::Result<Sample> {
+/// Measures the time from the start of the process until the first write is answered. `left` is a directory with so many znodes.
+fn measure_start(kind: &Kind, settings: &Settings, left: Option<(&Scratch, u64)>) -> io::Result<Sample> {
     let directory = Scratch::new(&settings.directory)?;
-    if let Some(left) = left {
+    if let Some((left, _)) = left {
         server::copy_tree(&left.path().join("data"), &directory.path().join("data"))?;
         // The copy's dirty pages are not the server's to write.
         std::process::Command::new("sync").status()?;
@@ -366,13 +366,16 @@ fn measure_start(kind: &Kind, settings: &Settings, left: Option<&Scratch>) -> io
     let mut server = Server::spawn(kind, directory, "")?;
     let mut session = server.first_session(Duration::from_secs(120))?;
     session.must(frame::create("/first", &DATA))?;
-    let took = server.begun.elapsed();
-    if left.is_some() {
+    let (took, cpu) = (server.begun.elapsed(), server.cpu());
+    let mut sample = vec![(Metric::Milliseconds, took.as_secs_f64() * 1e3)];
+    if let Some((_, znodes)) = left {
+        sample.push((Metric::ServerCpuUs, cpu.as_secs_f64() * 1e6 / znodes as f64));
         session.must(frame::read(op::EXISTS, &source::paths("/bench", NODES)[NODES - 1], false))?;
         session.must(frame::read(op::EXISTS, "/fill/p0999/n00999999", false))?;
     }
     let (memory, _) = server.memory();
-    Ok(vec![(Metric::Milliseconds, took.as_secs_f64() * 1e3), (Metric::Megabytes, memory as f64 / MEGABYTE)])
+    sample.push((Metric::Megabytes, memory as f64 / MEGABYTE));
+    Ok(sample)
 }
 
 fn measure_hostile(kind: &Kind, settings: &Settings, sockets: usize) -> io::Result<Sample> {
