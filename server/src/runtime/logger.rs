@@ -33,8 +33,8 @@ const LEAST_GAIN_BYTES: u64 = 64 << 10;
 const URGENT_TXNS: u64 = 150_000;
 /// A batch with fewer bytes behind its first transaction is applied in less time than a reactor takes to wake.
 const LARGE_BATCH_BYTES: usize = 10 << 10;
-/// The core of a standalone server hears of applied transactions with each small batch that contains a multiple of this zxid. It keeps
-/// their changes until then, which costs less than a report of each.
+/// Small batches tell the core of a standalone server once in so many transactions what is applied. It keeps their changes until then,
+/// which costs less than a report of each.
 const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from writing theirs at the same time.
@@ -199,7 +199,7 @@ impl Logger {
         if entries.iter().skip(1).map(|entry| entry.payload.len()).sum::<usize>() < LARGE_BATCH_BYTES {
             self.dispatcher.commit_synced(now, through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64);
         } else {
-            reactors[synced.reactor()].wakeup.wake();
+            reactors[synced.offer()].wakeup.wake();
         }
     }
 

@@ -284,7 +284,7 @@ impl Reactor {
                 Token(slot) => self.on_event(now, front, slot as u32, event),
             }
         }
-        if self.dispatcher.synced.is_waiting() {
+        if self.dispatcher.synced.claim() {
             self.commit(now, front);
         }
         let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
@@ -389,7 +389,7 @@ impl Reactor {
                 self.close(front, slot);
             }
             // A long turn must not delay the writes of all clients.
-            if self.dispatcher.synced.is_waiting() {
+            if self.dispatcher.synced.claim() {
                 tree.release();
                 self.commit(now, front);
             }

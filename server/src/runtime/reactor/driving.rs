@@ -68,7 +68,7 @@ impl<'a> Driven<'a> {
             *timeout = reactor.timeout(now.mono_ms);
             *due_ms = reactor.wakes_by_ms;
         }
-        let has_work = || !handle.tasks.is_empty() || handle.has_inbox_items() || dispatcher.synced.is_waiting() || is_over();
+        let has_work = || !handle.tasks.is_empty() || handle.has_inbox_items() || dispatcher.synced.is_offered() || is_over();
         *is_asleep = *timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
         now.mono_ms
     }
