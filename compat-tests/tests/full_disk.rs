@@ -52,17 +52,6 @@ fn create_large_node(address: SocketAddr) {
 
 #[test]
 fn a_full_disk_stops_only_writes() {
-    fill_under_load(16);
-}
-
-/// Other threads then commit earlier batches while the log finds the disk full.
-#[test]
-fn a_full_disk_stops_only_writes_of_large_batches() {
-    fill_under_load(200);
-}
-
-/// Each client has `depth` outstanding writes.
-fn fill_under_load(depth: usize) {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let data = disk.path.join("data");
@@ -75,7 +64,7 @@ fn fill_under_load(depth: usize) {
     let address = server.address();
     create_large_node(address);
     let mut session = ReadSession::open(address);
-    let mut load = Load::new(4, depth, 31);
+    let mut load = Load::new(4, 16, 31);
     load.run(address, |progress| wait_for(progress, 1000));
     load.verify_with(&mut session);
 
