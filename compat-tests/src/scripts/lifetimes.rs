@@ -229,6 +229,8 @@ fn ephemerals_of_ended_sessions(client: &mut Conversation) {
             }
             "silent" => {
                 client.expect_close(name);
+                // A Java learner may close the silent connection before its leader has ended the session.
+                client.wait_for_event(&watcher);
             }
             "polite" => {
                 client.ask(name, &request::bare(op::CLOSE_SESSION));
