@@ -215,6 +215,8 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         ("\n\nclientPort=70000", "", "zoo.cfg:5: clientPort=70000"),
         ("clientPort=-1", "", "clientPort=-1"),
         ("tickTime=0", "", "tickTime=0 is wrong; allowed: integer from 1"),
+        ("oxkeeper.leaderSilenceMs=299", "", "oxkeeper.leaderSilenceMs=299 is wrong; allowed: 0, or integer from 300"),
+        ("oxkeeper.reactors=0", "", "oxkeeper.reactors=0 is wrong; allowed: integer from 1 to 64"),
         ("tickTime=", "", "tickTime= is wrong"),
         ("standaloneEnabled=yes", "", "standaloneEnabled=yes is wrong; allowed: true, false"),
         ("electionAlg=1", "", "electionAlg=1 is wrong; allowed: 3"),
@@ -428,6 +430,7 @@ fn example(row: &OptionRow) -> &'static str {
     match row.kind {
         Kind::Int { .. } | Kind::JavaInt { .. } if row.kind.parse("64").is_some() => "64",
         Kind::Int { .. } | Kind::JavaInt { .. } => "3",
+        Kind::ZeroOrInt { .. } => "0",
         Kind::Real { .. } => "0.5",
         Kind::StrictBool | Kind::Bool => "true",
         Kind::YesNo => "yes",

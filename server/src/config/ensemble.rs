@@ -58,6 +58,8 @@ pub struct MemberOptions {
     pub leader_serves: bool,
     /// oxkeeper.keepClientsMs; `None`: as long as a follower may be out of touch with its leader.
     pub keep_clients_ms: Option<u64>,
+    /// oxkeeper.leaderSilenceMs; 0: as ZooKeeper.
+    pub leader_silence_ms: u64,
     /// localSessionsEnabled.
     pub local_sessions_enabled: bool,
     /// localSessionsUpgradingEnabled.

@@ -227,6 +227,8 @@ pub struct ClientOptions {
     pub connection_throttle: ConnectionThrottle,
     /// largeRequest*.
     pub large_requests: LargeRequests,
+    /// oxkeeper.reactors; `None`: one for each processor.
+    pub reactors: Option<usize>,
 }
 
 /// How transaction logs and snapshots are written, read and deleted. Each field is an option of [`table::rows`].

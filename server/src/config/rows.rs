@@ -54,7 +54,7 @@ pub(super) const LONG: Kind = java_int(i64::MIN, i64::MAX);
 
 pub(super) const OBSERVERS_SYNC: &str = "Observers always write a log and snapshots: after a restart they need only what they missed.";
 pub(super) const NO_DELAY: &str = "TCP_NODELAY is always on.";
-pub(super) const OWN_THREADS: &str = "Threads here are one reactor per core and one log thread.";
+pub(super) const OWN_THREADS: &str = "Threads here are the reactors (oxkeeper.reactors) and one log thread.";
 pub(super) const NO_NETTY: &str = "There is one network layer, and it is not Netty.";
 pub(super) const JVM_ONLY: &str = "There is no JVM here.";
 pub(super) const OWN_TICKETS: &str = "Tickets are got with the keytab when they are needed.";

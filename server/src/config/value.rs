@@ -12,6 +12,13 @@ pub enum Kind {
         /// Largest value allowed.
         max: i64,
     },
+    /// Decimal: 0, which turns something off, or from `min` to `max`.
+    ZeroOrInt {
+        /// Smallest value allowed, apart from 0.
+        min: i64,
+        /// Largest value allowed.
+        max: i64,
+    },
     /// `Integer.getInteger` or `Long.getLong`: decimal, hexadecimal with `0x` or `#`, or octal with `0`. For other texts Java uses the
     /// default.
     JavaInt {
@@ -54,7 +61,7 @@ pub enum Kind {
 /// The value of an option.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// From `Int` and `JavaInt`.
+    /// From `Int`, `ZeroOrInt` and `JavaInt`.
     Int(i64),
     /// From `Real`.
     Real(f64),
@@ -188,6 +195,7 @@ impl Kind {
     pub fn parse(self, text: &str) -> Option<Value> {
         match self {
             Kind::Int { min, max } => decimal(text).filter(|value| (min..=max).contains(value)).map(Value::Int),
+            Kind::ZeroOrInt { min, max } => decimal(text).filter(|value| *value == 0 || (min..=max).contains(value)).map(Value::Int),
             Kind::JavaInt { min, max } => decode(text).filter(|value| (min..=max).contains(value)).map(Value::Int),
             Kind::Real { min, max } => {
                 text.parse().ok().filter(|value: &f64| value.is_finite() && (min..=max).contains(value)).map(Value::Real)
@@ -231,6 +239,7 @@ impl Kind {
         match self {
             Kind::Int { min, max } if min == max => min.to_string(),
             Kind::Int { min, max } => format!("integer{}", range(min, max)),
+            Kind::ZeroOrInt { min, max } => format!("0, or integer{}", range(min, max)),
             Kind::JavaInt { min, max } => format!("integer, also 0x...{}", range(min, max)),
             Kind::Real { min, max } if min == f64::MIN && max == f64::MAX => "number".to_owned(),
             Kind::Real { min, max } => format!("number from {min} to {max}"),
@@ -253,7 +262,16 @@ impl Kind {
     /// would open the server.
     #[must_use]
     pub fn tail_is_comment(self) -> bool {
-        matches!(self, Kind::Int { .. } | Kind::JavaInt { .. } | Kind::Real { .. } | Kind::StrictBool | Kind::Bool | Kind::HoursOrDuration)
+        matches!(
+            self,
+            Kind::Int { .. }
+                | Kind::ZeroOrInt { .. }
+                | Kind::JavaInt { .. }
+                | Kind::Real { .. }
+                | Kind::StrictBool
+                | Kind::Bool
+                | Kind::HoursOrDuration
+        )
     }
 }
 
