@@ -27,7 +27,7 @@ fn zxids(server: &Server, prefix: &str) -> BTreeSet<u64> {
 #[test]
 fn a_burst_is_answered_without_further_requests() {
     const BURST: i32 = 40;
-    for reactors in ["1", "4", "4/2", "4/any"] {
+    for reactors in ["1", "4"] {
         let server = start(reactors, Options::usual());
         let mut connections: Vec<_> = (0..4).map(|_| connect(server.address(), None, 60_000).expect("a session").0).collect();
         let set = request::set_data("/", Some(&[7; 1000]), -1);

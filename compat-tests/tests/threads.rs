@@ -1,42 +1,83 @@
-//! The reactors of a server change their threads while clients work.
+//! The number of reactors, and what the server says when one of them takes no turns.
 
-use oxkeeper_compat_tests::load::Load;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use std::collections::BTreeSet;
-use std::fs;
-use std::thread;
-use std::time::Duration;
+use oxkeeper_compat_tests::ensemble::TIMEOUT;
+use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use std::io::{self, Write as _};
+use std::net::TcpStream;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, iter, thread};
 
-const REACTORS: &str = "4";
-const CHANGES: usize = 12;
-
-/// Returns how many threads have driven the reactors, one number for each change.
-fn numbers_of_threads(server: &Server) -> Vec<String> {
-    let log = fs::read_to_string(server.log_path()).expect("the server writes a log");
-    let number = |line: &str| Some(line.split_once(&format!(" threads drive {REACTORS} reactors"))?.0.rsplit(' ').next()?.to_owned());
-    log.lines().filter_map(number).collect()
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < TIMEOUT + Duration::from_secs(30), "never: {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
 }
 
 #[test]
-fn clients_notice_nothing_when_reactors_change_their_threads() {
-    let mut options = Options::usual();
-    options.environment.push(("OXKEEPER_REACTORS".to_owned(), format!("{REACTORS}/any")));
-    options.environment.push(("RUST_LOG".to_owned(), "info,oxkeeper_server::runtime::reactor=debug".to_owned()));
-    let mut server = Server::start(Subject::Oxkeeper, &options);
-    let mut load = Load::new(16, 8, 1);
-    load.run(server.address(), |_| {
-        while numbers_of_threads(&server).len() < CHANGES {
-            assert!(server_is_alive(&server), "{}", server.log_tail());
-            thread::sleep(Duration::from_millis(50));
-        }
-    });
-    assert!(load.acknowledged() > 0 && load.expired_sessions() == 0);
-    load.verify(server.address());
-    let numbers: BTreeSet<_> = numbers_of_threads(&server).into_iter().collect();
-    assert_eq!(numbers, ["1", "2", "3", "4"].map(String::from).into());
-    assert!(server.terminate().success());
+fn the_option_and_the_variable_set_the_number_of_reactors() {
+    for (option, variable, expected) in [(Some("3"), "", 3), (Some("3"), "5", 3), (None, "5", 5), (None, "4/2", 4), (None, "4/any", 4)] {
+        let mut options = option.into_iter().fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
+        options.environment.push(("OXKEEPER_REACTORS".to_owned(), variable.to_owned()));
+        let mut server = Server::start(Subject::Oxkeeper, &options);
+        assert!(server.terminate().success());
+        let log = fs::read_to_string(server.log_path()).expect("the server writes a log");
+        assert!(log.contains(&format!("with {expected} reactors")), "{option:?}, {variable:?}: {log}");
+    }
 }
 
-fn server_is_alive(server: &Server) -> bool {
-    fs::exists(format!("/proc/{}/stat", server.process_id())).expect("readable")
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the core nor the tree.
+#[test]
+fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
+    let (directory, admin) = (TemporaryDirectory::new(), free_port());
+    let options = Options::usual()
+        .line("admin.enableServer", "true")
+        .line("admin.serverAddress", "127.0.0.1")
+        .line("admin.serverPort", &admin.to_string());
+    let server = Server::prepare(Subject::Oxkeeper, &options, &directory.path);
+    let socket = directory.path.join("notify");
+    let manager = UnixDatagram::bind(&socket).expect("a socket");
+    manager.set_nonblocking(true).expect("a socket");
+    let signs_of_life = || {
+        let mut datagram = [0; 4096];
+        let is_sign = || manager.recv(&mut datagram).ok().map(|length| datagram[..length] == *b"WATCHDOG=1");
+        iter::from_fn(is_sign).filter(|is_sign| *is_sign).count()
+    };
+    let status = |path| http::get(admin, path).map_or(0, |answer| answer.status);
+    let is_found = || http::get(admin, "/api/health").expect("an answer").text().contains("reactor-stalled");
+    let mut command = server.command();
+    command.arg(server.configuration()).env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "200000").env("RUST_LOG", "info");
+    let mut running = Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program runs"));
+    wait_until("an idle server is alive", || signs_of_life() > 0 && status("/livez") == 200 && !is_found());
+
+    wait_until("health names the reactor", || {
+        for _ in 0..5 {
+            // Each word is a line in the log. The port's backlog is full in the end.
+            let _ = TcpStream::connect_timeout(&server.address(), Duration::from_millis(20)).and_then(|mut to| to.write_all(b"ruok"));
+        }
+        signs_of_life();
+        is_found()
+    });
+    signs_of_life();
+    wait_until("/livez fails", || status("/livez") == 503);
+    assert_eq!((signs_of_life(), status("/readyz")), (0, 503));
+
+    let mut log = running.0.stderr.take().expect("piped");
+    let reader = thread::spawn(move || io::copy(&mut log, &mut io::sink()));
+    wait_until("the server recovers", || signs_of_life() > 0 && status("/livez") == 200 && status("/readyz") == 200 && !is_found());
+    drop(running);
+    reader.join().expect("no panic").expect("readable");
 }

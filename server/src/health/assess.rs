@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal. Two ticks if that is longer.
 const PATIENCE_MS: u64 = 3_000;
-/// An election, or a sync of the log, that takes longer is critical.
+/// An election, a sync of the log, or a turn of a reactor that takes longer is critical.
 const LONG_MS: u64 = 10_000;
 /// A synchronisation that takes longer is worth a look.
 const LONG_CATCH_UP_MS: u64 = 60_000;
@@ -71,6 +71,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     };
     let mut drafts: Vec<Draft> = service(facts, &members).into_iter().collect();
     let has_quorum = drafts.iter().all(|draft| draft.kind != Kind::NoQuorum);
+    drafts.extend(reactors(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
     drafts.extend(facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)));
@@ -255,6 +256,14 @@ fn servers(sids: &[Sid]) -> String {
     }
 }
 
+fn reactors(facts: &Facts) -> Option<Draft> {
+    let turn_ms = Some(facts.longest_turn_ms).filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
+    let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
+    let remedy = "see whether the server's log can be written; kill -3 shows what the threads wait for; restart the server if it lasts";
+    let draft = Draft::new(Kind::ReactorStalled, severity, "a reactor takes no turns, so its clients get no answers", remedy);
+    Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
+}
+
 fn disk(facts: &Facts) -> Vec<Draft> {
     let mut drafts = Vec::new();
     if let Some(since_ms) = facts.disk_full_since_ms {
@@ -368,6 +377,7 @@ mod tests {
             tick_ms: 500,
             service: ServiceFacts { is_serving: true, since_ms: LONG_AGO_MS, ..ServiceFacts::default() },
             ensemble: None,
+            longest_turn_ms: 0,
             disk_full_since_ms: None,
             syncs: SyncFacts { threshold_ms: 1000, ..SyncFacts::default() },
             clock: ClockFacts::default(),
@@ -433,9 +443,12 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_is_judged_by_disk_clock_and_certificates() {
+    fn a_server_alone_is_judged_by_reactors_disk_clock_and_certificates() {
         let certificate = |days: i64| Certificate { purpose: "the port for clients".to_owned(), ends_ms: NOW.wall_ms + days * DAY_MS + 1 };
-        let cases: [(Facts, Option<(Kind, Severity)>); 13] = [
+        let cases: [(Facts, Option<(Kind, Severity)>); 16] = [
+            (Facts { longest_turn_ms: 3_000, ..alone() }, None),
+            (Facts { longest_turn_ms: 3_001, ..alone() }, Some((Kind::ReactorStalled, Severity::Warning))),
+            (Facts { longest_turn_ms: 10_001, ..alone() }, Some((Kind::ReactorStalled, Severity::Critical))),
             (Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() }, Some((Kind::DiskFull, Severity::Critical))),
             (
                 Facts { syncs: SyncFacts { running_since_ms: Some(seconds_ago(2)), ..alone().syncs }, ..alone() },

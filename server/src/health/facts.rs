@@ -16,6 +16,8 @@ pub struct Facts {
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.
     pub ensemble: Option<EnsembleFacts>,
+    /// How long the reactor that is furthest behind has been in its present turn.
+    pub longest_turn_ms: u64,
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
     /// Slow syncs of the log.

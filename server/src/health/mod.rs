@@ -40,6 +40,7 @@ kinds! {
     Stopping        "stopping"       "The server is being stopped.";
     Starting        "starting"       "The server reads its files.";
     DiskFull        "disk-full"      "There is no room for the transaction log.";
+    ReactorStalled  "reactor-stalled" "A thread that serves clients takes no turns.";
     NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
     Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
@@ -204,6 +205,11 @@ impl Health {
     /// Whether a load balancer should send clients here.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.serving != Serving::None && self.finding(Kind::DiskFull).is_none()
+        self.serving != Serving::None && self.finding(Kind::DiskFull).is_none() && !self.is_stalled()
+    }
+
+    /// Whether a reactor has left its clients without answers for long.
+    fn is_stalled(&self) -> bool {
+        self.finding(Kind::ReactorStalled).is_some_and(|finding| finding.severity == Severity::Critical)
     }
 }

@@ -92,6 +92,7 @@ impl Health {
         match self.serving {
             Serving::None => "not serving requests".to_owned(),
             _ if self.finding(Kind::DiskFull).is_some() => "the disk is full: reads only".to_owned(),
+            _ if self.is_stalled() => "a reactor takes no turns".to_owned(),
             Serving::Reads | Serving::All => format!("ok, {}", self.role.word()),
         }
     }

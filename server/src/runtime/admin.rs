@@ -294,7 +294,7 @@ impl Handler for AdminServer {
         }
         let attached = self.attached();
         match path {
-            "/livez" => Response::text(200, PLAIN, "ok\n"),
+            "/livez" => liveness(attached.as_deref()),
             "/readyz" => probe(&health_of(attached.as_deref()), false),
             "/quorumz" => probe(&health_of(attached.as_deref()), true),
             "/api/health" => json(200, health_of(attached.as_deref()).json()),
@@ -307,6 +307,8 @@ impl Handler for AdminServer {
     }
 }
 
+/// A longer turn of a reactor fails `/livez`. The watchdog of the systemd unit waits as long.
+const LONGEST_TURN_MS: u64 = 30_000;
 const PLAIN: &str = "text/plain;charset=utf-8";
 
 fn json(status: u16, text: String) -> Response {
@@ -325,6 +327,14 @@ fn health_of(attached: Option<&Attached>) -> Health {
     match attached {
         Some(attached) => attached.services.health.check(&attached.dispatcher),
         None => Health::starting(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64),
+    }
+}
+
+/// Answers `/livez`, whether a restart is needless. It takes no lock, so it answers while the core is stuck, too.
+fn liveness(attached: Option<&Attached>) -> Response {
+    match attached.map_or(0, |attached| super::health::longest_turn_ms(&attached.dispatcher)) {
+        ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
+        turn_ms => Response::text(503, PLAIN, format!("a reactor has taken no turn for {} s\n", turn_ms / 1000)),
     }
 }
 

@@ -7,7 +7,7 @@ use super::clock;
 use super::effects::{AfterUnlock, CoreEffects, LogWork};
 use super::ensemble_metrics::{AckClock, CommitRound};
 use super::locks::{TreeGuard, assert_without_tree, unpoisoned};
-use super::reactor::{Drivers, ReactorHandle, ReactorTask};
+use super::reactor::{ReactorHandle, ReactorTask};
 use super::recording::{ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder};
 use super::services::Services;
 use super::status::Status;
@@ -41,7 +41,6 @@ const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
 pub struct Dispatcher {
     pub services: Arc<Services>,
     pub reactors: Vec<ReactorHandle>,
-    pub drivers: Drivers,
     /// Work for the log's thread. The credits of the connections bound it.
     pub log: Arc<Queue<LogWork>>,
     /// What the log of a standalone server has made durable, until it is committed.
@@ -128,7 +127,6 @@ impl Dispatcher {
     pub fn new(
         services: Arc<Services>,
         reactors: Vec<ReactorHandle>,
-        drivers: Drivers,
         log: Arc<Queue<LogWork>>,
         links: Option<Arc<Links>>,
         core: Core,
@@ -143,7 +141,6 @@ impl Dispatcher {
             services,
             fronts: reactors.iter().map(|reactor| reactor.shared.clone()).collect(),
             reactors,
-            drivers,
             log,
             synced: Synced::default(),
             links,
@@ -502,7 +499,6 @@ mod tests {
     use super::*;
     use crate::config::args::{self, Invocation};
     use crate::metrics::Metrics;
-    use crate::runtime::reactor::Threads;
     use crate::runtime::recovery::{Recovered, recover};
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_net::Wakeup;
@@ -522,7 +518,7 @@ mod tests {
         let services = Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
         let reactor = ReactorHandle::new(0, Poll::new().expect("a poll"), &services, front, &Arc::default()).expect("a waker");
         let log = Queue::new(usize::MAX, Wakeup::of_thread(std::thread::current()));
-        Dispatcher::new(services, vec![reactor], Drivers::new(1, Threads::Best), log, None, core, tree)
+        Dispatcher::new(services, vec![reactor], log, None, core, tree)
     }
 
     #[test]

@@ -2,8 +2,9 @@
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
-use super::notify;
+use super::reactor::ReactorHandle;
 use super::status::Status;
+use super::{clock, notify};
 use crate::health::{
     Certificate, ClockFacts, Contact, EnsembleFacts, Facts, Finding, Health, Kind, Past, ServiceFacts, Severity, SyncFacts, assess,
     shown_time,
@@ -115,6 +116,7 @@ impl HealthMonitor {
                 terms_ms,
             },
             ensemble,
+            longest_turn_ms: longest_turn_ms(dispatcher),
             disk_full_since_ms: noted(&self.disk_full_since_ms),
             syncs: SyncFacts { threshold_ms, running_since_ms: noted(&self.sync_began_ms), ..*unpoisoned(self.syncs.lock()) },
             clock: unpoisoned(self.clock.lock()).facts(now),
@@ -212,6 +214,12 @@ impl ClockLog {
         }
         ClockFacts { jump: self.jump, ahead_ms: self.present_ms.into_iter().chain(self.before_ms).min() }
     }
+}
+
+/// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait for events. Takes no lock.
+pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
+    let now_ms = clock::now_ms();
+    dispatcher.reactors.iter().filter_map(ReactorHandle::turn_began_ms).min().map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
 }
 
 fn noted(at_ms: &AtomicU64) -> Option<u64> {

@@ -4,12 +4,10 @@
 //! once, and sends the output of each connection with one call. While it sleeps, the thread that has applied a few
 //! writes may send their replies (`standing_in`). On a standalone server it also commits large batches (`super::synced`).
 
-mod drivers;
 mod driving;
 mod leaving;
 mod standing_in;
 
-pub use drivers::{Drivers, ReactorsOfTest, Threads};
 pub use driving::drive;
 
 use super::client_port::{ClientPort, Next};
@@ -25,7 +23,6 @@ use super::words::Question;
 use crate::four_letter::{Command, JavaAddress};
 use crate::metrics::{Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet};
 use crate::tls::{FirstBytes, first_bytes};
-use driving::Seat;
 use log::{debug, info, warn};
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
@@ -40,7 +37,7 @@ use std::io::{self, Read};
 use std::mem::take;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -114,8 +111,10 @@ pub struct ReactorHandle {
     pub front: Mutex<Front>,
     pub wakeup: Arc<Wakeup>,
     pub tasks: Arc<Queue<ReactorTask>>,
-    /// Locked by the thread that drives the reactor.
-    seat: Mutex<Seat>,
+    /// Locked by the reactor's thread for as long as it runs.
+    poll: Mutex<Poll>,
+    /// 0 between two turns.
+    turn_began_ms: AtomicU64,
     /// `None` before the start and after the end. Locked in each turn; other threads only try to lock it.
     reactor: Mutex<Option<Reactor>>,
     /// Locked before anything is sent.
@@ -131,8 +130,16 @@ impl ReactorHandle {
         let mut front = Front::new(index as u16, shared.clone(), services.schemes.clone(), options, in_flight.clone());
         front.audit = services.audit.is_some().then(Default::default);
         let tasks = Queue::new(MOST_TASKS, wakeup.clone());
-        let seat = Mutex::new(Seat::new(poll));
-        Ok(Self { shared, front: Mutex::new(front), wakeup, tasks, seat, reactor: Mutex::default(), departing: Mutex::default() })
+        Ok(Self {
+            shared,
+            front: Mutex::new(front),
+            wakeup,
+            tasks,
+            poll: Mutex::new(poll),
+            turn_began_ms: AtomicU64::new(0),
+            reactor: Mutex::default(),
+            departing: Mutex::default(),
+        })
     }
 
     fn has_inbox_items(&self) -> bool {
@@ -221,13 +228,13 @@ enum Beginning {
 }
 
 impl Reactor {
-    /// Makes a reactor ready to be driven.
+    /// Makes a reactor ready for its thread.
     ///
     /// # Errors
     /// There is no descriptor left for its poll.
     pub fn open(dispatcher: &Arc<Dispatcher>, index: usize, mut ports: Ports, helpers: Helpers) -> io::Result<()> {
         let handle = &dispatcher.reactors[index];
-        let registry = unpoisoned(handle.seat.lock()).poll.registry().try_clone()?;
+        let registry = unpoisoned(handle.poll.lock()).registry().try_clone()?;
         for (port, token) in [(&mut ports.plain, LISTEN), (&mut ports.secure, LISTEN_SECURE)] {
             port.iter_mut().for_each(|port| port.register(&registry, token));
         }

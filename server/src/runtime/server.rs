@@ -11,7 +11,7 @@ use super::logger::{Logger, Replayed, prepare_space};
 use super::maintenance::Maintenance;
 use super::metrics_server::MetricsServer;
 use super::notify::{self, Notifier};
-use super::reactor::{self, Drivers, Helpers, Ports, Reactor, ReactorHandle, ReactorsOfTest, Threads};
+use super::reactor::{self, Helpers, Ports, Reactor, ReactorHandle};
 use super::recovery::{self, Recovered};
 use super::restore::{self, RestoreRequest};
 use super::services::Services;
@@ -211,7 +211,7 @@ impl Opened {
         let Self { begun, now, signals, services, listeners, core, tree, ledger, snapshot_zxid, replayed } = self;
         let ready = listeners.ready_message(services.config.ensemble.is_some());
         let is_snapshot_old = snapshot_zxid != Some(tree.last_zxid());
-        let (reactors, drivers) = open_reactors(&services, now)?;
+        let reactors = open_reactors(&services, now)?;
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
         let (to_log, logger) = mpsc::sync_channel::<Logger>(1);
@@ -223,7 +223,7 @@ impl Opened {
         };
         let links = sockets.as_ref().map(|sockets| sockets.links().clone());
         let log = Queue::new(usize::MAX, log_wakeup.clone());
-        let dispatcher = Dispatcher::new(services.clone(), reactors, drivers, log, links, core, tree);
+        let dispatcher = Dispatcher::new(services.clone(), reactors, log, links, core, tree);
         thread_dump::watch(&dispatcher);
         let snapshots = start_helpers(&mut threads, &dispatcher)?;
         let (zeros, zero_work) = mpsc::sync_channel(1);
@@ -349,14 +349,16 @@ fn open_peer(config: &mut ServerConfig, store: &Store, tree: &Tree, replayed: Re
     Ok(Some(Peer::member(config.peer_options(&ensemble, seed), ensemble.config, durable, now.mono_ms)))
 }
 
-fn open_reactors(services: &Services, now: Now) -> Result<(Vec<ReactorHandle>, Drivers), Failure> {
-    let set = std::env::var("OXKEEPER_REACTORS").ok().and_then(|text| ReactorsOfTest::parse(&text));
-    let count = set.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), |set| set.reactors).min(MOST_REACTORS);
+fn open_reactors(services: &Services, now: Now) -> Result<Vec<ReactorHandle>, Failure> {
+    // Tests set this variable; whatever follows a slash is ignored.
+    let of_test = || std::env::var("OXKEEPER_REACTORS").ok()?.split('/').next()?.parse().ok().filter(|count| *count > 0);
+    // The standard library heeds both the affinity mask and the quota of the cgroup.
+    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
+    let count = services.config.clients.reactors.or_else(of_test).unwrap_or_else(processors).min(MOST_REACTORS);
     let options = FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
     let in_flight = Arc::default();
     let open = |index| ReactorHandle::new(index, Poll::new()?, services, options.clone(), &in_flight);
-    let reactors = (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))?;
-    Ok((reactors, Drivers::new(count, set.map_or(Threads::Best, |set| set.threads))))
+    (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))
 }
 
 /// Starts the threads that write snapshots, record milestones and move memory into huge pages.
@@ -421,7 +423,7 @@ fn start_peers(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>, sockets:
     threads.spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms)).map(drop)
 }
 
-/// Tells the service manager that the server is ready, and from then on that its locks can be had.
+/// Tells the service manager that the server is ready, and from then on that its locks can be had and its reactors take turns.
 fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     // While a snapshot is restored there is no dispatcher, and the process counts as alive.
     let guarded = Arc::downgrade(dispatcher);
@@ -429,6 +431,7 @@ fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
         if let Some(dispatcher) = guarded.upgrade() {
             drop(dispatcher.core());
             drop(dispatcher.tree());
+            dispatcher.reactors.iter().for_each(ReactorHandle::wait_for_end_of_turn);
         }
     });
     dispatcher.services.is_announced.store(true, Ordering::SeqCst);
