@@ -3,6 +3,13 @@
 use crate::address;
 use core::net::IpAddr;
 
+/// Bound on the identities of a connection for `addauth`. Each forwarded write carries all of them, and a leader takes 10,000.
+pub const MOST_IDENTITIES: usize = 8192;
+/// Bound on the sum of their lengths.
+pub const MOST_IDENTITY_BYTES: usize = 1 << 20;
+/// Bound on the length of one of them.
+pub const LONGEST_IDENTITY_BYTES: usize = 64 << 10;
+
 /// An identity that a connection has proven. It keeps all of them until its end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
@@ -27,23 +34,43 @@ impl Identity {
     pub fn super_user() -> Self {
         Self::new("super", "")
     }
+
+    /// Returns the bytes that it takes in a packet: scheme and id, each with its length.
+    pub fn length(&self) -> usize {
+        8 + self.scheme.len() + self.id.len()
+    }
+}
+
+/// Returns whether a connection stays within its limits with this identity.
+pub(crate) fn has_room(ids: &[Identity], identity: &Identity) -> bool {
+    let bytes = ids.iter().chain([identity]).map(Identity::length).sum::<usize>();
+    let fits = ids.len() < MOST_IDENTITIES && identity.length() <= LONGEST_IDENTITY_BYTES && bytes <= MOST_IDENTITY_BYTES;
+    fits || ids.contains(identity)
 }
 
 /// Adds an identity, unless it is there already.
 ///
-/// The order is that of Java's concurrent hash set, since clients see it in `whoAmI` and in ACLs with `auth`.
+/// The order is that of Java's concurrent hash set, since clients see it in `whoAmI` and in ACLs with `auth`. `ids` must be in that order.
 pub fn add_identity(ids: &mut Vec<Identity>, identity: Identity) {
     if ids.contains(&identity) {
         return;
     }
-    ids.push(identity);
-    // Java's table starts with 16 bins, and doubles when it is three quarters full.
-    let mut bins = 16_usize;
-    while ids.len() >= bins / 4 * 3 {
+    let bins = bins_for(ids.len() + 1);
+    if bins != bins_for(ids.len()) {
+        // The sort is stable, and keeps identities of the same bin in order.
+        ids.sort_by_cached_key(|known| bin(known, bins));
+    }
+    let own = bin(&identity, bins);
+    ids.insert(ids.partition_point(|known| bin(known, bins) <= own), identity);
+}
+
+/// Returns the size of Java's table, which starts with 16 bins and doubles when it is three quarters full.
+fn bins_for(count: usize) -> usize {
+    let mut bins = 16;
+    while count >= bins / 4 * 3 {
         bins *= 2;
     }
-    // The sort is stable, and keeps identities of the same bin in order.
-    ids.sort_by_key(|identity| bin(identity, bins));
+    bins
 }
 
 /// Returns the user name that `whoAmI` shows: the part of a digest before the colon, nothing for `super`, and otherwise the id.

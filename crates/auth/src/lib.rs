@@ -9,11 +9,13 @@ mod address;
 mod digest;
 mod identity;
 mod mechanism;
+mod permissions;
 mod schemes;
 mod session;
 
 pub use digest::{DigestAlgorithm, UnknownAlgorithm};
-pub use identity::{Identity, add_identity, user_name};
+pub use identity::{Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, add_identity, user_name};
 pub use mechanism::{Logins, Mechanism, MechanismStep};
+pub use permissions::Permissions;
 pub use schemes::{AuthOutcome, Ensemble, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, Schemes};
 pub use session::SessionSecret;

@@ -1,12 +1,15 @@
 //! The authentication schemes of a server: they authenticate clients, validate ACLs and evaluate them.
 
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
+use crate::identity::has_room;
+use crate::permissions::{FEW, Index};
 use crate::{Identity, Logins, SessionSecret, add_identity, address};
 use core::fmt;
 use core::net::IpAddr;
 use oxkeeper_proto::acl::{AclEntry, AclList};
 use oxkeeper_proto::records::Acl;
 use oxkeeper_proto::{ErrorCode, SessionId, java_string, perms};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Options of the schemes.
@@ -30,6 +33,8 @@ pub struct SchemeOptions {
     pub enforced: Option<Vec<Box<str>>>,
     /// Makes passwords of sessions that nobody can compute. All members must have the same.
     pub session_secret: Option<SessionSecret>,
+    /// Length of the longest transaction, which bounds an ACL.
+    pub max_length_bytes: usize,
 }
 
 /// A scheme whose identities a client proves elsewhere: `sasl` in an exchange of tokens, `x509` in a TLS handshake.
@@ -62,6 +67,7 @@ impl Default for SchemeOptions {
             sasl: None,
             enforced: None,
             session_secret: None,
+            max_length_bytes: 2 << 20,
         }
     }
 }
@@ -123,6 +129,8 @@ pub enum AuthOutcome {
     Failed,
     /// The scheme is unknown. Reply as for `Failed`.
     UnknownScheme,
+    /// The connection would exceed a limit on its identities. Reply as for `Failed`.
+    TooMany,
     /// The client looks for another ensemble. Close the connection without a reply, so that it tries another server.
     Close,
 }
@@ -139,6 +147,7 @@ pub struct Schemes {
     sasl: Option<Sasl>,
     enforced: Option<Vec<Box<str>>>,
     session_secret: Option<SessionSecret>,
+    max_length_bytes: usize,
 }
 
 impl Schemes {
@@ -157,12 +166,18 @@ impl Schemes {
             sasl: options.sasl.clone(),
             enforced: options.enforced.clone(),
             session_secret: options.session_secret.clone(),
+            max_length_bytes: options.max_length_bytes,
         })
     }
 
     /// Returns the password with which a client resumes a session.
     pub fn session_password(&self, session: SessionId) -> [u8; 16] {
         self.session_secret.as_ref().map_or_else(|| session.password(), |secret| secret.password(session))
+    }
+
+    /// Returns the length of the longest transaction.
+    pub fn max_length_bytes(&self) -> usize {
+        self.max_length_bytes
     }
 
     /// Returns how clients authenticate by SASL, if they can.
@@ -196,11 +211,14 @@ impl Schemes {
             "digest" => {
                 let Some(algorithm) = self.digest else { return AuthOutcome::UnknownScheme };
                 let Some(data) = data else { return AuthOutcome::Failed };
-                let id = algorithm.id_of(data);
-                if self.super_digest.as_deref().is_some_and(|wanted| digest::same_secret(wanted, &id)) {
+                let identity = Identity::new("digest", &algorithm.id_of(data));
+                if !has_room(ids, &identity) {
+                    return AuthOutcome::TooMany;
+                }
+                if self.super_digest.as_deref().is_some_and(|wanted| digest::same_secret(wanted, &identity.id)) {
                     add_identity(ids, Identity::super_user());
                 }
-                add_identity(ids, Identity::new("digest", &id));
+                add_identity(ids, identity);
                 AuthOutcome::Ok
             }
             "ensemble" => {
@@ -216,7 +234,8 @@ impl Schemes {
     ///
     /// # Errors
     /// `INVALID_ACL` if the ACL is null or empty, a scheme is unknown, an id is invalid, or `auth` has nothing to stand for.
-    /// `MARSHALLING_ERROR` for a null id, which raises an exception in Java.
+    /// `MARSHALLING_ERROR` for a null id, which raises an exception in Java. `BAD_ARGUMENTS` if the result would not fit into a
+    /// transaction, which is found before it is built.
     pub fn fix_acl(&self, acl: Option<&[Acl<'_>]>, ids: &[Identity]) -> Result<AclList, ErrorCode> {
         let acl = acl.unwrap_or_default();
         // Nearly all clients send this one, which is valid.
@@ -224,25 +243,27 @@ impl Schemes {
         if oxkeeper_proto::acl::is_same(&open, acl) {
             return Ok(open);
         }
-        let mut kept: Vec<&Acl<'_>> = Vec::with_capacity(acl.len());
+        let (mut kept, mut seen) = (Vec::with_capacity(acl.len()), BTreeSet::new());
         for entry in acl {
-            if !is_repeated(entry, &kept)? {
+            if acl.len() == 1 || is_new(entry, &mut seen)? {
                 kept.push(entry);
             }
         }
         if kept.is_empty() {
             return Err(ErrorCode::INVALID_ACL);
         }
-        let mut fixed = Vec::with_capacity(kept.len());
-        for entry in kept {
+        let is_auth = |entry: &Acl<'_>| entry.id.scheme.as_deref() == Some("auth");
+        let ids = if acl.iter().any(is_auth) { ids } else { &[] };
+        let proven: Vec<&Identity> = ids.iter().filter(|identity| self.is_proof(&identity.scheme)).collect();
+        let proven_bytes: usize = proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
+        let mut bytes = 0_usize;
+        for entry in &kept {
             let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::INVALID_ACL)?;
             if scheme == "auth" {
-                let proven = ids.iter().filter(|identity| self.is_proof(&identity.scheme));
-                let before = fixed.len();
-                fixed.extend(proven.map(|i| AclEntry { perms: entry.perms, scheme: i.scheme.clone(), id: i.id.clone() }));
-                if fixed.len() == before {
+                if proven.is_empty() {
                     return Err(ErrorCode::INVALID_ACL);
                 }
+                bytes = bytes.saturating_add(proven_bytes);
                 continue;
             }
             // As in Java, an unknown scheme is an error before a null id.
@@ -264,7 +285,19 @@ impl Schemes {
             if !is_valid {
                 return Err(ErrorCode::INVALID_ACL);
             }
-            fixed.push(AclEntry { perms: entry.perms, scheme: scheme.into(), id: id.into() });
+            bytes = bytes.saturating_add(3 * size_of::<i32>() + scheme.len() + id.len());
+        }
+        if bytes > self.max_length_bytes {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let mut fixed = Vec::with_capacity(kept.len());
+        for entry in kept {
+            let (perms, scheme, id) = key(entry);
+            if is_auth(entry) {
+                fixed.extend(proven.iter().map(|identity| AclEntry { perms, scheme: identity.scheme.clone(), id: identity.id.clone() }));
+            } else {
+                fixed.push(AclEntry { perms, scheme: scheme.unwrap_or_default().into(), id: id.unwrap_or_default().into() });
+            }
         }
         Ok(fixed.into())
     }
@@ -278,10 +311,18 @@ impl Schemes {
         is_open || self.permits_slowly(acl, perm, ids)
     }
 
+    pub(crate) fn checks_nothing(&self, acl: &[AclEntry]) -> bool {
+        self.skip_acl || acl.is_empty()
+    }
+
     fn permits_slowly(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
-        self.skip_acl
-            || acl.is_empty()
-            || ids.iter().any(|identity| &*identity.scheme == "super")
+        if self.checks_nothing(acl) {
+            return true;
+        }
+        if acl.len().min(ids.len()) > FEW {
+            return Index::new(ids).permits(self, acl, perm, ids);
+        }
+        ids.iter().any(|identity| &*identity.scheme == "super")
             || acl
                 .iter()
                 .filter(|entry| entry.perms & perm != 0)
@@ -305,7 +346,7 @@ impl Schemes {
         (scheme == "digest" && self.digest.is_some()) || self.proven(scheme).is_some()
     }
 
-    fn matches(&self, identity: &Identity, entry: &AclEntry) -> bool {
+    pub(crate) fn matches(&self, identity: &Identity, entry: &AclEntry) -> bool {
         identity.scheme == entry.scheme
             && match &*entry.scheme {
                 "ip" => address::matches(&identity.id, &entry.id),
@@ -316,22 +357,25 @@ impl Schemes {
 }
 
 #[inline]
-fn is_anyone(entry: &AclEntry) -> bool {
+pub(crate) fn is_anyone(entry: &AclEntry) -> bool {
     &*entry.scheme == "world" && &*entry.id == "anyone"
 }
 
-/// Returns whether an equal entry is in the list. Java compares field by field, and raises an exception at a null field of the
-/// new entry.
-fn is_repeated(entry: &Acl<'_>, kept: &[&Acl<'_>]) -> Result<bool, ErrorCode> {
-    for other in kept.iter().filter(|other| other.perms == entry.perms) {
-        let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-        if other.id.scheme.as_deref() != Some(scheme) {
-            continue;
-        }
-        let id = entry.id.id.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-        if other.id.id.as_deref() == Some(id) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+/// Permissions, scheme and id of an entry.
+type Key<'a> = (i32, Option<&'a str>, Option<&'a str>);
+
+fn key<'a>(entry: &'a Acl<'_>) -> Key<'a> {
+    (entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())
+}
+
+/// Adds an entry to the set, and returns whether it was missing. Java compares it with the earlier ones field by field, and raises an
+/// exception if it gets as far as a null field of the new entry.
+fn is_new<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Key<'a>>) -> Result<bool, ErrorCode> {
+    let key = key(entry);
+    let raises = match key {
+        (perms, None, _) => seen.range((perms, None, None)..).next().is_some_and(|other| other.0 == perms),
+        (perms, scheme, None) => seen.range(key..).next().is_some_and(|other| (other.0, other.1) == (perms, scheme)),
+        _ => false,
+    };
+    if raises { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(seen.insert(key)) }
 }

@@ -1,10 +1,13 @@
 //! Auth packets, the superuser and the options of the schemes.
 
-use oxkeeper_auth::{AuthOutcome, Ensemble, Identity, NameCheck, NameObserver, SchemeOptions, Schemes, user_name};
+use oxkeeper_auth::{
+    AuthOutcome, Ensemble, Identity, MOST_IDENTITIES, NameCheck, NameObserver, Permissions, ProvenScheme, SchemeOptions, Schemes, user_name,
+};
 use oxkeeper_proto::acl::{self, AclEntry, AclList};
 use oxkeeper_proto::records::{Acl, Id};
 use oxkeeper_proto::{ErrorCode, perms};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 fn peer() -> IpAddr {
@@ -156,4 +159,76 @@ fn identities_have_the_order_of_a_java_server() {
     schemes.authenticate("digest", Some(b"super:admin"), peer(), &mut ids);
     let shown: Vec<_> = ids.iter().map(|identity| (&*identity.scheme, user_name(identity))).collect();
     assert_eq!(shown, [("digest", "super"), ("super", ""), ("ip", "127.0.0.1")]);
+}
+
+#[test]
+fn the_identities_of_a_connection_are_limited() {
+    let schemes = with(|_| ());
+    for (user_bytes, accepted) in [(5, MOST_IDENTITIES - 1), (60_000, 17), (70_000, 0)] {
+        let mut ids = vec![Identity::ip(peer())];
+        let mut add = |number: usize| {
+            let login = format!("{number:05}{}:p", "u".repeat(user_bytes - 5));
+            schemes.authenticate("digest", Some(login.as_bytes()), peer(), &mut ids)
+        };
+        assert!((0..accepted).all(|number| add(number) == AuthOutcome::Ok));
+        assert_eq!(add(accepted), AuthOutcome::TooMany);
+        assert!(accepted == 0 || add(0) == AuthOutcome::Ok, "a known identity takes no room");
+        assert_eq!(ids.len(), 1 + accepted);
+    }
+}
+
+#[test]
+fn an_acl_that_outgrows_a_transaction_is_refused() {
+    let ids: Vec<Identity> = (0..100).map(|number| Identity::new("digest", &format!("{number:030}:h"))).collect();
+    let auth: Vec<AclEntry> = (0..101).map(|perms| AclEntry { perms, scheme: "auth".into(), id: "".into() }).collect();
+    let schemes = with(|o| o.max_length_bytes = 100 * 100 * 50);
+    let fix = |entries| schemes.fix_acl(Some(&acl::to_records(entries)), &ids).map(|fixed| fixed.len());
+    assert_eq!((fix(&auth[..100]), fix(&auth)), (Ok(10_000), Err(ErrorCode::BAD_ARGUMENTS)));
+}
+
+#[test]
+fn long_acls_and_many_identities_give_the_same_verdicts() {
+    let schemes = with(|_| ());
+    let digest = |number: usize| format!("u{number}:h");
+    let ids: Vec<Identity> = (0..100).map(|number| Identity::new("digest", &digest(number))).chain([Identity::ip(peer())]).collect();
+    let others = (100..200).map(|number| AclEntry { perms: perms::ALL, scheme: "digest".into(), id: digest(number).into() });
+    let mut permissions = Permissions::default();
+    for (scheme, id, applies) in [
+        ("digest", "u57:h", true),
+        ("digest", "u57:i", false),
+        ("sasl", "u57:h", false),
+        ("ip", "10.0.0.0/8", true),
+        ("ip", "11.0.0.0/8", false),
+        ("world", "anyone", true),
+    ] {
+        let acl: AclList = others.clone().chain(list(&[(perms::READ, scheme, id)]).iter().cloned()).collect();
+        for (perm, expected) in [(perms::READ, applies), (perms::WRITE, false)] {
+            let verdicts = [schemes.permits(&acl, perm, &ids), permissions.permits(&schemes, &acl, perm, &ids)];
+            assert_eq!(verdicts, [expected; 2], "{scheme}:{id}");
+        }
+        assert!(schemes.permits(&acl, perms::WRITE, &[&ids[..], &[Identity::super_user()]].concat()));
+    }
+}
+
+#[test]
+fn a_long_acl_is_evaluated_once_for_many_operations() {
+    #[derive(Debug, Default)]
+    struct Counted(AtomicUsize);
+    impl ProvenScheme for Counted {
+        fn is_valid(&self, _: &str) -> bool {
+            true
+        }
+
+        fn matches(&self, client: &str, entry: &str) -> bool {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            client == entry
+        }
+    }
+    let counted = Arc::new(Counted::default());
+    let schemes = with(|o| o.proven = vec![("sasl", counted.clone())]);
+    let acl: AclList =
+        (0..100).map(|number| AclEntry { perms: perms::ALL, scheme: "sasl".into(), id: number.to_string().into() }).collect();
+    let (ids, mut permissions) = ([Identity::new("sasl", "99")], Permissions::default());
+    assert!((0..50).all(|_| permissions.permits(&schemes, &acl, perms::READ, &ids)));
+    assert_eq!(counted.0.load(Ordering::Relaxed), 100);
 }

@@ -4,7 +4,7 @@ use crate::frame;
 use crate::inbox::FrontShared;
 use crate::meter::Meter;
 use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
-use oxkeeper_auth::{Identity, Schemes, user_name};
+use oxkeeper_auth::{Identity, Permissions, Schemes, user_name};
 use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest, GetAclResponse,
@@ -106,7 +106,7 @@ impl<'a> Reading<'a> {
             ReadKind::GetData => {
                 let request = GetDataRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.get_data(path, out)?;
+                self.get_data(path, self.readable(path)?, out);
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Data);
                 }
@@ -115,7 +115,7 @@ impl<'a> Reading<'a> {
             ReadKind::GetChildren => {
                 let request = GetChildrenRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.get_children(path, out)?;
+                self.get_children(path, self.readable(path)?, out);
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Child);
                 }
@@ -123,7 +123,8 @@ impl<'a> Reading<'a> {
             ReadKind::GetChildren2 => {
                 let request = GetChildren2Request::read(r)?;
                 let path = required(request.path.as_deref())?;
-                let node = self.get_children(path, out)?;
+                let node = self.readable(path)?;
+                self.get_children(path, node, out);
                 node.stat().append_to(out);
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Child);
@@ -216,23 +217,24 @@ impl<'a> Reading<'a> {
         if found { Ok(()) } else { Err(ErrorCode::NO_WATCHER.into()) }
     }
 
-    fn get_data(&mut self, path: &str, out: &mut Vec<u8>) -> Result<(), Refused> {
+    #[inline(always)]
+    fn readable(&self, path: &str) -> Result<Node<'a>, Refused> {
         let node = self.node(Some(path))?;
         self.permit(node, perms::READ)?;
+        Ok(node)
+    }
+
+    fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
         out.buffer(node.data());
         node.stat().append_to(out);
         self.meter.read(path, node.data().map_or(0, <[u8]>::len));
-        Ok(())
     }
 
-    fn get_children(&mut self, path: &str, out: &mut Vec<u8>) -> Result<Node<'a>, Refused> {
-        let node = self.node(Some(path))?;
-        self.permit(node, perms::READ)?;
+    fn get_children(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
         let start = out.len();
         node.write_children(out);
         // Only names count, without the length of the list and of each name.
         self.meter.read(path, (out.len() - start).saturating_sub(4 + 4 * node.child_count()));
-        Ok(node)
     }
 
     /// Answers each operation by itself, without setting watches. Writes and null paths, which raise an exception in Java, end the
@@ -243,7 +245,7 @@ impl<'a> Reading<'a> {
             MultiRequest::Reads(reads) => (reads, false),
             MultiRequest::Writes(writes) => (Vec::new(), !writes.is_empty()),
         };
-        let begin = out.len();
+        let (begin, mut permissions) = (out.len(), Permissions::default());
         for read in reads {
             let start = out.len();
             if start - begin > MULTI_READ_LIMIT_BYTES {
@@ -261,10 +263,16 @@ impl<'a> Reading<'a> {
                 break;
             };
             MultiHeader { kind: op.0, done: false, err: 0 }.write(out);
-            let result = match read {
-                ReadRequest::GetData(_) => self.get_data(path, out),
-                ReadRequest::GetChildren(_) => self.get_children(path, out).map(|_| ()),
-            };
+            let result = self.node(Some(path)).and_then(|node| {
+                if !permissions.permits(self.schemes, node.acl(), perms::READ, self.identities) {
+                    return Err(ErrorCode::NO_AUTH.into());
+                }
+                match read {
+                    ReadRequest::GetData(_) => self.get_data(path, node, out),
+                    ReadRequest::GetChildren(_) => self.get_children(path, node, out),
+                }
+                Ok(())
+            });
             if let Err(Refused::Empty(code) | Refused::WithBody(code)) = result {
                 out.truncate(start);
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);

@@ -55,6 +55,7 @@ impl ServerConfig {
 
     pub fn scheme_options(&self) -> SchemeOptions {
         SchemeOptions {
+            max_length_bytes: self.max_length().unsigned_abs() as usize,
             digest_enabled: self.access.digest_auth_enabled,
             digest_algorithm: self.access.digest_algorithm.clone(),
             super_digest: self.access.super_digest.as_ref().map(|secret: &Secret| secret.reveal().to_owned()),

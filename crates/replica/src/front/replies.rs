@@ -6,6 +6,8 @@ use crate::core::Input;
 use crate::frame;
 use crate::inbox::{Answered, Item, Service};
 use crate::request::{ConnId, Now};
+use oxkeeper_auth::Permissions;
+use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{AclList, OpCode, SessionId, perms};
 use oxkeeper_tree::Tree;
 use std::sync::atomic::Ordering;
@@ -19,8 +21,10 @@ impl Front {
     pub fn drain(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         let mut inbox = std::mem::take(&mut self.spare);
         std::mem::swap(&mut inbox, &mut self.shared.inbox.lock().expect("no holder of an inbox panics"));
+        // One multi can cause thousands of events of a node with a long ACL.
+        let mut permissions = HashMap::default();
         for item in inbox.items.drain(..) {
-            self.deliver(now, item, &inbox.bytes, outlets);
+            self.deliver(now, item, &inbox.bytes, &mut permissions, outlets);
         }
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections get none: after a change of
         // role the tree may be an older one.
@@ -42,13 +46,13 @@ impl Front {
         self.resume_paused(outlets);
     }
 
-    fn deliver(&mut self, now: Now, item: Item, bytes: &[u8], outlets: &mut impl Outlets) {
+    fn deliver(&mut self, now: Now, item: Item, bytes: &[u8], permissions: &mut HashMap<u32, Permissions>, outlets: &mut impl Outlets) {
         match item {
             Item::Reply { connection: id, bytes: range, answers } => self.reply(now, id, &bytes[range], answers, outlets),
             Item::Event { kind, path, zxid, acl, watchers } => {
                 self.scratch.clear();
                 frame::notification(&mut self.scratch, zxid, kind, &path);
-                self.notify(&acl, &watchers, outlets);
+                self.notify(&acl, &watchers, permissions, outlets);
             }
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
                 if let Some(connection) = self.connection(id).filter(|_| waits) {
@@ -125,11 +129,16 @@ impl Front {
     }
 
     /// Sends the notification in [`Front::scratch`] to those watchers that may read the node.
-    fn notify(&mut self, acl: &AclList, watchers: &[u32], outlets: &mut impl Outlets) {
+    fn notify(&mut self, acl: &AclList, watchers: &[u32], permissions: &mut HashMap<u32, Permissions>, outlets: &mut impl Outlets) {
         for &slot in watchers {
             let connection = &self.connections[slot as usize];
+            let ids = &connection.identities;
+            let mut may_read = || match Permissions::is_cheap(acl, ids) {
+                true => self.schemes.permits(acl, perms::READ, ids),
+                false => permissions.entry(slot).or_default().permits(&self.schemes, acl, perms::READ, ids),
+            };
             // Events for an ended connection may come from an older tree that is catching up.
-            if connection.stage == Stage::Free || connection.is_ended || !self.schemes.permits(acl, perms::READ, &connection.identities) {
+            if connection.stage == Stage::Free || connection.is_ended || !may_read() {
                 continue;
             }
             outlets.out(slot).extend_from_slice(&self.scratch);

@@ -138,7 +138,7 @@ impl Front {
     fn submit(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode, body: &[u8]) -> Flow {
         let id = self.id(context.slot);
         let connection = &mut self.connections[context.slot as usize];
-        let Some(load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
+        let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
                 "Close of session {}: a request of {} bytes from {} is one too many beyond largeRequestMaxBytes",
                 connection.session,
@@ -148,6 +148,7 @@ impl Front {
             self.stats.large_rejected += 1;
             return Flow::Drop;
         };
+        self.options.limits.add_identities(&mut load, op, body, &connection.identities);
         let unanswered = &mut connection.unanswered;
         unanswered.last_submitted += 1;
         if !load.is_nothing() {
