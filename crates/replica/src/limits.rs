@@ -1,6 +1,8 @@
 //! Limits that protect the server's memory from many clients: a throttle for connect requests, and byte budgets for requests
 //! in progress. All fronts share them, and each front enforces them on its connections.
 
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::OpCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -175,6 +177,24 @@ impl Limits {
         Some(load)
     }
 
+    /// Adds to the load of a write what the identities of its connection make of it. They are forwarded with it, and take the place of
+    /// each `auth` in its ACLs, so a request of a few bytes can occupy megabytes.
+    #[inline]
+    pub(crate) fn add_identities(&self, load: &mut Load, op: OpCode, body: &[u8], identities: &[Identity]) {
+        const AUTH: &[u8] = b"\0\0\0\x04auth";
+        // Every connection has its address.
+        if identities.len() < 2 {
+            return;
+        }
+        // Data that looks like the scheme counts, too, which at worst delays the connections with requests in progress.
+        let expansions = if op == OpCode::SET_DATA { 0 } else { body.windows(AUTH.len()).filter(|bytes| *bytes == AUTH).count() };
+        let bytes = identities.iter().map(Identity::length).sum::<usize>().saturating_mul(1 + expansions).min(HEAVY_LIMIT_BYTES);
+        if bytes >= HEAVY_FROM_BYTES {
+            self.heavy.fetch_add(bytes, Ordering::Relaxed);
+            load.heavy += bytes;
+        }
+    }
+
     /// Removes a request from the budgets: it was answered, or its connection has ended.
     pub(crate) fn release(&self, load: Load) {
         if load.large != 0 {
@@ -256,6 +276,20 @@ mod tests {
         assert!(!throttle.admit(9, false), "now all are dropped");
         assert!(!throttle.admit(1000, false));
         assert_eq!(throttle.drop_chance(), 0.75);
+    }
+
+    #[test]
+    fn identities_count_with_each_write_and_each_expansion() {
+        let limits = Limits::default();
+        let identities = vec![Identity::new("digest", &"u".repeat(86)); 100];
+        for (op, expansions, count, expected) in
+            [(OpCode::CREATE, 1, 2, 0), (OpCode::SET_DATA, 9, 100, 10_000), (OpCode::MULTI, 9, 100, 100_000)]
+        {
+            let mut load = Load::default();
+            limits.add_identities(&mut load, op, &b"\0\0\0\x04auth".repeat(expansions), &identities[..count]);
+            assert_eq!(limits.heavy.load(Ordering::Relaxed), expected);
+            limits.release(load);
+        }
     }
 
     #[test]

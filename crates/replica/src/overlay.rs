@@ -5,6 +5,7 @@
 //! newer to older changes. An applied change leaves the queue at its front, which ends the chains there without further work.
 
 use crate::prepare::OverQuota;
+use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, acl};
@@ -117,6 +118,8 @@ pub enum PendingOwner {
 
 /// All pending changes, and the digest that the tree will have after them.
 pub struct Overlay {
+    /// The checks of permissions that the multi in preparation has made; `None` outside a multi.
+    pub(crate) permissions: Option<Permissions>,
     /// The changes, oldest first. They are numbered from 1 on.
     changes: VecDeque<Change>,
     /// Number of the first change in the queue.
@@ -163,6 +166,7 @@ impl Overlay {
     pub fn new(tree: &Tree) -> Self {
         let digest = tree.digest();
         Self {
+            permissions: None,
             changes: VecDeque::new(),
             first: 1,
             heads: vec![0; FEWEST_HEADS],

@@ -4,7 +4,8 @@
 use crate::overlay::{Overlay, Record};
 use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
 use crate::rules;
-use oxkeeper_auth::{Identity, Schemes};
+use log::warn;
+use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
     Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, DeleteRequest, DeleteTxn, ReconfigRequest, SetAclRequest, SetDataTxn,
@@ -94,7 +95,12 @@ impl Preparation<'_> {
             WriteRequest::SetAcl(request) => self.set_acl(request),
             WriteRequest::Check(request) => self.check(request),
             WriteRequest::Reconfig(request) => self.reconfig(request),
-            WriteRequest::Multi(requests) => self.multi(requests),
+            WriteRequest::Multi(requests) => {
+                self.overlay.permissions = Some(Permissions::default());
+                let prepared = self.multi(requests);
+                self.overlay.permissions = None;
+                prepared
+            }
         }
     }
 
@@ -115,7 +121,7 @@ impl Preparation<'_> {
         let is_valid = path::validate(name).is_ok();
         let slash = path::last_slash(name.as_bytes()).filter(|_| is_valid || !name.contains('\0')).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
-        let acl = self.schemes.fix_acl(acl.as_deref(), self.identities)?;
+        let acl = self.fix_acl(acl.as_deref())?;
         // Changed in its place, since it is large.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
@@ -190,6 +196,21 @@ impl Preparation<'_> {
         }
         self.overlay.create(&name, &vacancy, Record::of_new(stat, acl, digest, data_length));
         Ok(())
+    }
+
+    #[inline]
+    fn fix_acl(&self, acl: Option<&[Acl<'_>]>) -> Result<acl::AclList, ErrorCode> {
+        match self.schemes.fix_acl(acl, self.identities) {
+            Err(ErrorCode::BAD_ARGUMENTS) => Err(self.refuse_length("its ACL, with the connection's identities in place of auth,")),
+            fixed => fixed,
+        }
+    }
+
+    #[cold]
+    fn refuse_length(&self, what: &str) -> ErrorCode {
+        let (session, limit) = (self.session, self.schemes.max_length_bytes());
+        warn!("A request of session {session} is refused: {what} would have more than {limit} bytes (jute.maxbuffer and its extra size)");
+        ErrorCode::BAD_ARGUMENTS
     }
 
     /// Counts a new child of a node. Returns the counter for the transaction.
@@ -301,7 +322,7 @@ impl Preparation<'_> {
 
     fn set_acl(&mut self, request: &SetAclRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
-        let acl = self.schemes.fix_acl(request.acl.as_deref(), self.identities)?;
+        let acl = self.fix_acl(request.acl.as_deref())?;
         let mut node = self.record(name)?;
         self.permit(&node, perms::ADMIN)?;
         let version = check_version(node.stat.aversion, request.version)?;
@@ -409,6 +430,11 @@ impl Preparation<'_> {
                 Ok(()) => {}
             }
             txn::end_part(self.out, start);
+            // Each part may expand `auth` to the length of a whole transaction, so the sum cannot wait for the end.
+            if self.out.len() > self.schemes.max_length_bytes() {
+                *self.ephemeral_budget = budget;
+                return Err(self.refuse_length("the transaction of its multi"));
+            }
         }
         if failed {
             self.overlay.roll_back();
@@ -439,13 +465,17 @@ impl Preparation<'_> {
     }
 
     #[inline(always)]
-    fn permit(&self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+    fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
         if record.is_open(self.tree) { Ok(()) } else { self.permit_by_acl(record, perm) }
     }
 
     #[inline(never)]
-    fn permit_by_acl(&self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
-        if self.schemes.permits(record.acl(self.tree), perm, self.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+    fn permit_by_acl(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+        let is_permitted = match &mut self.overlay.permissions {
+            Some(permissions) => permissions.permits(self.schemes, record.acl(self.tree), perm, self.identities),
+            None => self.schemes.permits(record.acl(self.tree), perm, self.identities),
+        };
+        if is_permitted { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
     }
 
     fn owner_kind(&self, ephemeral_owner: i64) -> OwnerKind {

@@ -5,7 +5,9 @@ use crate::frame;
 use crate::java_address::JavaAddress;
 use crate::request::ConnId;
 use log::{error, info, warn};
-use oxkeeper_auth::{AuthOutcome, Identity, Mechanism, MechanismStep, add_identity};
+use oxkeeper_auth::{
+    AuthOutcome, Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, Mechanism, MechanismStep, add_identity,
+};
 use oxkeeper_proto::records::{AuthPacket, GetSaslRequest, ReplyHeader, SetSaslResponse};
 use oxkeeper_proto::{ErrorCode, Reader, Record};
 use std::collections::BTreeMap;
@@ -69,6 +71,11 @@ impl Front {
         };
         info!("got auth packet {}", JavaAddress(connection.peer));
         let scheme = packet.scheme.as_deref().unwrap_or_default();
+        // Parked reads keep the identities that they came with, so the list is copied, and the copy counts as theirs.
+        let is_copied = !connection.unanswered.parked.is_empty() && Arc::strong_count(&connection.identities) > 1;
+        if is_copied {
+            connection.unanswered.parked_bytes += connection.identities.iter().map(Identity::length).sum::<usize>();
+        }
         let outcome = self.schemes.authenticate(scheme, packet.auth, connection.peer.ip(), Arc::make_mut(&mut connection.identities));
         let (session, peer) = (connection.session, JavaAddress(connection.peer));
         match outcome {
@@ -77,10 +84,14 @@ impl Front {
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);
                 self.count_sent(slot);
-                return Flow::Continue;
+                return if is_copied { self.check_credit(slot) } else { Flow::Continue };
             }
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
             AuthOutcome::Failed => warn!("Authentication failed for scheme: {scheme}"),
+            AuthOutcome::TooMany => warn!(
+                "Close of session {session} of {peer}: a connection may have {MOST_IDENTITIES} identities, of {LONGEST_IDENTITY_BYTES} bytes \
+                 each and {MOST_IDENTITY_BYTES} bytes together"
+            ),
             AuthOutcome::Close => return Flow::Drop,
         }
         frame::header(context.out, xid, 0, ErrorCode::AUTH_FAILED);
