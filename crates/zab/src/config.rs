@@ -109,7 +109,19 @@ impl fmt::Display for HostPort {
     }
 }
 
+impl HostPort {
+    /// Whether the host stands for all addresses of a machine, and so does not say where a server is.
+    pub fn is_wildcard(&self) -> bool {
+        is_wildcard(&self.host)
+    }
+}
+
 impl MemberAddress {
+    /// See [`HostPort::is_wildcard`].
+    pub fn is_wildcard(&self) -> bool {
+        is_wildcard(&self.host)
+    }
+
     /// The address for votes.
     pub fn election(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.election_port }
@@ -270,13 +282,43 @@ impl Config {
     /// Returns whether a server has a common address in both; `None` if one of them has a wildcard.
     fn has_in_place(&self, sid: Sid, other: &Config) -> Option<bool> {
         let (ours, theirs) = (&self.members.get(&sid)?.addresses, &other.members.get(&sid)?.addresses);
-        let is_anywhere = |address: &MemberAddress| address.host.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
         let ports = |address: &MemberAddress| (address.quorum_port, address.election_port);
         if !ours.iter().any(|our| theirs.iter().any(|their| ports(our) == ports(their))) {
             return Some(false);
         }
-        let says_where = !ours.iter().chain(theirs).any(is_anywhere);
+        let says_where = !ours.iter().chain(theirs).any(MemberAddress::is_wildcard);
         says_where.then(|| ours.iter().any(|address| theirs.contains(address)))
+    }
+
+    /// Returns the configuration with real hosts in place of wildcards, from the first of the `known` ones that has any for the member.
+    ///
+    /// A member may write a wildcard in its own line, and as the leader it passes that line to all. The text has to stay as it is for
+    /// clients and for Java's servers, so the result only says where to connect. A wildcard remains if its member has no other address.
+    #[must_use]
+    pub fn with_hosts_from(&self, known: &[&Config]) -> Self {
+        let mut config = self.clone();
+        for (sid, member) in &mut config.members {
+            let (wildcards, mut real): (Vec<_>, Vec<_>) = member.addresses.iter().cloned().partition(MemberAddress::is_wildcard);
+            let lines = known.iter().filter_map(|config| config.members.get(sid));
+            let earlier = lines.map(|line| &line.addresses).find(|addresses| !addresses.iter().all(MemberAddress::is_wildcard));
+            let earlier = earlier.into_iter().flatten().filter(|address| !address.is_wildcard());
+            for wildcard in &wildcards {
+                // Of several networks, the one with the same ports is meant. If there is none, the ports have changed.
+                let has_ports = |address: &&MemberAddress| address.election_port == wildcard.election_port;
+                let have_ports_changed = !earlier.clone().any(|address| has_ports(&address));
+                for address in earlier.clone().filter(|address| have_ports_changed || has_ports(address)) {
+                    let address = MemberAddress { host: address.host.clone(), ..wildcard.clone() };
+                    if !real.contains(&address) {
+                        real.push(address);
+                    }
+                }
+            }
+            if !real.is_empty() {
+                real.sort_by(|left, right| left.host.cmp(&right.host));
+                member.addresses = real;
+            }
+        }
+        config
     }
 
     /// Returns whether both describe the same ensemble. Like Java, compares the content only if the versions differ.
@@ -456,6 +498,10 @@ fn java_host(host: &str) -> String {
     ipv4(host).map_or_else(|| host.to_owned(), |address| address.to_string())
 }
 
+fn is_wildcard(host: &str) -> bool {
+    java_host(host).split('%').next().and_then(|address| address.parse().ok()).is_some_and(|address: IpAddr| address.is_unspecified())
+}
+
 /// Reads an address of one to four decimal numbers, the last of which fills the remaining bytes.
 fn ipv4(text: &str) -> Option<Ipv4Addr> {
     let parts: Vec<&str> = text.split('.').collect();
@@ -507,6 +553,26 @@ fn properties_bucket(key: &str, keys: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn known_hosts_take_the_place_of_wildcards() {
+        let parse = |line: &str| Config::parse(&format!("server.1={line}")).unwrap();
+        for wildcard in ["0.0.0.0", "0", "00.0.0", "[::]", "[0::0]", "[::%1]", "[::ffff:0.0.0.0]"] {
+            assert_eq!(parse(&format!("{wildcard}:1:2")).with_hosts_from(&[&parse("a:1:2")]), parse("a:1:2"), "{wildcard}");
+        }
+        for (line, first, second, expected) in [
+            ("b:1:2", "a:1:2", "a:1:2", "b:1:2"),
+            ("0:3:4:observer;5", "a:1:2", "b:3:4", "a:3:4:observer;5"),
+            ("0:1:2", "0:1:2", "b:1:2", "b:1:2"),
+            ("0:1:2", "0:1:2", "[::]:1:2", "0:1:2"),
+            ("0:1:2", "a:1:2|b:1:2", "c:1:2", "a:1:2|b:1:2"),
+            ("0:1:2|0:3:4", "a:3:4|b:1:2", "c:1:2", "a:3:4|b:1:2"),
+            ("0:1:2|b:1:2", "a:1:2|b:1:2", "c:1:2", "a:1:2|b:1:2"),
+            ("0:1:2|b:3:4", "0:1:2", "0:1:2", "b:3:4"),
+        ] {
+            assert_eq!(parse(line).with_hosts_from(&[&parse(first), &parse(second)]), parse(expected), "{line} {first} {second}");
+        }
+    }
 
     /// Texts that were given to Java, and what it made of them; `Configs.java` beside them wrote the answers.
     #[test]

@@ -3,6 +3,8 @@
 //!
 //! The copy counts only while the files beside zoo.cfg are older ones that it knows. So an operator can write another list of
 //! servers, and a copied data directory takes no servers to another ensemble. Java's servers ignore the copy.
+//!
+//! The copy also keeps the real hosts of members whose lines have a wildcard, since the files beside zoo.cfg lose them.
 
 use crate::config::Config;
 use crate::quorum::Sid;
@@ -12,6 +14,8 @@ const MOST_SUPERSEDED: usize = 64;
 const HEAD: &str =
     "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
+/// Begins the lines of the configuration with real hosts. They stand before the list of files, where older versions skip them.
+const REACHED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";
 
@@ -22,6 +26,8 @@ pub struct ConfigCopy {
     superseded: Vec<u64>,
     in_force: Config,
     proposed: Option<Config>,
+    /// `in_force` with the hosts that were last known in place of its wildcards.
+    reached: Config,
 }
 
 /// The configurations that a member knows at its start.
@@ -43,7 +49,12 @@ impl ConfigCopy {
 
     /// Returns the first copy of a member, from the files beside zoo.cfg.
     pub fn new(in_force: Config) -> Self {
-        Self { superseded: Vec::new(), in_force, proposed: None }
+        Self { superseded: Vec::new(), reached: in_force.clone(), in_force, proposed: None }
+    }
+
+    /// Returns a configuration with the hosts that were last known in place of its wildcards.
+    pub fn with_known_hosts(&self, config: &Config) -> Config {
+        config.with_hosts_from(&[&self.reached])
     }
 
     /// Reads what [`Self::to_text`] has written.
@@ -55,13 +66,17 @@ impl ConfigCopy {
         if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
             return Err("its checksum is wrong".to_owned());
         }
-        let (head, configs) = text.split_once(SUPERSEDED).and_then(|(_, rest)| rest.split_once('\n')).ok_or("it has no list of files")?;
+        let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
+        let (head, configs) = rest.split_once('\n').ok_or("it has no list of files")?;
+        let reached: Vec<&str> = before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
         let superseded = head.split_terminator(',').map(|sum| u64::from_str_radix(sum, 16)).collect::<Result<_, _>>();
         let (in_force, proposed) = configs.split_once(PROPOSED).map_or((configs, None), |(first, second)| (first, Some(second)));
         let config = |text: &str| Config::parse(text).map_err(|error| error.to_string());
+        let in_force = config(in_force)?;
         Ok(Self {
             superseded: superseded.map_err(|error| error.to_string())?,
-            in_force: config(in_force)?,
+            reached: in_force.with_hosts_from(&[&config(&reached.join("\n"))?]),
+            in_force,
             proposed: proposed.map(config).transpose()?,
         })
     }
@@ -69,7 +84,10 @@ impl ConfigCopy {
     /// The text of the file.
     pub fn to_text(&self) -> String {
         let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();
-        let mut text = format!("{HEAD}{SUPERSEDED}{}\n{}\n", sums.join(","), self.in_force.to_text());
+        let differing = self.reached.members.iter().filter(|(sid, member)| self.in_force.members.get(sid) != Some(member));
+        let reached: Vec<String> = differing.map(|(sid, member)| format!("{REACHED}server.{sid}={member}\n")).collect();
+        let reached = reached.concat();
+        let mut text = format!("{HEAD}{reached}{SUPERSEDED}{}\n{}\n", sums.join(","), self.in_force.to_text());
         if let Some(proposed) = &self.proposed {
             text.push_str(&format!("{PROPOSED}{}\n", proposed.to_text()));
         }
@@ -86,7 +104,7 @@ impl ConfigCopy {
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.in_force.to_text());
         self.supersede(before);
-        self.in_force = config.clone();
+        (self.in_force, self.reached) = (config.clone(), self.with_known_hosts(config));
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
@@ -110,17 +128,22 @@ impl ConfigCopy {
     pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
         let is_known = |copy: &Self| copy.superseded.contains(&sum) || checksum_of(&copy.in_force.to_text()) == sum;
+        // The hosts also count after an operator has edited the files, but not in another ensemble.
+        let earlier = copy.as_ref().filter(|copy| is_known(copy) || copy.reached.shares_a_member(&files)).map(|copy| copy.reached.clone());
+        let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
         let Some(mut copy) = copy.filter(is_known) else {
-            return KnownConfigs { copy: Self::new(files.clone()), in_force: files, last_seen: next, is_from_copy: false };
+            let copy = Self { reached: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
+            return KnownConfigs { copy, in_force: files, last_seen: next, is_from_copy: false };
         };
         let latest = |one: Option<Config>, other: Option<Config>| one.into_iter().chain(other).max_by_key(|config| config.version);
         let last_seen = latest(copy.proposed.clone(), next);
         if copy.in_force.version <= files.version {
-            copy.in_force = files.clone();
+            (copy.in_force, copy.reached) = (files.clone(), files.with_hosts_from(&hosts));
             return KnownConfigs { in_force: files, last_seen, copy, is_from_copy: false };
         }
         // The same files may be there at each start.
         copy.supersede(sum);
+        copy.reached = copy.in_force.with_hosts_from(&hosts);
         let in_force = copy.in_force.clone();
         match in_force.members.contains_key(&me) {
             true => KnownConfigs { in_force, last_seen, copy, is_from_copy: true },
@@ -167,6 +190,21 @@ mod tests {
         assert_eq!(begin(3, config(0x30, &[3, 4]), None, &copy), (0x30, None, false));
         copy.propose(&config(0x30, &[3, 4]));
         assert_eq!(begin(3, first, Some(config(0x28, &[3])), &copy), (0x20, Some(0x30), true));
+    }
+
+    #[test]
+    fn real_hosts_outlast_wildcards_and_restarts() {
+        let with = |host: &str, more: &str| Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap();
+        let (first, of_leader) = (with("b", ""), with("0.0.0.0", "version=10"));
+        let mut copy = ConfigCopy::new(first.clone());
+        copy.activate(&of_leader);
+        let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();
+        for (files, host) in [(first.clone(), "b"), (of_leader.clone(), "b"), (with("0", "server.3=c:1:2"), "b"), (foreign, "0.0.0.0")] {
+            let known = ConfigCopy::begin(Sid(1), files, None, Some(ConfigCopy::parse(&copy.to_text()).unwrap()));
+            assert_eq!(known.copy.with_known_hosts(&known.in_force).members[&Sid(2)].addresses[0].host, host);
+        }
+        let text = copy.to_text();
+        assert!(!text.split_once(SUPERSEDED).unwrap().1.contains(REACHED), "older versions read what follows the list of files");
     }
 
     #[test]

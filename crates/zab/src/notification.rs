@@ -180,7 +180,7 @@ impl Opening {
         let mut addresses = Vec::new();
         for address in text.trim_end_matches('|').split('|') {
             let address = host_port(address).ok_or_else(|| WireError(format!("not an address: {address:?}")))?;
-            if !matches!(&*address.host, "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0") {
+            if !address.is_wildcard() {
                 addresses.push(address);
             }
         }

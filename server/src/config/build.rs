@@ -730,6 +730,15 @@ impl Loader {
         } else if !(0..=255).contains(&my_id.0) {
             self.warn(format!("myid {my_id} is not from 0 to 255: sessions of several servers may get the same number"));
         }
+        let wildcard = config.members.get(&my_id).and_then(|own| own.addresses.iter().find(|address| address.is_wildcard()));
+        if let Some(wildcard) = wildcard.filter(|_| self.bool("reconfigEnabled")) {
+            self.warn(format!(
+                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can become everybody's, and then neither servers of \
+                 ZooKeeper nor members that never knew its real address can follow this one. Write the real address, and set \
+                 quorumListenOnAllIPs=true if it cannot be bound",
+                wildcard.host
+            ));
+        }
         let is_observer = config.observers().any(|sid| sid == my_id);
         let named = self.text("peerType");
         if (named == "observer") != is_observer {

@@ -4,7 +4,6 @@
 //!
 //! Files are replaced atomically and durably, so that our servers and Java's start after a crash at any time. [`super::load`]
 //! reads them.
-//! starts on. Reading them is left to [`super::load`].
 
 use log::{info, warn};
 use oxkeeper_java_text::properties::{self, trim};

@@ -163,10 +163,35 @@ impl EnsembleConfig {
         self.config.members.get(&self.my_id).map_or(&[], |member| &member.addresses)
     }
 
+    /// Takes over a committed configuration.
+    pub fn activate(&mut self, config: Config) {
+        self.last_seen.take_if(|seen| seen.version <= config.version);
+        self.copy.activate(&config);
+        self.config = config;
+    }
+
+    /// Returns the committed and the proposed configuration with the addresses at which this server connects to the others.
+    ///
+    /// A wildcard for which no host is known leads to this machine. It stays only where it has other ports than ours, since members
+    /// on one machine reach each other in that way, as in Java.
+    #[must_use]
+    pub fn reached(&self) -> (Config, Option<Config>) {
+        let is_own = |address: &MemberAddress| self.own_addresses().iter().any(|own| own.election_port == address.election_port);
+        let reach = |config: &Config| {
+            let mut reached = self.copy.with_known_hosts(config);
+            reached.members.values_mut().for_each(|member| member.addresses.retain(|address| !(address.is_wildcard() && is_own(address))));
+            // This server listens where its line says.
+            reached.members.extend(config.members.get(&self.my_id).map(|own| (self.my_id, own.clone())));
+            reached
+        };
+        (reach(&self.config), self.last_seen.as_ref().map(reach))
+    }
+
     /// Returns the hosts of all members, also of those that are only proposed.
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
-        hosts_of(&self.config, self.last_seen.as_ref())
+        let (config, last_seen) = self.reached();
+        hosts_of(&config, last_seen.as_ref())
     }
 
     /// Returns the addresses on which this server accepts learners.
@@ -182,7 +207,8 @@ impl EnsembleConfig {
     /// Returns the addresses on which another member, or a proposed one, accepts learners.
     #[must_use]
     pub fn learner_addresses(&self, sid: Sid, port: LearnerPort) -> Vec<HostPort> {
-        let member = self.config.members.get(&sid).or_else(|| self.last_seen.as_ref()?.members.get(&sid));
+        let (config, last_seen) = self.reached();
+        let member = config.members.get(&sid).or_else(|| last_seen.as_ref()?.members.get(&sid));
         let addresses = member.map_or(&[][..], |member| &member.addresses);
         addresses.iter().map(|address| HostPort { host: address.host.clone(), port: self.port(address, port) }).collect()
     }

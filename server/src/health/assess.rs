@@ -3,7 +3,7 @@
 use super::facts::{Certificate, Contact, EnsembleFacts, Facts};
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use oxkeeper_proto::Zxid;
-use oxkeeper_zab::{LearnerView, Member, MemberRole, Role, Sid};
+use oxkeeper_zab::{LearnerView, Member, MemberAddress, MemberRole, Role, Sid};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -348,6 +348,12 @@ fn others(facts: &Facts, ensemble: &EnsembleFacts, members: &[MemberHealth], has
             let draft = Draft::new(Kind::MemberBehind, Severity::Warning, what, "look at its disk: it may be full or slow");
             drafts.push(draft.of(sid).since(since_ms));
         }
+        if ensemble.config.members[&sid].addresses.iter().all(MemberAddress::is_wildcard) {
+            let what =
+                format!("no address of server {sid} is known but the wildcard {address}, so it cannot be reached on another machine");
+            let remedy = format!("write its real address into server.{sid}, with reconfig if reconfigEnabled is set");
+            drafts.push(Draft::new(Kind::MemberAddress, Severity::Warning, what, remedy).of(sid));
+        }
         if member.agrees == Some(false) {
             let what = format!("the configuration of server {sid} has other voters");
             let remedy = "give all members the same server.N lines, and restart those that were wrong";
@@ -509,6 +515,14 @@ mod tests {
             ensemble.contacts.get_mut(&Sid(2)).expect("connected").voters = Some((9, vec![Sid(2)]));
         });
         assert_eq!(found(&differs), [(Kind::MemberDiffers, Severity::Warning, Some(3))]);
+    }
+
+    #[test]
+    fn a_wildcard_is_a_finding_only_in_the_line_of_another_member() {
+        let facts = changed(member(Role::Following), |_, ensemble| {
+            ensemble.config.members.extend([1, 2].map(|sid| (Sid(sid), Member::participant("::", 2888, 3888))));
+        });
+        assert_eq!(found(&facts), [(Kind::MemberAddress, Severity::Warning, Some(2))]);
     }
 
     #[test]

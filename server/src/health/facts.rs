@@ -52,7 +52,7 @@ pub struct EnsembleFacts {
     pub role: Role,
     /// The server that it learns from, or itself if it leads.
     pub leader: Option<Sid>,
-    /// The configuration in force.
+    /// The configuration in force, with real hosts in place of wildcards where they are known.
     pub config: Config,
     /// When something came in from that server last, if this one learns from it.
     pub leader_heard_ms: Option<u64>,

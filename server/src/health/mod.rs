@@ -48,6 +48,7 @@ kinds! {
     MemberMissing   "member-missing" "Another member is not heard of.";
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
+    MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate ends soon, or has ended.";

@@ -193,7 +193,8 @@ impl ElectionLinks {
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
         };
-        links.set_config(registry, &ensemble.config, ensemble.last_seen.as_ref());
+        let (config, last_seen) = ensemble.reached();
+        links.set_config(registry, &config, last_seen.as_ref());
         links
     }
 

@@ -273,11 +273,11 @@ impl Peers {
             ConfigStep::Activate(config) => {
                 let members: Vec<String> = config.members.keys().map(Sid::to_string).collect();
                 info!("The members are now {}, in version {:x}", members.join(", "), config.version);
-                ensemble.last_seen.take_if(|seen| seen.version <= config.version);
-                ensemble.config = *config;
+                ensemble.activate(*config);
             }
         }
-        self.election.set_config(self.poll.registry(), &ensemble.config, ensemble.last_seen.as_ref());
+        let (config, last_seen) = ensemble.reached();
+        self.election.set_config(self.poll.registry(), &config, last_seen.as_ref());
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_hosts(ensemble.hosts());
         }

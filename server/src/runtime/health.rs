@@ -5,6 +5,7 @@ use super::locks::unpoisoned;
 use super::reactor::ReactorHandle;
 use super::status::Status;
 use super::{clock, notify};
+use crate::config::EnsembleConfig;
 use crate::health::{
     Certificate, ClockFacts, Contact, EnsembleFacts, Facts, Finding, Health, Kind, Past, ServiceFacts, Severity, SyncFacts, assess,
     shown_time,
@@ -13,7 +14,7 @@ use crate::tls;
 use log::{info, warn};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
-use oxkeeper_zab::{ElectionCause, LinkId, Notification, PeerCounts, Role, Sid};
+use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -42,6 +43,8 @@ pub struct HealthMonitor {
     syncs: Mutex<SyncFacts>,
     clock: Mutex<ClockLog>,
     past: Mutex<Past>,
+    /// The members at the last look, with real hosts in place of wildcards.
+    reached: Mutex<Option<Config>>,
 }
 
 struct ServiceLog {
@@ -73,6 +76,7 @@ impl HealthMonitor {
             syncs: Mutex::default(),
             clock: Mutex::default(),
             past: Mutex::default(),
+            reached: Mutex::default(),
         }
     }
 
@@ -88,11 +92,11 @@ impl HealthMonitor {
         let (ensemble, is_read_only, status) = {
             let core = dispatcher.core();
             let peer = core.peer();
-            let ensemble = dispatcher.links.is_some().then(|| EnsembleFacts {
+            let ensemble = services.config.ensemble.as_ref().map(|at_start| EnsembleFacts {
                 me: peer.me(),
                 role: peer.role(),
                 leader: peer.upstream(),
-                config: peer.config().clone(),
+                config: self.with_known_hosts(at_start, peer.config()),
                 leader_heard_ms: noted(&self.leader_heard_ms).filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
                 contacts: unpoisoned(self.contacts.lock()).clone(),
                 learners: peer.learners(),
@@ -122,6 +126,12 @@ impl HealthMonitor {
             clock: unpoisoned(self.clock.lock()).facts(now),
             certificates: certificates(),
         }
+    }
+
+    fn with_known_hosts(&self, at_start: &EnsembleConfig, config: &Config) -> Config {
+        let mut reached = unpoisoned(self.reached.lock());
+        let now = reached.as_ref().map_or_else(|| at_start.copy.with_known_hosts(config), |before| config.with_hosts_from(&[before]));
+        reached.insert(now).clone()
     }
 
     /// Notes that the server serves from now on, or no longer. Returns how long it had not served before.
