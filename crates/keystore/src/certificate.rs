@@ -9,6 +9,7 @@ use std::fmt;
 
 const KEY_USAGE: &str = "2.5.29.15";
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";
+const BASIC_CONSTRAINTS: &str = "2.5.29.19";
 const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 /// The tag of a certificate's extensions.
 const CONTEXT_3: u8 = 0xa3;
@@ -28,6 +29,8 @@ pub struct Certificate {
     not_after: i64,
     hosts: Hosts,
     usage: Usage,
+    /// Whether `basicConstraints` has `CA:TRUE`.
+    has_authority_flag: bool,
 }
 
 /// The bytes are no X.509 certificate.
@@ -80,6 +83,7 @@ impl Certificate {
             not_after,
             hosts: Hosts::read(extension(ALTERNATIVE_NAMES), common_name)?,
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
+            has_authority_flag: extension(BASIC_CONSTRAINTS).is_some_and(|value| authority_flag(value) == Ok(true)),
         })
     }
 
@@ -119,6 +123,11 @@ impl Certificate {
         self.usage
     }
 
+    /// Whether it may issue certificates. Version 1 has no extensions to say so, and counts only as a self-signed root.
+    pub fn is_authority(&self) -> bool {
+        if self.version < 3 { self.is_issued_by(self) } else { self.has_authority_flag && self.usage.certificates }
+    }
+
     /// How its issuer has signed it: an `AlgorithmIdentifier` without its tag and length.
     pub fn signature_algorithm(&self) -> &[u8] {
         &self.signature_algorithm
@@ -131,7 +140,7 @@ impl Certificate {
     }
 
     /// Whether the other one's subject is this one's issuer.
-    pub(crate) fn is_issued_by(&self, other: &Self) -> bool {
+    pub fn is_issued_by(&self, other: &Self) -> bool {
         self.issuer == other.subject
     }
 }
@@ -140,6 +149,11 @@ impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Certificate({:?})", self.subject())
     }
+}
+
+/// Reads the first field of `basicConstraints`, a BOOLEAN that is left out if it is false.
+fn authority_flag(value: &[u8]) -> Result<bool, Malformed> {
+    Ok(matches!(Reader::new(value).inside(der::SEQUENCE)?.optional(1)?, Some([1..=255])))
 }
 
 /// An extension's name and value.

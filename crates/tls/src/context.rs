@@ -221,7 +221,7 @@ fn server(
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(&options.versions).map_err(refused)?;
     let builder = match trusted.filter(|_| options.client_auth != ClientAuth::None) {
         Some(trusted) => {
-            let clients = Clients::new(trusted, options.client_auth == ClientAuth::Need);
+            let clients = Clients { trusted, is_mandatory: options.client_auth == ClientAuth::Need };
             builder.with_client_cert_verifier(Arc::new(clients))
         }
         // Without a trust store clients of the port for metrics are not asked: no certificate would be trusted.
@@ -324,12 +324,7 @@ fn trusted(store: &StoreFile, certificates: &[Certificate], remarks: &mut Vec<St
         let (subject, name) = (one.subject(), algorithm_name(one.key_algorithm()));
         store.remark(&format!("the key of {subject:?} is of {name}, which is not supported, so nobody is trusted by it; {KEYS}"))
     }));
-    let certificates: Arc<[CertificateDer<'static>]> = certificates.iter().map(|one| one.der().to_vec().into()).collect();
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates.iter() {
-        roots.add(certificate.clone()).map_err(|error| store.error(cause(error)))?;
-    }
-    Ok(Trusted { roots: Arc::new(roots), certificates })
+    Trusted::new(certificates).map_err(|error| store.error(cause(error)))
 }
 
 /// The authorities that this system trusts: what a client without a trust store goes by. Nobody if there is no such file.
@@ -337,8 +332,8 @@ fn system_authorities() -> Trusted {
     let file = SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok()).unwrap_or_default();
     let found = oxkeeper_keystore::read(&file, "", None).unwrap_or_default();
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.trusted.iter().map(|one| one.der().to_vec().into()));
-    Trusted { roots: Arc::new(roots), certificates: Arc::new([]) }
+    roots.add_parsable_certificates(found.trusted.iter().filter(|one| one.is_authority()).map(|one| one.der().to_vec().into()));
+    Trusted { roots: Arc::new(roots), subjects: Vec::new(), certificates: Arc::new([]) }
 }
 
 #[cfg(test)]

@@ -15,14 +15,34 @@ use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, Verifie
 /// The certificates of a trust store.
 #[derive(Clone, Debug)]
 pub(crate) struct Trusted {
+    /// The authorities among them. The library takes every root for an issuer, whatever its extensions say.
     pub roots: Arc<RootCertStore>,
+    /// The subjects of all of them, by which clients choose the certificate to show.
+    pub subjects: Vec<DistinguishedName>,
     /// Java trusts what is in the store without looking further: self-signed certificates, and those of unknown authorities.
-    pub certificates: Arc<[CertificateDer<'static>]>,
+    pub certificates: Arc<[Certificate]>,
 }
 
 impl Trusted {
+    pub fn new(certificates: &[Certificate]) -> Result<Self, Error> {
+        let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
+        for certificate in certificates {
+            all.add(certificate.der().into())?;
+            if certificate.is_authority() {
+                roots.add(certificate.der().into())?;
+            }
+        }
+        Ok(Self { roots: Arc::new(roots), subjects: all.subjects(), certificates: certificates.into() })
+    }
+
+    /// Whether the issuer of a certificate is in the store and is no authority.
+    fn has_as_mere_peer(&self, issued: &CertificateDer<'_>) -> bool {
+        let issued = Certificate::from_der(issued).ok().filter(|issued| !issued.is_issued_by(issued));
+        issued.is_some_and(|issued| self.certificates.iter().any(|trusted| issued.is_issued_by(trusted) && !trusted.is_authority()))
+    }
+
     fn has(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.certificates.iter().any(|trusted| **trusted == **certificate)
+        self.certificates.iter().any(|trusted| trusted.der() == &**certificate)
     }
 }
 
@@ -131,7 +151,10 @@ impl Trusted {
         }
         let algorithms = algorithms::supported().all;
         let parsed = EndEntityCert::try_from(leaf).map_err(refused)?;
-        parsed.verify_for_usage(algorithms, &self.roots.roots, others, now, AnyPurpose, None, Some(&issuers_may_sign)).map_err(refused)?;
+        match parsed.verify_for_usage(algorithms, &self.roots.roots, others, now, AnyPurpose, None, Some(&issuers_may_sign)) {
+            Err(webpki::Error::UnknownIssuer) if self.has_as_mere_peer(leaf) => return Err(Refusal::NoAuthority.into()),
+            verified => verified.map_err(refused)?,
+        };
         let usage = usage_of(leaf).map_err(refused)?;
         if !suits(usage) {
             return Err(Refusal::Purpose(purpose).into());
@@ -145,15 +168,6 @@ impl Trusted {
 pub(crate) struct Clients {
     pub trusted: Trusted,
     pub is_mandatory: bool,
-    /// Whose certificates clients are asked for.
-    authorities: Vec<DistinguishedName>,
-}
-
-impl Clients {
-    pub fn new(trusted: Trusted, is_mandatory: bool) -> Self {
-        let authorities = trusted.roots.subjects();
-        Self { trusted, is_mandatory, authorities }
-    }
 }
 
 impl ClientCertVerifier for Clients {
@@ -162,7 +176,7 @@ impl ClientCertVerifier for Clients {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.authorities
+        &self.trusted.subjects
     }
 
     fn verify_client_cert(

@@ -113,6 +113,7 @@ fn keys_on_the_curve_p521_sign_handshakes() {
 #[test]
 fn certificates_are_taken_for_what_they_are_made_for() {
     let (purpose, signature) = (Some("for another purpose; issue it again with extendedKeyUsage="), Some("may not sign, which TLS needs"));
+    let issuer = Some("has an issuer that may not sign");
     for (name, of_client, of_server) in [
         ("use-any", None, None),
         ("use-client", None, purpose),
@@ -123,7 +124,11 @@ fn certificates_are_taken_for_what_they_are_made_for() {
         ("middle-usual", None, None),
         ("middle-for-mail", None, None),
         ("middle-for-servers", None, None),
-        ("middle-without-signing", Some("has an issuer that may not sign"), Some("has an issuer that may not sign")),
+        ("middle-without-signing", issuer, issuer),
+        ("issuer-peer", issuer, issuer),
+        ("issuer-unconstrained", issuer, issuer),
+        ("issuer-without-signing", issuer, issuer),
+        ("issuer-first-version", None, None),
     ] {
         for (result, expected) in meet(name, name).into_iter().zip([of_client, of_server]) {
             match (&result, expected) {

@@ -78,3 +78,19 @@ between middle-usual "keyUsage=critical,keyCertSign"
 between middle-for-mail "extendedKeyUsage=emailProtection"
 between middle-for-servers "extendedKeyUsage=serverAuth"
 between middle-without-signing "keyUsage=critical,digitalSignature"
+
+# A self-signed issuer with these extensions. Without any it is of version 1.
+issuer() { # name, its extensions
+    key ca.key p256 prime256v1
+    key own.key p256 prime256v1
+    printf '%b\n' "$2" > ca.ext
+    openssl req -new -key ca.key -subj "/CN=Issuer $1" | openssl x509 -req -signkey ca.key -days $DAYS ${2:+-extfile ca.ext} -out "$1-ca.pem" 2>/dev/null
+    echo subjectAltName=DNS:localhost > own.ext
+    openssl req -new -key own.key -subj "/CN=$1" | openssl x509 -req -CA "$1-ca.pem" -CAkey ca.key -set_serial 2 -days $DAYS -extfile own.ext -out own.crt 2>/dev/null
+    cat own.key own.crt > "$1.pem"
+    rm -- ca.key ca.ext own.*
+}
+issuer issuer-peer "basicConstraints=critical,CA:FALSE"
+issuer issuer-unconstrained "subjectKeyIdentifier=hash"
+issuer issuer-without-signing "basicConstraints=critical,CA:TRUE\nkeyUsage=digitalSignature"
+issuer issuer-first-version ""
