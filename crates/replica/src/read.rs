@@ -296,8 +296,12 @@ impl<'a> Reading<'a> {
         let (tree, watcher, relative_zxid) = (self.tree, self.watcher, request.relative_zxid);
         let is_cut = cut_at_null(&mut request);
         let missed = self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
+        // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a deleted node has no ACL to ask.
+        let mut permissions = Permissions::default();
         for event in missed {
-            frame::notification(out, -1, event.kind, event.path);
+            if tree.get(event.path).is_none_or(|node| permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)) {
+                frame::notification(out, -1, event.kind, event.path);
+            }
         }
         if is_cut { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(()) }
     }
