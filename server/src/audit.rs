@@ -1,7 +1,8 @@
 //! The audit log: a line for each change with its author and its outcome, in the format of ZooKeeper's `Slf4jAuditLogger`:
 //! `session=0x..<TAB>user=..<TAB>ip=..<TAB>operation=..<TAB>znode=..<TAB>result=success`.
 //!
-//! Lines go to `auditlog.file`, else to the log. Paths contain no control characters, so no client can forge a line.
+//! Lines go to `auditlog.file`, else to the log. Values lose their control characters, as in ZooKeeper 3.9.6, so that no
+//! client can forge a field or a line.
 
 use std::fmt::Write as _;
 use std::io;
@@ -49,7 +50,8 @@ impl AuditLog {
     pub fn change(&self, line: &AuditLine) {
         let mut text = format!("session={}", line.session);
         let mut add = |key: &str, value: &str| {
-            let _ = write!(text, "\t{key}={value}");
+            let _ = write!(text, "\t{key}=");
+            text.extend(value.split(|character| character < ' '));
         };
         if let Some(users) = &line.users {
             add("user", users);

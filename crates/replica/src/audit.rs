@@ -7,9 +7,12 @@ use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::{Acl, MultiHeader, ReplyHeader, Stat};
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, perms};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Length of a frame's length field.
 const LENGTH_BYTES: usize = 4;
+/// Bound on the user names in the further lines of a multi, whose log would otherwise grow with the product of names and operations.
+const MOST_REPEATED_USER_BYTES: usize = 512;
 
 /// One line. Fields that are `None` are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +20,7 @@ pub struct AuditLine {
     /// Session of the client.
     pub session: SessionId,
     /// User names of the connection's identities, separated by commas.
-    pub users: Option<String>,
+    pub users: Option<Arc<str>>,
     /// Address of the client.
     pub peer: IpAddr,
     /// `create`, `delete`, `setData`, `setAcl`, `reconfig` or `multiOperation`.
@@ -84,7 +87,7 @@ impl Auditor {
 impl Waiting {
     fn line(&self, operation: &'static str, success: bool) -> AuditLine {
         let names: Vec<&str> = self.identities.iter().map(user_name).filter(|name| !name.trim().is_empty()).collect();
-        let users = (!names.is_empty()).then(|| names.join(","));
+        let users = (!names.is_empty()).then(|| names.join(",").into());
         AuditLine { session: self.session, users, peer: self.peer, operation, path: None, mode: None, acl: None, success }
     }
 
@@ -128,6 +131,9 @@ impl Waiting {
     fn finish_multi(&self, request: &mut Reader<'_>, success: bool, reply: &mut Reader<'_>, lines: &mut Vec<AuditLine>) {
         let Ok(MultiRequest::Writes(writes)) = read_multi(request) else { return };
         let mut parts = Vec::new();
+        let whole = self.line("multiOperation", true);
+        let repeated = whole.users.as_ref().map(shortened);
+        let line = |operation| AuditLine { operation, users: repeated.clone(), ..whole.clone() };
         for write in &writes {
             let header = MultiHeader::read(reply);
             if !success || !header.is_ok_and(|header| !header.done && header.kind != OpCode::ERROR.0) {
@@ -142,21 +148,32 @@ impl Waiting {
                     // Java looks the mode up by the requested path, which is not that of a sequential node.
                     let is_looked_up = !create_flags::is_sequential(request.flags) && *op != CreateKind::Ttl;
                     let mode = if is_looked_up { create_mode(request.flags) } else { None };
-                    parts.push(AuditLine { path, mode, ..self.line("create", true) });
+                    parts.push(AuditLine { path, mode, ..line("create") });
                 }
                 WriteRequest::Delete(request) => {
-                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..self.line("delete", true) });
+                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..line("delete") });
                 }
                 WriteRequest::SetData(request) => {
                     let _ = Stat::read(reply);
-                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..self.line("setData", true) });
+                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..line("setData") });
                 }
                 WriteRequest::Check(_) => {}
                 WriteRequest::SetAcl(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => unreachable!("no part of a multi"),
             }
         }
+        if let Some(first) = parts.first_mut() {
+            first.users = whole.users;
+        }
         lines.append(&mut parts);
     }
+}
+
+fn shortened(users: &Arc<str>) -> Arc<str> {
+    if users.len() <= MOST_REPEATED_USER_BYTES {
+        return Arc::clone(users);
+    }
+    let kept = users.char_indices().take_while(|(at, _)| *at < MOST_REPEATED_USER_BYTES).map(|(_, character)| character);
+    kept.chain("...".chars()).collect::<String>().into()
 }
 
 fn create_mode(flags: i32) -> Option<&'static str> {
