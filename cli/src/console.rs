@@ -59,7 +59,7 @@ impl Console {
 
     /// Prints a value as a line of JSON.
     pub fn value(&self, value: &Value) {
-        self.line(&value.to_string());
+        self.line(&text::harmless(&value.to_string()));
     }
 
     /// Prints a line on standard error.

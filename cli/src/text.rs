@@ -124,6 +124,19 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     oxkeeper_proto::java_string::decode(bytes)
 }
 
+/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line feeds and tabs stay, and JSON keeps its meaning.
+pub fn harmless(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            shown += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
 /// Formats bytes as Netty's hex dump, with sixteen bytes in a row. Returns an empty text for no bytes.
 pub fn hex_dump(bytes: &[u8]) -> String {
     if bytes.is_empty() {

@@ -436,7 +436,9 @@ fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     if word.len() != 4 {
         return Err(Failure::usage(format!("{word} has not four letters")));
     }
-    let answer = words::ask(&host, port, word, wait(matches))?;
+    // ZooKeeper's servers print the paths of watches as clients have sent them.
+    let is_obeyed = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    let answer = words::ask(&host, port, word, wait(matches))?.replace(is_obeyed, "\u{fffd}");
     let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
     Ok(0)

@@ -285,6 +285,19 @@ impl fmt::Display for Timestamp<'_> {
     }
 }
 
+/// Shows a client's text as one field of a line: tabs are escaped, too.
+pub struct Field<'a>(pub &'a str);
+
+impl fmt::Display for Field<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, part) in self.0.split('\t').enumerate() {
+            formatter.write_str(if index == 0 { "" } else { "\\t" })?;
+            fmt::Write::write_str(&mut Escaper(formatter), part)?;
+        }
+        Ok(())
+    }
+}
+
 /// Shows control characters as escapes.
 struct Escaped<'a>(fmt::Arguments<'a>);
 

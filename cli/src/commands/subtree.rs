@@ -150,7 +150,7 @@ struct Lines<'a>(&'a Context<'a>);
 
 impl Write for Lines<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.console.print(&text::data(bytes));
+        self.0.console.print(&text::harmless(&text::data(bytes)));
         Ok(bytes.len())
     }
 
@@ -266,10 +266,15 @@ fn numbers_begin_anew(behind: &[Behind]) -> Failure {
 
 /// Reads an export, and passes on its znodes in order.
 fn read_nodes(name: &str, each: impl FnMut(Node) -> Result<(), Failure>) -> Result<(), Failure> {
-    match name {
+    let mut outcome = match name {
         "-" => export_file::read_nodes(name, io::stdin(), each),
         _ => export_file::read_nodes(name, File::open(name).map_err(|error| cannot("read", name, &error))?, each),
+    };
+    // Messages quote the file.
+    if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
+        *message = text::harmless(message);
     }
+    outcome
 }
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -140,7 +140,7 @@ impl Reporter<'_> {
             let zxid = if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
             console.line(&format!("{date} {} {}{zxid}", text::event_type(event.kind), event.path));
             if let Some(data) = data {
-                console.line(&text::data(data.as_deref().unwrap_or(b"null")));
+                console.line(&text::harmless(&text::data(data.as_deref().unwrap_or(b"null"))));
             }
         }
         console.flush();

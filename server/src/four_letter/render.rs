@@ -1,4 +1,6 @@
 //! Prints the answers to four-letter words, which are those of ZooKeeper 3.9.5.
+//!
+//! Paths are printed as [`Field`]s: that of a watch or of a failed request may contain any character.
 
 use std::fmt::{self, Write};
 
@@ -7,6 +9,7 @@ use oxkeeper_proto::SessionId;
 
 use super::Command;
 use super::view::*;
+use crate::logging::Field;
 use crate::metrics::{JavaDouble, PathRate, Value, report, report_own};
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -26,9 +29,10 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
         _ => {}
     }
     match command {
-        Command::Busy => {
-            view.busy_paths.iter().try_for_each(|PathRate { path, reads, writes }| writeln!(out, "{reads:.1}\t{writes:.1}\t{path}"))
-        }
+        Command::Busy => view
+            .busy_paths
+            .iter()
+            .try_for_each(|PathRate { path, reads, writes }| writeln!(out, "{reads:.1}\t{writes:.1}\t{}", Field(path))),
         Command::Conf => configuration(view, out),
         Command::Cons => {
             view.connections.iter().try_for_each(|connection| self::connection(connection, false, out))?;
@@ -169,7 +173,7 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     if let Some(ephemerals) = view.ephemerals {
         ephemerals.walk(&mut |entry| match entry {
             Entry::Session(session) => writeln!(out, "{session}:"),
-            Entry::Path(path) => writeln!(out, "\t{path}"),
+            Entry::Path(path) => writeln!(out, "\t{}", Field(path)),
         })?;
     }
     writeln!(out, "Connections dump:")?;
@@ -201,17 +205,17 @@ fn bucket_head(members: usize, expires_ms: i64, zone: &Zone, out: &mut impl Writ
 fn watches(listing: Option<&dyn Listing>, by_path: bool, out: &mut impl Write) -> fmt::Result {
     if let Some(listing) = listing {
         listing.walk(&mut |entry| match (entry, by_path) {
-            (Entry::Path(path), true) => writeln!(out, "{path}"),
+            (Entry::Path(path), true) => writeln!(out, "{}", Field(path)),
             (Entry::Session(session), true) => writeln!(out, "\t{session}"),
             (Entry::Session(session), false) => writeln!(out, "{session}"),
-            (Entry::Path(path), false) => writeln!(out, "\t{path}"),
+            (Entry::Path(path), false) => writeln!(out, "\t{}", Field(path)),
         })?;
     }
     writeln!(out)
 }
 
 fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
-    let mut line = |key: &str, value: Value<'_>| writeln!(out, "zk_{key}\t{value}");
+    let mut line = |key: &str, value: Value<'_>| writeln!(out, "zk_{}\t{value}", Field(key));
     line("version", Value::Text(view.version))?;
     line("server_state", Value::Text(view.mode.word()))?;
     let Some(metrics) = view.metrics else { return Ok(()) };
