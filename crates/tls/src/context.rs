@@ -13,6 +13,7 @@ use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SignatureAlgorithm, SupportedCipherSuite};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::SystemTime;
@@ -59,6 +60,21 @@ pub struct Context {
     side: Side,
     marks: Mutex<Marks>,
     current: RwLock<Configurations>,
+    /// For each address of this member, the host of its line and the addresses of that host.
+    own_hosts: Mutex<Vec<Vec<String>>>,
+    of_peers: Arc<Misfits>,
+}
+
+/// The subjects of certificates that do not name the host which was dialled, by that host. The configuration bounds the hosts.
+pub(crate) type Misfits = Mutex<BTreeMap<String, String>>;
+
+/// A member's certificate that does not name its host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Misfit {
+    /// The host, as the configuration has it.
+    pub host: String,
+    /// The certificate's subject.
+    pub subject: String,
 }
 
 impl Context {
@@ -71,7 +87,7 @@ impl Context {
         // The marks first: a file that changes while it is read is read again.
         let marks = Mutex::new(Marks::of(&options));
         let current = RwLock::new(build(&options, side, now)?);
-        Ok(Self { options, side, marks, current })
+        Ok(Self { options, side, marks, current, own_hosts: Mutex::default(), of_peers: Arc::default() })
     }
 
     /// Reads the stores again if one of their files has changed, or if the certificate has ended and the store has another one. Cheap
@@ -114,6 +130,26 @@ impl Context {
         [self.options.remarks(), &self.current().remarks].concat()
     }
 
+    /// Says that our own certificate should have one of these names, of which the first one is the host.
+    pub fn expect_own_host(&self, names: Vec<String>) {
+        self.own_hosts.lock().unwrap_or_else(PoisonError::into_inner).push(names);
+    }
+
+    /// Our own certificates, and those of the members that were dialled, which do not name their hosts. There are none if
+    /// `hostnameVerification` is false.
+    pub fn misfits(&self) -> Vec<Misfit> {
+        if !self.options.reports_names {
+            return Vec::new();
+        }
+        let mut found = self.of_peers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let own = self.current().own;
+        for names in self.own_hosts.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            let other = own.iter().find(|own| !names.iter().any(|name| own.names_host(name)));
+            found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
+        }
+        found.into_iter().map(|(host, subject)| Misfit { host, subject }).collect()
+    }
+
     /// The options that the context was made from.
     pub fn options(&self) -> &Options {
         &self.options
@@ -143,7 +179,11 @@ impl Context {
         let host = names.first().and_then(|name| ServerName::try_from((*name).to_owned()).ok());
         // Addresses are not sent, and neither are names that DNS does not allow.
         let host = host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
-        Session::dial(config, host, wanted(self.options.checks_server_name, names))
+        let session = Session::dial(config, host, wanted(self.options.checks_server_name, names));
+        match wanted(self.options.family == Family::Quorum && !self.options.checks_server_name, names) {
+            Some(names) => session.reporting(names, Arc::clone(&self.of_peers)),
+            None => session,
+        }
     }
 
     fn current(&self) -> Configurations {

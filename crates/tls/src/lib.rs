@@ -21,7 +21,7 @@ mod signing;
 mod suites;
 mod verify;
 
-pub use context::{Context, Reload, Side};
+pub use context::{Context, Misfit, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
 pub use options::{ClientAuth, Family, Options};

@@ -73,6 +73,8 @@ pub struct Options {
     pub(crate) client_auth: ClientAuth,
     pub(crate) checks_server_name: bool,
     pub(crate) checks_client_name: bool,
+    /// Whether certificates of other hosts are reported: `hostnameVerification` is not false.
+    pub(crate) reports_names: bool,
     detection_ms: u64,
     remarks: Vec<String>,
 }
@@ -165,8 +167,8 @@ impl Texts<'_> {
 impl Options {
     /// Reads the family's options. `lookup` gives an option's text by its full name, `ssl.keyStore.location`.
     ///
-    /// `fips_mode` is the option `fips-mode`, whose default is true: Java then checks no host names between servers, and
-    /// certificates without them are common.
+    /// `fips_mode` is the option `fips-mode`, whose default is true. Host names between servers are then checked only if
+    /// `hostnameVerification` is set: ZooKeeper up to 3.9.5 checks none, so certificates without them are common.
     pub fn read(family: Family, fips_mode: bool, lookup: &dyn Fn(&str) -> Option<String>) -> Result<Self, OptionError> {
         let texts = Texts { prefix: family.prefix(), lookup };
         for (name, remedy) in [
@@ -192,7 +194,7 @@ impl Options {
             Some("none") => ClientAuth::None,
             Some(_) => return Err(texts.error("clientAuth", Cause::Value("none, want or need"))),
         };
-        let checks_names = texts.is_true("hostnameVerification", true)? && !(family == Family::Quorum && fips_mode);
+        let checks_names = texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
         let versions = texts.versions(family, &mut remarks)?;
         let detection_ms = texts.get("handshakeDetectionTimeoutMillis").and_then(|text| text.parse().ok()).filter(|&ms| ms > 0);
         Ok(Self {
@@ -204,6 +206,7 @@ impl Options {
             client_auth,
             checks_server_name: checks_names,
             checks_client_name: texts.is_true("clientHostnameVerification", family == Family::Quorum)? && checks_names,
+            reports_names: texts.is_true("hostnameVerification", true)?,
             detection_ms: detection_ms.unwrap_or(5000),
             remarks,
         })
@@ -213,6 +216,22 @@ impl Options {
     #[must_use]
     pub fn with_client_auth(self, client_auth: ClientAuth) -> Self {
         Self { client_auth, ..self }
+    }
+
+    /// Without the check that a client's certificate names its address.
+    #[must_use]
+    pub fn without_client_names(self) -> Self {
+        Self { checks_client_name: false, ..self }
+    }
+
+    /// Whether a client's certificate must name its address.
+    pub fn checks_client_name(&self) -> bool {
+        self.checks_client_name
+    }
+
+    /// Whether clients must show a certificate.
+    pub fn client_auth(&self) -> ClientAuth {
+        self.client_auth
     }
 
     /// Which options these are.

@@ -1,6 +1,6 @@
 //! One connection's TLS over byte buffers: bytes that were received go in, plaintext and bytes to send come out.
 
-use crate::context::now;
+use crate::context::{Misfits, now};
 use crate::detect::{FirstBytes, first_bytes};
 use crate::error::KEYS;
 use crate::records::{Keys, Records};
@@ -11,7 +11,7 @@ use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic};
 use rustls::{CertificateError, ClientConfig, CommonState, ServerConfig};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 /// An incomplete record and the parts of a handshake message before it are shorter than this, however they are cut.
 const LONGEST_WAITING: usize = 96 * 1024;
@@ -144,17 +144,30 @@ pub struct Session {
     waiting: Vec<u8>,
     /// Hosts of which the peer's certificate must name one.
     names: Option<Vec<String>>,
+    /// Set if a certificate without these names is noted there instead of being refused.
+    misfits: Option<Arc<Misfits>>,
 }
 
 impl Session {
     pub(crate) fn accept(config: Arc<ServerConfig>, mode: PortMode, names: Option<Vec<String>>) -> Self {
         let server = UnbufferedServerConnection::new(config).expect("a configuration without limits on sizes");
-        Self { machine: Box::new(Machine::Server(server)), phase: Phase::Detecting, mode, waiting: Vec::new(), names }
+        Self { machine: Box::new(Machine::Server(server)), phase: Phase::Detecting, mode, waiting: Vec::new(), names, misfits: None }
     }
 
     pub(crate) fn dial(config: Arc<ClientConfig>, host: ServerName<'static>, names: Option<Vec<String>>) -> Self {
         let client = UnbufferedClientConnection::new(config, host).expect("a configuration without limits on sizes");
-        Self { machine: Box::new(Machine::Client(client)), phase: Phase::Handshake, mode: PortMode::Tls, waiting: Vec::new(), names }
+        Self {
+            machine: Box::new(Machine::Client(client)),
+            phase: Phase::Handshake,
+            mode: PortMode::Tls,
+            waiting: Vec::new(),
+            names,
+            misfits: None,
+        }
+    }
+
+    pub(crate) fn reporting(self, names: Vec<String>, misfits: Arc<Misfits>) -> Self {
+        Self { names: Some(names), misfits: Some(misfits), ..self }
     }
 
     /// How far the session is.
@@ -302,12 +315,18 @@ impl Session {
         if !(peer.not_before()..=peer.not_after()).contains(&now()) {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
-        match &self.names {
-            Some(names) if !names.iter().any(|name| peer.names_host(name)) => {
-                Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
-            }
-            _ => Ok(()),
-        }
+        let Some(names) = &self.names else { return Ok(()) };
+        let fits = names.iter().any(|name| peer.names_host(name));
+        let Some(misfits) = &self.misfits else {
+            return if fits { Ok(()) } else { Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() }) };
+        };
+        let mut misfits = misfits.lock().unwrap_or_else(PoisonError::into_inner);
+        match names.first() {
+            Some(host) if fits => misfits.remove(host),
+            Some(host) => misfits.insert(host.clone(), peer.subject()),
+            None => None,
+        };
+        Ok(())
     }
 
     fn write(

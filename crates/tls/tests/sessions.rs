@@ -137,17 +137,23 @@ fn a_name_from_reverse_dns_proves_nothing() {
     }
 }
 
-/// With `fips-mode`, which is the default, Java checks no names between servers.
+/// With `fips-mode`, which is the default, names between servers are checked only on request. Otherwise a wrong one is reported.
 #[test]
-fn members_check_names_only_without_fips_mode() {
-    let member = |fips_mode| {
-        let stores = stores(&[("ssl.quorum.keyStore.location", "server.pem"), ("ssl.quorum.trustStore.location", "ca.pem")]);
-        Context::open(options(Family::Quorum, fips_mode, &stores).unwrap(), Side::Both).unwrap()
-    };
-    for (fips_mode, host, expected) in [(true, "10.0.0.1", true), (false, "10.0.0.1", false), (false, "127.0.0.1", true)] {
-        let context = member(fips_mode);
+fn members_check_names_on_request_or_without_fips_mode() {
+    for (fips_mode, option, host, is_taken, is_reported) in [
+        (true, "", "10.0.0.1", true, true),
+        (true, "", "127.0.0.1", true, false),
+        (true, "false", "10.0.0.1", true, false),
+        (true, "true", "10.0.0.1", false, false),
+        (true, "true", "127.0.0.1", true, false),
+        (false, "", "10.0.0.1", false, false),
+        (false, "", "127.0.0.1", true, false),
+    ] {
+        let (key, trust) = (("ssl.quorum.keyStore.location", "server.pem"), ("ssl.quorum.trustStore.location", "ca.pem"));
+        let values = stores(&[key, trust, ("ssl.quorum.hostnameVerification", option)]);
+        let context = Context::open(options(Family::Quorum, fips_mode, &values).unwrap(), Side::Both).unwrap();
         let result = talk(&mut context.accept(PortMode::Tls, &["localhost"]), &mut context.dial(&[host]), 4096);
-        assert_eq!(result.is_ok(), expected, "{fips_mode} {host}");
+        assert_eq!((result.is_ok(), !context.misfits().is_empty()), (is_taken, is_reported), "{fips_mode} {option} {host}");
     }
 }
 

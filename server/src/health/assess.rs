@@ -2,6 +2,7 @@
 
 use super::facts::{Certificate, Contact, EnsembleFacts, Facts};
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
+use crate::tls::{MISFIT_REMEDY, Misfit, misfit_text};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{LearnerView, Member, MemberAddress, MemberRole, Role, Sid};
 use std::cmp::Reverse;
@@ -75,6 +76,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
     drafts.extend(facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)));
+    drafts.extend(facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)));
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(facts.ensemble.iter().flat_map(|ensemble| others(facts, ensemble, &members, has_quorum)));
@@ -319,6 +321,15 @@ fn ending(certificate: &Certificate, now_ms: i64) -> Option<Draft> {
     }
 }
 
+/// Reports a certificate as long as its host is that of a member.
+fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
+    let mut members = ensemble.config.members.iter().filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
+    let (&sid, _) = members.next()?;
+    let draft = Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), MISFIT_REMEDY);
+    // The host does not tell members on one machine apart.
+    Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
+}
+
 fn terms(facts: &Facts) -> Option<Draft> {
     let recent: Vec<u64> = facts.service.terms_ms.iter().copied().filter(|at_ms| age_ms(facts, *at_ms) < TERMS_PERIOD_MS).collect();
     let first_ms = *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
@@ -388,6 +399,7 @@ mod tests {
             syncs: SyncFacts { threshold_ms: 1000, ..SyncFacts::default() },
             clock: ClockFacts::default(),
             certificates: Vec::new(),
+            misfits: Vec::new(),
         }
     }
 

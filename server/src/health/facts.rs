@@ -1,5 +1,6 @@
 //! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except for those of certificates.
 
+use crate::tls::Misfit;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{Config, LearnerView, Role, Sid};
@@ -26,6 +27,8 @@ pub struct Facts {
     pub clock: ClockFacts,
     /// The certificates in use.
     pub certificates: Vec<Certificate>,
+    /// The certificates of members that do not name their hosts.
+    pub misfits: Vec<Misfit>,
 }
 
 /// What clients get.

@@ -52,6 +52,7 @@ kinds! {
     SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate ends soon, or has ended.";
+    CertificateHost "certificate-host" "The certificate of a member does not name its host.";
     Elections       "elections"      "Leaders do not last.";
 }
 

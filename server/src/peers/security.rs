@@ -5,7 +5,7 @@ use crate::config::ServerConfig;
 use crate::config::ensemble::LinkTlsOptions;
 use crate::runtime::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +56,12 @@ impl LinkTls {
             return Ok(None);
         }
         let context = tls::open(tls::options(config, Family::Quorum)?, Side::Both)?;
+        // A wildcard does not tell by which name the others dial this member. They report its certificate instead.
+        for own in config.ensemble.iter().flat_map(|ensemble| ensemble.own_addresses()).filter(|own| !own.is_wildcard()) {
+            let addresses = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip().to_string());
+            context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
+        }
+        context.misfits().iter().for_each(|misfit| log::warn!("{}: {}", tls::misfit_text(misfit), tls::MISFIT_REMEDY));
         let detection_limit = Duration::from_millis(context.options().detection_ms());
         let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))

@@ -28,6 +28,8 @@ pub fn of_metrics(config: &ServerConfig, metrics: &MetricsTls, mode: PortMode) -
 
 fn open(config: &ServerConfig, family: Family, client_auth: ClientAuth, mode: PortMode) -> Result<TlsPort, Failure> {
     let options = tls::options(config, family)?.with_client_auth(client_auth);
+    // `ssl.quorum.hostnameVerification=true` is meant for members. The certificates of operators seldom name their addresses.
+    let options = if family == Family::Quorum && config.security.fips_mode { options.without_client_names() } else { options };
     Ok(TlsPort { context: tls::open(options, Side::Server)?, mode })
 }
 

@@ -35,7 +35,7 @@ pub(super) const CLIENT_SECURITY: &[OptionRow] = &[
     row("kerberos.removeRealmFromPrincipal", FileOrProperty, Bool, "false", "", "SASL identities without the realm of the principal.", Supported(|c, v| c.security.sasl.removes_realm = v.bool())),
     row("kinit", FileOrProperty, Path, "/usr/bin/kinit", "", "Program that renews tickets.", Ignored(OWN_TICKETS)),
     row("oxkeeper.session.secretFile", FileOrProperty, Path, "", "", "File with a secret from which the passwords of sessions are derived; otherwise whoever knows a session's id can compute its password. All members must have the same file, and none may be a server of Apache ZooKeeper. (Not of ZooKeeper.)", Supported(|c, v| c.security.session_secret_file = Some(v.text().into()))),
-    row("fips-mode", FileOrProperty, Bool, "true", "", "`false`: host names are checked between servers, too.", Supported(|c, v| c.security.fips_mode = v.bool())),
+    row("fips-mode", FileOrProperty, Bool, "true", "", "`false`: host names are checked between servers even if `ssl.quorum.hostnameVerification` is not set.", Supported(|c, v| c.security.fips_mode = v.bool())),
     row("client.portUnification", FileOrProperty, Bool, "false", "", "clientPort takes TLS and plain connections.", Supported(|c, v| c.security.client_port_unification = v.bool())),
     row("client.certReload", FileOrProperty, Bool, "false", "", "Read changed certificates anew.", Ignored("Changed certificates are always read anew.")),
     row("ssl.keyStore.location", FileOrProperty, Path, "", "", "TLS, client port: key store.", Supported(in_build)),

@@ -25,7 +25,7 @@ pub(super) const QUORUM_SECURITY: &[OptionRow] = &[
     row("ssl.quorum.enabledProtocols", FileOrProperty, List, "", "", "TLS, between servers: protocols; TLSv1.3 and TLSv1.2 if not set.", Supported(in_build)),
     row("ssl.quorum.ciphersuites", FileOrProperty, List, "", "", "TLS, between servers: cipher suites.", Supported(in_build)),
     row("ssl.quorum.clientAuth", FileOrProperty, Kind::Choice(&["none", "want", "need"]), "need", "", "TLS, between servers: whether the other side must show a certificate.", Supported(in_build)),
-    row("ssl.quorum.hostnameVerification", FileOrProperty, Bool, "true", "", "TLS, between servers: certificates must name the host or the address, if `fips-mode=false`.", Supported(in_build)),
+    row("ssl.quorum.hostnameVerification", FileOrProperty, Bool, "true", "", "TLS, between servers: certificates must name the host or the address. If it is not set and `fips-mode` is true, others are accepted and reported.", Supported(in_build)),
     row("ssl.quorum.clientHostnameVerification", FileOrProperty, Bool, "true", "", "TLS, between servers: the same for servers that connect.", Supported(in_build)),
     row("ssl.quorum.allowReverseDnsLookup", FileOrProperty, Bool, "", "", "TLS, between servers: host names may come from reverse DNS.", Ignored("Reverse DNS proves no host name: a certificate must name the host of the server line, or the address.")),
     row("ssl.quorum.crl", FileOrProperty, Bool, "false", "", "TLS, between servers: revocation lists.", Protective("Revocation lists are not supported; remove the option, and issue certificates with a short life.")),
