@@ -3,10 +3,11 @@
 //
 //     java ZooKeeperJmx.java [AdminServer, default http://localhost:8080] [port for JMX, default 9010]
 //
-// Only programs on the same machine reach the port.
+// Every account on this machine reaches the port without a login, so it offers nothing but what the AdminServer's commands give to anybody.
 
 import java.io.IOException;
-import java.lang.management.ManagementFactory;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.URI;
@@ -18,6 +19,7 @@ import java.rmi.server.RMIServerSocketFactory;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -30,26 +32,48 @@ import javax.management.MBeanException;
 import javax.management.MBeanInfo;
 import javax.management.MBeanOperationInfo;
 import javax.management.MBeanServer;
+import javax.management.MBeanServerFactory;
 import javax.management.ObjectName;
 import javax.management.remote.JMXConnectorServerFactory;
 import javax.management.remote.JMXServiceURL;
 
 public class ZooKeeperJmx {
     private static final HttpClient CLIENT = HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).build();
+    /** What clients may call. Creating a bean would let them run code as this program's user. */
+    private static final Set<String> ALLOWED = Set.of("getAttribute", "getAttributes", "setAttribute", "setAttributes", "invoke", "getMBeanInfo", "getMBeanCount",
+        "getDomains", "getDefaultDomain", "getObjectInstance", "queryNames", "queryMBeans", "isRegistered", "isInstanceOf", "addNotificationListener",
+        "removeNotificationListener", "getClassLoader", "getClassLoaderFor", "getClassLoaderRepository", "equals", "hashCode", "toString");
+    /** The classes that clients may send. */
+    private static final String CLASSES = "maxdepth=20;maxarray=100000;java.lang.*;java.util.*;java.rmi.MarshalledObject;javax.security.auth.Subject;"
+        + "!javax.management.BadAttributeValueExpException;javax.management.*;javax.management.relation.MBeanServerNotificationFilter;!*";
     private static String admin;
 
     public static void main(String[] arguments) throws Exception {
         admin = arguments.length > 0 ? arguments[0] : "http://localhost:8080";
         int port = arguments.length > 1 ? Integer.parseInt(arguments[1]) : 9010;
-        MBeanServer beans = ManagementFactory.getPlatformMBeanServer();
+        // The platform's server would offer the commands of this JVM, too.
+        MBeanServer beans = MBeanServerFactory.newMBeanServer();
         register(beans);
         System.setProperty("java.rmi.server.hostname", "localhost");
         RMIServerSocketFactory loopback = number -> new ServerSocket(number, 50, InetAddress.getLoopbackAddress());
         LocateRegistry.createRegistry(port, null, loopback);
         JMXServiceURL url = new JMXServiceURL("service:jmx:rmi://localhost:" + port + "/jndi/rmi://localhost:" + port + "/jmxrmi");
-        JMXConnectorServerFactory.newJMXConnectorServer(url, Map.of("jmx.remote.rmi.server.socket.factory", loopback), beans).start();
+        Map<String, Object> options = Map.of("jmx.remote.rmi.server.socket.factory", loopback, "jmx.remote.rmi.server.serial.filter.pattern", CLASSES,
+            "jmx.remote.rmi.server.credentials.filter.pattern", "java.lang.String;!*");
+        JMXConnectorServerFactory.newJMXConnectorServer(url, options, guarded(beans)).start();
         System.out.println("The beans of " + admin + " are at localhost:" + port);
         Thread.currentThread().join();
+    }
+
+    private static MBeanServer guarded(MBeanServer beans) {
+        return (MBeanServer) Proxy.newProxyInstance(ZooKeeperJmx.class.getClassLoader(), new Class<?>[] {MBeanServer.class}, (proxy, method, arguments) -> {
+            if (!ALLOWED.contains(method.getName())) throw new SecurityException(method.getName() + " is not allowed");
+            try {
+                return method.invoke(beans, arguments);
+            } catch (InvocationTargetException failure) {
+                throw failure.getCause();
+            }
+        });
     }
 
     /** The names are those of Java's server. The role of a member is part of them, so they are made anew when it changes. */
