@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, workspace};
 use oxkeeper_compat_tests::wire::{acl, op, request};
 
@@ -103,4 +104,99 @@ fn a_certificate_of_another_host_is_named() {
     assert!(health.contains("certificate-host") && health.contains(text), "{health}");
     assert!(!logged(&mut server, text).is_empty());
     assert!(run(&["preflight", "--offline", &server.configuration().display().to_string()]).contains(text));
+}
+
+const ALICE: (&str, &str) = ("Authorization", "digest alice:wonder land");
+
+/// Returns options with an AdminServer on loopback, and its port.
+fn with_admin() -> (Options, u16) {
+    let port = free_port();
+    let options = Options::usual().line("admin.enableServer", "true").line("admin.serverAddress", "127.0.0.1");
+    (options.line("admin.serverPort", &port.to_string()).line("oxkeeper.console.edit", "true").line("audit.enable", "true"), port)
+}
+
+fn status(port: u16, method: &str, target: &str, fields: &[(&str, &str)]) -> u16 {
+    http::ask(port, method, target, fields, &[]).expect("an answer").status
+}
+
+#[test]
+fn the_console_demands_what_the_client_port_demands() {
+    let (options, port) = with_admin();
+    let enforced = |schemes| options.clone().line("enforce.auth.enabled", "true").line("enforce.auth.schemes", schemes);
+    let x509 = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
+    for (options, of_stranger, of_alice) in [(enforced("digest"), 401, 200), (enforced("x509").line("authProvider.x509", x509), 403, 403)] {
+        let mut server = Server::start(Subject::Oxkeeper, &options);
+        for route in ["node?path=/", "overview", "watches", "largest", "history", "log_level"] {
+            let found = [&[][..], &[ALICE]].map(|fields| status(port, "GET", &format!("/api/{route}"), fields));
+            assert_eq!(found, [of_stranger, of_alice], "{route}");
+        }
+        for route in ["/api/log_level", "/api/node?do=create&path=/a"] {
+            assert_eq!(status(port, "POST", route, &[ALICE]), of_alice, "{route}");
+        }
+        assert_eq!(status(port, "POST", "/api/log_level", &[("Authorization", "digest super:secret")]), 200);
+        assert_eq!(["/api/health", "/metrics", "/commands/srvr"].map(|route| status(port, "GET", route, &[])), [200; 3]);
+        assert_eq!(logged(&mut server, "goes around the login").len(), 2);
+    }
+}
+
+#[test]
+fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
+    let (options, port) = with_admin();
+    let (mut server, mut client) = start(&options);
+    create_private(&mut client, "/vault");
+    create_private(&mut client, "/vault/customer");
+    client.ask("owner", &request::read(op::DATA, "/vault/customer", true));
+    let text = |route: &str, fields| http::ask(port, "GET", &format!("/api/{route}"), fields, &[]).expect("an answer").text();
+    for (route, secret) in [("node?path=/vault", ": 12345"), ("watches", "customer")] {
+        assert!(text(route, &[ALICE]).contains(secret) && !text(route, &[]).contains(secret), "{route}");
+    }
+    assert!(!text("largest", &[]).contains("vault") && !text("overview", &[]).contains("vault"));
+    assert_eq!(status(port, "POST", "/api/node?do=create&path=/vault/key", &[ALICE]), 200);
+    assert_eq!(client.ask("stranger", &request::read(op::DATA, "/vault/key", false)).expect("a reply").header.error, -102);
+    assert!(logged(&mut server, "znode=/vault/key")[0].contains("alice"));
+}
+
+#[test]
+fn pages_of_other_sites_are_refused() {
+    let (options, port) = with_admin();
+    let _server = Server::start(Subject::Oxkeeper, &options.line("oxkeeper.admin.hostNames", "proxy.test"));
+    let browser = ("User-Agent", "Mozilla/5.0");
+    for (fields, expected) in [
+        (&[][..], 200),
+        (&[browser, ("Referer", "http://localhost/commands")], 200),
+        (&[browser, ("Sec-Fetch-Site", "none")], 200),
+        (&[browser], 403),
+        (&[("Referer", "http://wiki.test/localhost")], 403),
+        (&[("Origin", "null")], 403),
+        (&[("Sec-Fetch-Site", "same-site")], 403),
+    ] {
+        assert_eq!(status(port, "GET", "/commands/stat_reset", fields), expected, "{fields:?}");
+    }
+    for (host, route, expected) in
+        [("wiki.test:1", "/api/node", 403), ("proxy.test", "/api/node", 200), ("[::1]:1", "/api/node", 200), ("wiki.test", "/livez", 200)]
+    {
+        let answer = http::exchange(port, format!("GET {route} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes());
+        assert_eq!(http::parse(&answer.expect("an answer")).expect("HTTP").status, expected, "{host} {route}");
+    }
+}
+
+#[test]
+fn operations_are_guarded_limited_and_audited() {
+    let (options, port) = with_admin();
+    let (mut server, mut client) = start(&options.line("oxkeeper.admin.moveLeader.enabled", "false"));
+    let (address, off) = ([("Authorization", "ip")], "/api/log_level?level=off");
+    assert_eq!([status(port, "POST", off, &address), status(port, "POST", "/api/move_leader", &[ALICE])], [403; 2]);
+    client.ask("owner", &request::set_acl("/", &[acl(31, "ip", "127.0.0.1")], -1));
+    assert_eq!(status(port, "POST", off, &address), 200);
+    assert!((0..100).any(|_| status(port, "POST", off, &address) == 429));
+    client.ask("owner", &request::create("/meanwhile", ""));
+    let log = logged(&mut server, "").join("\n");
+    for text in [
+        "znode=/meanwhile",
+        "The level of the log is OFF",
+        "ip=127.0.0.1\toperation=setLogLevel\tresult=success",
+        "user=alice\tip=127.0.0.1\toperation=moveLeader\tresult=failure",
+    ] {
+        assert!(log.contains(text), "{text}: {log}");
+    }
 }

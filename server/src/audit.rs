@@ -1,16 +1,17 @@
 //! The audit log: a line for each change with its author and its outcome, in the format of ZooKeeper's `Slf4jAuditLogger`:
 //! `session=0x..<TAB>user=..<TAB>ip=..<TAB>operation=..<TAB>znode=..<TAB>result=success`.
 //!
-//! Lines go to `auditlog.file`, else to the log. Values lose their control characters, as in ZooKeeper 3.9.6, so that no
+//! Lines go to `auditlog.file`, else to the log, whatever its level is. Values lose their control characters, as in ZooKeeper 3.9.6, so that no
 //! client can forge a field or a line.
 
 use std::fmt::Write as _;
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-use log::{Level, Record};
-use oxkeeper_auth::Identity;
+use log::Level;
+use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_java_text::Zone;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::audit::AuditLine;
@@ -50,8 +51,7 @@ impl AuditLog {
     pub fn change(&self, line: &AuditLine) {
         let mut text = format!("session={}", line.session);
         let mut add = |key: &str, value: &str| {
-            let _ = write!(text, "\t{key}=");
-            text.extend(value.split(|character| character < ' '));
+            let _ = write!(text, "\t{key}={}", cleaned(value));
         };
         if let Some(users) = &line.users {
             add("user", users);
@@ -65,6 +65,14 @@ impl AuditLog {
         }
         add("result", if line.success { "success" } else { "failure" });
         self.write(if line.success { Level::Info } else { Level::Error }, &text);
+    }
+
+    /// Records an operator's request to the AdminServer, which has no session.
+    pub fn operation(&self, ids: &[Identity], peer: IpAddr, operation: &str, success: bool) {
+        let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
+        let (users, address) = (cleaned(&names.join(",")), Identity::ip(peer).id);
+        let (level, result) = if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        self.write(level, &format!("user={users}\tip={address}\toperation={operation}\tresult={result}"));
     }
 
     /// Records that an ephemeral node was deleted with its session.
@@ -92,11 +100,11 @@ impl AuditLog {
                 logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
                 file.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
             }
-            None => {
-                let mut record = Record::builder();
-                record.level(level).target("audit").module_path(Some("Slf4jAuditLogger")).line(Some(0));
-                log::logger().log(&record.args(format_args!("{text}")).build());
-            }
+            None => logging::always(level, "Slf4jAuditLogger", text),
         }
     }
+}
+
+fn cleaned(value: &str) -> String {
+    value.replace(|character| character < ' ', "")
 }

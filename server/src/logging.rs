@@ -74,6 +74,16 @@ pub fn set_level(level: Option<LevelFilter>) {
     log::set_max_level(level.unwrap_or_else(|| server_log.filter.filter()));
 }
 
+/// Writes a line whatever the level of the log is.
+pub fn always(level: Level, module: &str, text: &str) {
+    let mut record = Record::builder();
+    record.level(level).target(UNFILTERED).module_path(Some(module)).line(Some(0));
+    log::logger().log(&record.args(format_args!("{text}")).build());
+}
+
+/// The target of the lines of [`always`].
+const UNFILTERED: &str = "audit";
+
 static LOG: OnceLock<ServerLog> = OnceLock::new();
 /// Stands for "no level has been set since the start".
 const UNSET: usize = usize::MAX;
@@ -96,6 +106,7 @@ thread_local! {
 impl Log for ServerLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         match self.level.load(Ordering::Relaxed) {
+            _ if metadata.target() == UNFILTERED => true,
             UNSET => self.filter.enabled(metadata),
             level => metadata.level() as usize <= level,
         }

@@ -329,6 +329,11 @@ impl Schemes {
                 .any(|entry| is_anyone(entry) || ids.iter().any(|identity| self.matches(identity, entry)))
     }
 
+    /// Returns whether an entry of an ACL gives a permission to one of these identities in particular, and not to everybody.
+    pub fn names(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
+        acl.iter().any(|entry| entry.perms & perm != 0 && ids.iter().any(|identity| self.matches(identity, entry)))
+    }
+
     /// Returns an ACL as getACL shows it: without the ADMIN permission, digests contain only the user.
     pub fn mask_digests(&self, acl: &AclList, ids: &[Identity]) -> AclList {
         if !acl.iter().any(|entry| &*entry.scheme == "digest") || self.permits(acl, perms::ADMIN, ids) {

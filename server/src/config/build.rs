@@ -429,6 +429,7 @@ impl Loader {
         config.security.is_secure_only = client_port.is_none() && secure_client_address.is_some();
         self.security(&mut config.security);
         self.operator(&mut config.operator);
+        self.compare_guards(&config);
         config.clients.client_port = client_port.unwrap_or(0);
         config.clients.client_port_address = client_port_address.map(|address| address.ip());
         config.clients.client_port_zone = match client_port_address {
@@ -1048,6 +1049,25 @@ impl Loader {
             self.problems.push(format!("{origin}: admin.commandURL={written} is wrong; allowed: a path such as /commands"));
         }
         config.address = self.host("admin.serverAddress");
+        if let Some(Value::List(names)) = self.optional("oxkeeper.admin.hostNames") {
+            config.host_names = names;
+        }
+    }
+
+    /// Warns if `snapshot` and `restore`, which keep ZooKeeper's guard, ask for less than the port for clients does.
+    fn compare_guards(&mut self, config: &ServerConfig) {
+        let Some(admin) = &config.operator.admin else { return };
+        let needs_login = config.security.enforced_schemes.is_some();
+        let needs_certificate = config.security.is_secure_only && self.text("ssl.clientAuth").eq_ignore_ascii_case("need");
+        let is_open = needs_login || needs_certificate && !(admin.force_https && admin.need_client_auth);
+        for (name, is_enabled) in [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)] {
+            if is_open && is_enabled {
+                self.warn(format!(
+                    "the AdminServer's command {name} goes around the login or certificate that clients need: it takes any name and \
+                     password unless / has an ACL. Set one, or admin.{name}.enabled=false"
+                ));
+            }
+        }
     }
 
     fn metrics_provider(&mut self) -> MetricsProvider {

@@ -65,6 +65,12 @@ pub struct AdminConfig {
     pub console_enabled: bool,
     /// oxkeeper.console.edit.
     pub console_edit: bool,
+    /// oxkeeper.admin.moveLeader.enabled.
+    pub move_leader_enabled: bool,
+    /// oxkeeper.admin.logLevel.enabled.
+    pub log_level_enabled: bool,
+    /// oxkeeper.admin.hostNames.
+    pub host_names: Vec<String>,
 }
 
 impl AdminConfig {

@@ -54,7 +54,9 @@ fn java_architecture(rust: &str) -> &str {
     }
 }
 
-fn host_name() -> Option<String> {
+/// Returns the full name of this machine, as far as `/etc/hosts` knows it.
+#[must_use]
+pub fn host_name() -> Option<String> {
     let name = line("/proc/sys/kernel/hostname")?;
     let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
     Some(canonical(&name, &hosts).to_owned())

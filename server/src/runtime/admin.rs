@@ -1,8 +1,9 @@
 //! The AdminServer: answers HTTP requests from the state of the running server.
 //!
 //! It listens from the beginning of a start to the end of a stop. In between, [`AdminServer::attach`] connects it with the server.
-//! `admin::commands` prints the answers, [`super::console`] has the console page. Addresses are those of the socket, and snapshots
-//! need a user with all permissions on `/`.
+//! `admin::commands` prints the answers, [`super::console`] has the console page. [`guard`] decides who may ask for what.
+
+pub mod guard;
 
 use super::dispatcher::Dispatcher;
 use super::failure::Failure;
@@ -21,11 +22,12 @@ use crate::config::{AdminConfig, MetricsProvider, ServerConfig};
 use crate::four_letter::{Mode, environment};
 use crate::health::{Health, Serving, ShownRole};
 use crate::metrics::{Counter, Summary, prometheus};
+use guard::{Action, Refusal};
 use log::{info, warn};
-use oxkeeper_auth::{AuthOutcome, Identity};
-use oxkeeper_proto::{Zxid, perms};
+use oxkeeper_proto::Zxid;
 use oxkeeper_replica::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
@@ -47,6 +49,10 @@ pub struct AdminServer {
     turn: Mutex<()>,
     snapshots: Mutex<RateLimiter>,
     restores: Mutex<RateLimiter>,
+    moves: Mutex<RateLimiter>,
+    level_changes: Mutex<RateLimiter>,
+    /// The name of this machine.
+    host: String,
     page: Page,
 }
 
@@ -88,8 +94,11 @@ impl AdminServer {
             attachments: Mutex::default(),
             attached_again: Condvar::new(),
             turn: Mutex::default(),
-            snapshots: Mutex::new(RateLimiter::new(Duration::from_micros(interval))),
-            restores: Mutex::new(RateLimiter::new(Duration::from_millis(interval))),
+            snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
+            restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
+            moves: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
+            level_changes: Mutex::new(RateLimiter::new(MOST_LEVEL_CHANGES, OPERATION_INTERVAL)),
+            host: environment::host_name().unwrap_or_default(),
             page: Page::new(),
             config: config.clone(),
         });
@@ -139,7 +148,7 @@ impl AdminServer {
         }
         if command.is_guarded()
             && let Some(attached) = serving
-            && let Err((status, error)) = attached.admit(request)
+            && let Err((status, error)) = guard::admit_to_command(attached, request)
         {
             return refuse(status, error);
         }
@@ -148,8 +157,13 @@ impl AdminServer {
             let wanted = if command.is_posted() { "POST" } else { "GET, HEAD" };
             return refuse(405, &format!("{name} is asked with {wanted}")).with("Allow", wanted);
         }
-        if command.acts() && request.field("sec-fetch-site") == Some("cross-site") {
-            return refuse(403, "A page of another site may not ask for this");
+        let action = match (command.is_guarded(), command.acts()) {
+            (true, _) => Action::Guarded,
+            (false, true) => Action::Change,
+            (false, false) => Action::Report,
+        };
+        if let Err((status, error)) = guard::check_site(&self.config, &self.host, request, action) {
+            return refuse(status, error);
         }
         match (command, serving) {
             (AdminCommand::Snapshot, Some(attached)) => self.snapshot(attached, request),
@@ -292,6 +306,12 @@ impl Handler for AdminServer {
             Some(rest) => return self.command(&rest[1..], request, body),
             None => {}
         }
+        if path.starts_with("/api/")
+            && path != "/api/health"
+            && let Err(refusal) = guard::check_site(&self.config, &self.host, request, Action::Guarded)
+        {
+            return one_field("error", Err(refusal));
+        }
         let attached = self.attached();
         match path {
             "/livez" => liveness(attached.as_deref()),
@@ -299,8 +319,8 @@ impl Handler for AdminServer {
             "/quorumz" => probe(&health_of(attached.as_deref()), true),
             "/api/health" => json(200, health_of(attached.as_deref()).json()),
             "/metrics" => metrics(attached.as_deref(), request),
-            "/api/log_level" => log_level(attached.as_deref(), request),
-            "/api/move_leader" => move_leader(attached.as_deref(), request),
+            "/api/log_level" => self.log_level(attached.as_deref(), request),
+            "/api/move_leader" => self.move_leader(attached.as_deref(), request),
             _ if self.config.console_enabled => console::handle(&self.page, &self.config, attached.as_deref(), &self.turn, request, body),
             _ => Response::failure(404, "There is nothing here."),
         }
@@ -309,6 +329,9 @@ impl Handler for AdminServer {
 
 /// A longer turn of a reactor fails `/livez`. The watchdog of the systemd unit waits as long.
 const LONGEST_TURN_MS: u64 = 30_000;
+/// Within this time a server moves the leader once, and changes the level of its log [`MOST_LEVEL_CHANGES`] times.
+const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
+const MOST_LEVEL_CHANGES: usize = 5;
 const PLAIN: &str = "text/plain;charset=utf-8";
 
 fn json(status: u16, text: String) -> Response {
@@ -319,7 +342,8 @@ fn json(status: u16, text: String) -> Response {
 fn list(commands: &str) -> Response {
     let line = |command: &AdminCommand| format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name());
     let page: String = AdminCommand::ALL.iter().map(line).collect();
-    Response::text(200, "text/html;charset=utf-8", page)
+    // The guard knows these links by their `Referer`.
+    Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
 }
 
 /// Returns whether the server is well, also before one is attached.
@@ -359,51 +383,79 @@ fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
     }
 }
 
-/// Answers with the level of the log. POST changes it until the server ends, for users that may take snapshots.
-fn log_level(attached: Option<&Attached>, request: &Request) -> Response {
-    let answer = |status, key: &str, text: &str| {
-        let mut out = Json::default();
-        out.object(|json| json.key(key).text(text));
-        json(status, out.into_text())
-    };
-    if request.method == "POST" {
-        let Some(attached) = attached else { return answer(503, "error", NOT_SERVING) };
-        if let Err((status, error)) = attached.admit(request) {
-            return answer(status, "error", error);
-        }
-        let level = match request.parameter("level") {
-            None | Some("") => None,
-            Some(word) => match word.parse() {
-                Ok(level) => Some(level),
-                Err(_) => return answer(400, "error", "level is off, error, warn, info, debug or trace, or empty for that of the start"),
-            },
-        };
-        crate::logging::set_level(level);
-        info!("The level of the log is {} now, as {} asked", log::max_level(), request.peer);
-    }
-    answer(200, "level", &log::max_level().to_string().to_ascii_lowercase())
+/// Answers with one text, or with the error.
+fn one_field(key: &str, outcome: Result<&str, Refusal>) -> Response {
+    let (status, key, text) = outcome.map_or_else(|(status, error)| (status, "error", error), |text| (200, key, text));
+    let mut out = Json::default();
+    out.object(|json| json.key(key).text(text));
+    json(status, out.into_text())
 }
 
-/// Lets another server lead if this one does, and this one otherwise, for users that may take snapshots.
-fn move_leader(attached: Option<&Attached>, request: &Request) -> Response {
-    let answer = |status, key: &str, text: &str| {
-        let mut out = Json::default();
-        out.object(|json| json.key(key).text(text));
-        json(status, out.into_text())
-    };
-    if request.method != "POST" {
-        return answer(405, "error", "the leader is moved with POST").with("Allow", "POST");
+/// The operations that ZooKeeper does not have.
+impl AdminServer {
+    /// Answers with the level of the log. POST changes it until the server ends.
+    fn log_level(&self, attached: Option<&Attached>, request: &Request) -> Response {
+        let change = |_: &Attached| {
+            if !self.config.log_level_enabled {
+                return Err((403, "this is off: oxkeeper.admin.logLevel.enabled=false"));
+            }
+            let level = request.parameter("level").filter(|word| !word.is_empty()).map(str::parse).transpose();
+            let level = level.map_err(|_| (400, "level is off, error, warn, info, debug or trace, or empty for that of the start"))?;
+            if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
+                return Err((429, "the level has been changed too often: try again in 10 s"));
+            }
+            crate::logging::set_level(level);
+            let text = format!("The level of the log is {} now, as {} asked", log::max_level(), request.peer);
+            crate::logging::always(log::Level::Info, module_path!(), &text);
+            Ok(())
+        };
+        let outcome = match request.method.as_str() {
+            "POST" => operate(attached, request, "setLogLevel", change),
+            _ => attached.ok_or((503, NOT_SERVING)).and_then(|attached| guard::caller(attached, request)).map(drop),
+        };
+        let level = log::max_level().to_string().to_ascii_lowercase();
+        one_field("level", outcome.map(|()| level.as_str()))
     }
-    let Some(attached) = attached else { return answer(503, "error", NOT_SERVING) };
-    if let Err((status, error)) = attached.admit(request) {
-        return answer(status, "error", error);
+
+    /// Lets another server lead if this one does, and this one otherwise.
+    fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
+        if request.method != "POST" {
+            return one_field("leader", Err((405, "the leader is moved with POST"))).with("Allow", "POST");
+        }
+        let change = |attached: &Attached| {
+            if !self.config.move_leader_enabled {
+                return Err((403, "this is off: oxkeeper.admin.moveLeader.enabled=false"));
+            }
+            let mut moves = unpoisoned(self.moves.lock());
+            if !moves.allow(Instant::now()) {
+                return Err((429, "this server has just moved the leader: try again in 10 s"));
+            }
+            let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
+            info!("The leader is to move, as {} asked", request.peer);
+            if !hand_over::ask(&attached.dispatcher, wish) {
+                moves.allowed.pop_back();
+                return Err((409, "there is no leader, or a member does not understand this: it runs ZooKeeper or release 1"));
+            }
+            Ok(if wish == Wish::Lead { "this server" } else { "another server" })
+        };
+        one_field("leader", operate(attached, request, "moveLeader", change))
     }
-    let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
-    info!("The leader is to move, as {} asked", request.peer);
-    match hand_over::ask(&attached.dispatcher, wish) {
-        true => answer(200, "leader", if wish == Wish::Lead { "this server" } else { "another server" }),
-        false => answer(409, "error", "there is no leader, or a member does not understand this: it runs ZooKeeper or release 1"),
+}
+
+/// Makes a change for a user who may, and writes each attempt to the audit log.
+fn operate<T>(
+    attached: Option<&Attached>,
+    request: &Request,
+    operation: &str,
+    change: impl FnOnce(&Attached) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let attached = attached.ok_or((503, NOT_SERVING))?;
+    let mut ids = Vec::new();
+    let outcome = guard::admit_operator(attached, request, &mut ids).and_then(|()| change(attached));
+    if let Some(audit) = &attached.services.audit {
+        audit.operation(&ids, request.peer.ip(), operation, outcome.is_ok());
     }
+    outcome
 }
 
 fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
@@ -549,40 +601,6 @@ impl Attached {
         properties.extend(self.services.config.raw.shown().map(|(key, value)| (key.to_owned(), value.to_owned())));
         properties.into_iter().collect()
     }
-
-    /// Returns the identities that a field `Authorization: scheme data` proves; `None` if it proves none.
-    pub fn identities(&self, request: &Request, proof: &str) -> Option<Vec<Identity>> {
-        let mut words = proof.split(' ');
-        let (scheme, data, end) = (words.next()?, words.next(), words.next());
-        if end.is_some() || scheme == "ensemble" {
-            return None;
-        }
-        if scheme == "x509" {
-            return https::identities(&self.services.config, request.certificate.as_ref()?);
-        }
-        let mut ids = Vec::new();
-        match self.services.schemes.authenticate(scheme, data.map(str::as_bytes), request.peer.ip(), &mut ids) {
-            AuthOutcome::Ok if !ids.is_empty() => Some(ids),
-            _ => None,
-        }
-    }
-
-    /// Checks that the user of a request has all permissions on `/`.
-    ///
-    /// # Errors
-    /// The status and text of the refusal.
-    fn admit(&self, request: &Request) -> Result<(), (u16, &'static str)> {
-        let proof = request.field("authorization").ok_or((401, "Auth info is missing for the command"))?;
-        let ids = self.identities(request, proof).ok_or((401, "Not authenticated"))?;
-        let tree = self.dispatcher.tree();
-        let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
-        let every = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-        if every.into_iter().all(|perm| self.services.schemes.permits(root.acl(), perm, &ids)) {
-            Ok(())
-        } else {
-            Err((403, "Not authorized"))
-        }
-    }
 }
 
 /// Returns the zxid of the newest snapshot and when it was written, in seconds since 1970.
@@ -596,21 +614,24 @@ fn last_snapshot(config: &ServerConfig) -> Option<(Zxid, i64)> {
     Some((zxid, written.as_secs() as i64))
 }
 
-/// Allows one request in each interval.
+/// Allows so many requests in each interval.
 struct RateLimiter {
+    most: usize,
     interval: Duration,
-    last: Option<Instant>,
+    /// When those of the last interval came, oldest first.
+    allowed: VecDeque<Instant>,
 }
 
 impl RateLimiter {
-    fn new(interval: Duration) -> Self {
-        Self { interval, last: None }
+    fn new(most: usize, interval: Duration) -> Self {
+        Self { most, interval, allowed: VecDeque::new() }
     }
 
     fn allow(&mut self, now: Instant) -> bool {
-        let free = self.last.is_none_or(|last| now.saturating_duration_since(last) > self.interval);
+        self.allowed.retain(|at| now.saturating_duration_since(*at) <= self.interval);
+        let free = self.allowed.len() < self.most;
         if free {
-            self.last = Some(now);
+            self.allowed.push_back(now);
         }
         free
     }

@@ -14,7 +14,7 @@ mod znode;
 pub use history::History;
 pub use largest::Largest;
 
-use super::admin::Attached;
+use super::admin::{Attached, guard};
 use super::locks::unpoisoned;
 use crate::admin::commands::{ObserverView, QuorumView};
 use crate::admin::http::{Body, Request, Response};
@@ -23,6 +23,7 @@ use crate::admin::page::Page;
 use crate::config::AdminConfig;
 use crate::four_letter::{Entry, Needs, ServerView};
 use crate::metrics::{Reading, Summary, SummaryReading, SummarySet};
+use oxkeeper_auth::Identity;
 use oxkeeper_replica::core::CoreCounts;
 use std::cmp::Reverse;
 use std::sync::Mutex;
@@ -52,27 +53,28 @@ pub fn handle(
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return refuse(503, "The server is not serving.");
     };
-    if request.field("sec-fetch-site") == Some("cross-site") {
-        return refuse(403, "A page of another site may not ask.");
-    }
+    let ids = match guard::caller(attached, request) {
+        Ok(ids) => ids,
+        Err((status, error)) => return refuse(status, error),
+    };
     match (request.method.as_str(), name) {
-        ("POST", "node") if config.console_edit => znode::edit(attached, request, body),
+        ("POST", "node") if config.console_edit => znode::edit(attached, ids, request, body),
         ("POST", "node") => refuse(403, "Changes are off: oxkeeper.console.edit=true in zoo.cfg allows them."),
         ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
         (_, "overview") => {
             let _turn = unpoisoned(turn.lock());
-            overview(attached, config)
+            overview(attached, config, &ids)
         }
         (_, "watches") => {
             let _turn = unpoisoned(turn.lock());
-            watches(attached)
+            watches(attached, &ids)
         }
         (_, "history") => {
             let since_ms = request.parameter("since").and_then(|since| since.parse().ok()).unwrap_or(0);
             answer(200, |json| attached.history.write(since_ms, json))
         }
-        (_, "largest") => largest::answer(attached),
-        (_, "node") => znode::show(attached, request),
+        (_, "largest") => largest::answer(attached, &ids),
+        (_, "node") => znode::show(attached, &ids, request),
         _ => Response::failure(404, "There is nothing here."),
     }
 }
@@ -87,10 +89,9 @@ fn refuse(status: u16, error: &str) -> Response {
     answer(status, |json| json.key("error").text(error))
 }
 
-fn overview(attached: &Attached, config: &AdminConfig) -> Response {
+fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Response {
     let (dispatcher, services) = (&attached.dispatcher, &attached.services);
-    let needs =
-        Needs { connections: true, statistics: true, watch_summary: true, directory_sizes: true, busy_paths: true, ..Needs::default() };
+    let needs = Needs { connections: true, statistics: true, watch_summary: true, directory_sizes: true, ..Needs::default() };
     let (ephemerals, data_bytes) = {
         let tree = dispatcher.tree();
         (tree.ephemeral_count(), tree.approximate_data_size())
@@ -101,6 +102,10 @@ fn overview(attached: &Attached, config: &AdminConfig) -> Response {
     };
     let reading = services.metrics.read();
     let quorum = attached.quorum();
+    // `gather` holds locks, so the tree is asked before.
+    let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MOST_BUSY_PATHS);
+    busy_paths.retain(|busy| guard::may_see(attached, ids, &busy.path));
+    let namespaces = busiest(&reading, |path| guard::may_see(attached, ids, path));
     attached.words.gather(needs, |view| {
         answer(200, |json| {
             let statistics = &view.statistics;
@@ -129,11 +134,20 @@ fn overview(attached: &Attached, config: &AdminConfig) -> Response {
                 distribution(json, key, reading.summary(summary));
             }
             connections(json, view);
-            busiest(json, &reading);
+            json.key("busiest").array(|json| {
+                for (path, row) in &namespaces {
+                    json.object(|json| {
+                        json.key("path").text(path);
+                        for (key, value) in ["reads", "read_bytes", "writes", "write_bytes"].iter().zip(row) {
+                            json.key(key).integer(*value);
+                        }
+                    });
+                }
+            });
             json.key("busy_paths_on").boolean(services.busy_paths.is_on());
             json.key("busy_paths").array(|json| {
-                let least = view.busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
-                for busy in view.busy_paths.iter().take(MOST_BUSY_PATHS).filter(|busy| busy.reads + busy.writes >= least) {
+                let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
+                for busy in busy_paths.iter().filter(|busy| busy.reads + busy.writes >= least) {
                     json.object(|json| {
                         json.key("path").text(&busy.path);
                         json.key("reads").decimal(busy.reads);
@@ -221,8 +235,8 @@ fn distribution(json: &mut Json, key: &str, summary: &SummaryReading) {
     });
 }
 
-/// Prints the first components of paths by the number of their requests.
-fn busiest(json: &mut Json, reading: &Reading) {
+/// Returns the first components of paths by the number of their requests, each with its reads, their bytes, its writes and their bytes.
+fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<(String, [i128; 4])> {
     let mut names: std::collections::BTreeMap<&str, [i128; 4]> = Default::default();
     for (set, at) in [(SummarySet::ReadPerNamespace, 0), (SummarySet::WritePerNamespace, 2)] {
         for (name, summary) in reading.summary_set(set) {
@@ -233,21 +247,12 @@ fn busiest(json: &mut Json, reading: &Reading) {
     }
     let mut sorted: Vec<_> = names.into_iter().collect();
     sorted.sort_by_key(|(_, row)| Reverse(row[0] + row[2]));
-    json.key("busiest").array(|json| {
-        for (name, row) in sorted.into_iter().take(MOST_NAMESPACES) {
-            json.object(|json| {
-                json.key("path").text(&format!("/{name}"));
-                for (key, value) in ["reads", "read_bytes", "writes", "write_bytes"].iter().zip(row) {
-                    json.key(key).integer(value);
-                }
-            });
-        }
-    });
+    sorted.into_iter().map(|(name, row)| (format!("/{name}"), row)).filter(|(path, _)| may_see(path)).take(MOST_NAMESPACES).collect()
 }
 
-fn watches(attached: &Attached) -> Response {
+fn watches(attached: &Attached, ids: &[Identity]) -> Response {
+    let mut counts: Vec<(String, u64)> = Vec::new();
     attached.words.gather(Needs { watches_by_path: true, ..Needs::default() }, |view| {
-        let mut counts: Vec<(String, u64)> = Vec::new();
         let walked = view.watches_by_path.map(|listing| {
             listing.walk(&mut |entry| {
                 match entry {
@@ -258,17 +263,17 @@ fn watches(attached: &Attached) -> Response {
             })
         });
         debug_assert!(walked.is_none_or(|walked| walked.is_ok()));
-        counts.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
-        answer(200, |json| {
-            json.key("paths").integer(counts.len() as u64);
-            json.key("watches").array(|json| {
-                for (path, watchers) in counts.iter().take(MOST_WATCHED_PATHS) {
-                    json.object(|json| {
-                        json.key("path").text(path);
-                        json.key("watchers").integer(*watchers);
-                    });
-                }
-            });
-        })
+    });
+    counts.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
+    answer(200, |json| {
+        json.key("paths").integer(counts.len() as u64);
+        json.key("watches").array(|json| {
+            for (path, watchers) in counts.iter().filter(|(path, _)| guard::may_see(attached, ids, path)).take(MOST_WATCHED_PATHS) {
+                json.object(|json| {
+                    json.key("path").text(path);
+                    json.key("watchers").integer(*watchers);
+                });
+            }
+        });
     })
 }

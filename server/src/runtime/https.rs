@@ -38,9 +38,7 @@ fn open(config: &ServerConfig, family: Family, client_auth: ClientAuth, mode: Po
 /// The port has checked it with the trust store for servers. Clients are those whom the trust store of the port for clients knows, as in
 /// Java, so both must be the same.
 pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
-    let texts = &config.security.tls.0;
-    let (of_servers, of_clients) = (texts.get("ssl.quorum.trustStore.location"), texts.get("ssl.trustStore.location"));
-    if of_servers.is_none() || of_servers != of_clients {
+    if !trusts_clients(config) {
         warn!(
             "x509 is refused by the AdminServer: ssl.trustStore.location and ssl.quorum.trustStore.location must name the same file for it"
         );
@@ -48,4 +46,11 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
     }
     let super_user = config.raw.0.get("zookeeper.X509AuthenticationProvider.superUser").cloned();
     Some(X509Scheme { super_user }.identities(&certificate.subject()))
+}
+
+/// Returns whether the AdminServer has the trust store of the port for clients.
+pub fn trusts_clients(config: &ServerConfig) -> bool {
+    let texts = &config.security.tls.0;
+    let of_servers = texts.get("ssl.quorum.trustStore.location");
+    of_servers.is_some() && of_servers == texts.get("ssl.trustStore.location")
 }

@@ -1,26 +1,31 @@
-//! Carries out a change from the console, as an ordinary client of this server.
+//! Carries out a change from the console as a client of this server.
 //!
-//! The caller must have checked the permissions of the console's user: the server's own address may have more of them.
+//! A reactor gets one end of a socket pair, with the address and the identities of the console's user. So the change is checked and audited
+//! like any other, and needs no port.
 
-use oxkeeper_proto::acl;
-use oxkeeper_proto::records::{
-    AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader, SetDataRequest,
-};
+use super::connection::Accepted;
+use super::dispatcher::Dispatcher;
+use super::reactor::ReactorTask;
+use oxkeeper_auth::Identity;
+use oxkeeper_net::{ConnectionLimits, mio};
+use oxkeeper_proto::acl::{self, AclList};
+use oxkeeper_proto::records::{ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader, SetDataRequest};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record};
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// Limit for each step.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 /// Answers consist of a path and a Stat.
 const LONGEST_ANSWER_BYTES: usize = 1 << 20;
-const AUTH_XID: i32 = -4;
 
 /// A change of a znode.
 pub enum Change<'a> {
-    /// Creates it, persistent and with an open ACL, as zkCli does.
-    Create { data: &'a [u8] },
+    /// Creates it, persistent.
+    Create { data: &'a [u8], acl: AclList },
     /// Sets its data if the version matches.
     Set { data: &'a [u8], version: i32 },
     /// Deletes it if the version matches.
@@ -40,15 +45,32 @@ impl From<io::Error> for ChangeError {
     }
 }
 
-/// Carries out a change with the identities that these schemes and proofs give.
+/// Carries out a change for the user with this address and these identities.
 ///
 /// # Errors
 /// The server refuses the change or does not answer.
-pub fn change(server: SocketAddr, proofs: &[(&str, &[u8])], path: &str, change: &Change<'_>) -> Result<(), ChangeError> {
-    let mut stream = TcpStream::connect_timeout(&server, STEP_LIMIT)?;
+pub fn change(
+    dispatcher: &Dispatcher,
+    peer: SocketAddr,
+    identities: Vec<Identity>,
+    path: &str,
+    change: &Change<'_>,
+) -> Result<(), ChangeError> {
+    let (mut stream, served) = UnixStream::pair()?;
+    served.set_nonblocking(true)?;
+    let accepted = Accepted {
+        // A reactor only polls, reads, writes and closes it, which is the same for both kinds of socket.
+        stream: mio::net::TcpStream::from_std(OwnedFd::from(served).into()).into(),
+        peer,
+        // The AdminServer bounds the number of its requests.
+        admission: ConnectionLimits::new(0, 0).admit(peer.ip()).map_err(|_| io::Error::other("too many connections"))?,
+        limits_later: None,
+        is_by_secure_port: false,
+        identities,
+    };
+    dispatcher.reactors[0].tasks.push(ReactorTask::Serve(accepted)).map_err(|_| io::Error::other("too many connections at once"))?;
     stream.set_read_timeout(Some(STEP_LIMIT))?;
     stream.set_write_timeout(Some(STEP_LIMIT))?;
-    stream.set_nodelay(true)?;
     let hello = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out: 10_000, session_id: 0, passwd: Some(&[0; 16]) };
     send(&mut stream, |out| hello.write(out))?;
     let welcome = receive(&mut stream)?;
@@ -56,15 +78,10 @@ pub fn change(server: SocketAddr, proofs: &[(&str, &[u8])], path: &str, change: 
     if welcome.session_id == 0 {
         return Err(io::Error::other("the server gave no session").into());
     }
-    for (scheme, proof) in proofs {
-        let packet = AuthPacket { kind: 0, scheme: Some((*scheme).into()), auth: Some(proof) };
-        request(&mut stream, AUTH_XID, OpCode(100), |out| packet.write(out))?;
-    }
     let path = Some(path.into());
     let outcome = match change {
-        Change::Create { data } => {
-            let open = acl::open();
-            let record = CreateRequest { path, data: Some(data), acl: Some(acl::to_records(&open)), flags: 0 };
+        Change::Create { data, acl } => {
+            let record = CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
             request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
         }
         Change::Set { data, version } => {
@@ -83,7 +100,7 @@ pub fn change(server: SocketAddr, proofs: &[(&str, &[u8])], path: &str, change: 
     outcome
 }
 
-fn request(stream: &mut TcpStream, xid: i32, op: OpCode, fill: impl FnOnce(&mut Vec<u8>)) -> Result<(), ChangeError> {
+fn request(stream: &mut UnixStream, xid: i32, op: OpCode, fill: impl FnOnce(&mut Vec<u8>)) -> Result<(), ChangeError> {
     send(stream, |out| {
         RequestHeader { xid, kind: op.0 }.write(out);
         fill(out);
@@ -97,7 +114,7 @@ fn request(stream: &mut TcpStream, xid: i32, op: OpCode, fill: impl FnOnce(&mut 
     }
 }
 
-fn send(stream: &mut TcpStream, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+fn send(stream: &mut UnixStream, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
     let mut frame = vec![0; 4];
     fill(&mut frame);
     let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
@@ -105,7 +122,7 @@ fn send(stream: &mut TcpStream, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<(
     stream.write_all(&frame)
 }
 
-fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;

@@ -1,9 +1,10 @@
 //! The znodes with the most data and the most children, among those that everybody may read.
 
-use super::super::admin::Attached;
+use super::super::admin::{Attached, guard};
 use super::super::locks::unpoisoned;
 use crate::admin::http::Response;
 use crate::admin::json::Json;
+use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -30,8 +31,8 @@ struct Found {
     by_children: Vec<(usize, String)>,
 }
 
-/// Answers with the result of the last search, or of a new one.
-pub fn answer(attached: &Attached) -> Response {
+/// Answers with the result of the last search, or of a new one. ACLs may have changed since the search, so they are asked again.
+pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > SEARCH_LASTS) {
         *found = Some(search(attached));
@@ -39,7 +40,7 @@ pub fn answer(attached: &Attached) -> Response {
     let found = found.as_ref().expect("made above");
     let list = |json: &mut Json, key: &str, list: &[(usize, String)]| {
         json.key(key).array(|json| {
-            for (size, path) in list {
+            for (size, path) in list.iter().filter(|(_, path)| guard::may_see(attached, ids, path)) {
                 json.object(|json| {
                     json.key("path").text(path);
                     json.key("size").integer(*size as u64);
@@ -71,11 +72,13 @@ fn search(attached: &Attached) -> Found {
                 continue;
             };
             let path = format!("{parent}/{name}");
-            let Some(node) = tree.get(&path) else { continue };
+            let Some(node) = tree.get(&path).filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[])) else {
+                continue;
+            };
             found.searched += 1;
             by_data.offer(node.data().map_or(0, <[u8]>::len), &path);
             by_children.offer(node.child_count(), &path);
-            if node.child_count() == 0 || !attached.services.schemes.permits(node.acl(), perms::READ, &[]) {
+            if node.child_count() == 0 {
                 continue;
             }
             let waiting: usize = open.iter().map(|(_, names)| names.len()).sum();

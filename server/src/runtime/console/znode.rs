@@ -1,7 +1,7 @@
 //! A znode in the console: what it holds, a page of its children, and changes.
 //!
-//! Data and children need READ in the ACL, for the address of the socket or for the login that each request carries. Logins are not
-//! stored.
+//! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL need READ or ADMIN. Each request carries
+//! its login, which is not stored.
 
 use super::super::admin::Attached;
 use super::super::dispatcher::Dispatcher;
@@ -10,11 +10,10 @@ use super::{answer, refuse};
 use crate::admin::http::{Body, Request, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use oxkeeper_auth::{Identity, add_identity};
+use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::{AclList, ErrorCode, perms};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::net::Ipv4Addr;
 
 /// Children on a page.
 const PAGE: usize = 200;
@@ -100,31 +99,21 @@ fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
     }
 }
 
-/// Returns the identities of a request: its address and its login. `None` if the login is wrong.
-fn identities(attached: &Attached, request: &Request) -> Option<Vec<Identity>> {
-    let mut ids = vec![Identity::ip(request.peer.ip())];
-    if let Some(proof) = request.field("authorization") {
-        attached.identities(request, proof)?.into_iter().for_each(|identity| add_identity(&mut ids, identity));
-    }
-    Some(ids)
-}
-
 /// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children.
-pub fn show(attached: &Attached, request: &Request) -> Response {
+pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Response {
     let path = request.parameter("path").unwrap_or("/");
-    let Some(ids) = identities(attached, request) else { return refuse(401, "That login is not accepted.") };
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
         drop(tree);
         return refuse(404, "There is no such znode.");
     };
-    let may_read = schemes.permits(node.acl(), perms::READ, &ids);
-    let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, &ids);
+    let may_read = schemes.permits(node.acl(), perms::READ, ids);
+    let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
     let stat = node.stat();
-    let child_count = node.child_count();
+    let child_count = if may_see_acl { node.child_count() } else { 0 };
     let data: Option<Vec<u8>> = may_read.then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec())).flatten();
-    let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), &ids));
+    let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
     let wanted = Wanted {
         filter: request.parameter("filter").unwrap_or_default(),
         after: request.parameter("after").unwrap_or_default(),
@@ -136,6 +125,9 @@ pub fn show(attached: &Attached, request: &Request) -> Response {
         json.key("path").text(path);
         json.key("may_read").boolean(may_read);
         json.key("stat").object(|json| {
+            if !may_see_acl {
+                return;
+            }
             // As text, since numbers in a browser have 53 bits.
             for (key, value) in
                 [("czxid", stat.czxid), ("mzxid", stat.mzxid), ("pzxid", stat.pzxid), ("ephemeralOwner", stat.ephemeral_owner)]
@@ -187,15 +179,14 @@ fn letters(bits: i32) -> String {
 }
 
 /// Creates, changes or deletes a znode as the user of the request.
-pub fn edit(attached: &Attached, request: &Request, body: &mut Body<'_, '_>) -> Response {
+pub fn edit(attached: &Attached, ids: Vec<Identity>, request: &Request, body: &mut Body<'_, '_>) -> Response {
     let (Some(path), Some(what)) = (request.parameter("path"), request.parameter("do")) else {
         return refuse(400, "path and do are wanted.");
     };
-    // An address is not enough: a page of another site could make a browser send this request.
-    let Some(login) = request.field("authorization").and_then(|proof| proof.strip_prefix("digest ")) else {
+    // A browser sends its address and its certificate for a page of any site, but this field only for ours.
+    if !request.field("authorization").is_some_and(|proof| proof.starts_with("digest ") || proof == "x509") {
         return refuse(401, "Log in first: changes are made as a user.");
-    };
-    let Some(ids) = identities(attached, request) else { return refuse(401, "That login is not accepted.") };
+    }
     if !path.starts_with('/') || path.len() < 2 {
         return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
     }
@@ -208,26 +199,18 @@ pub fn edit(attached: &Attached, request: &Request, body: &mut Body<'_, '_>) -> 
         Some(0) | None => "/",
         Some(slash) => &path[..slash],
     };
-    let (guard, needed, change) = match what {
-        "create" => (parent, perms::CREATE, Change::Create { data: &data }),
-        "set" => (path, perms::WRITE, Change::Set { data: &data, version }),
-        "delete" => (parent, perms::DELETE, Change::Delete { version }),
+    let change = match what {
+        "create" => match attached.dispatcher.tree().get(parent) {
+            Some(node) => Change::Create { data: &data, acl: node.acl().clone() },
+            None => return refuse(404, "There is no such znode."),
+        },
+        "set" => Change::Set { data: &data, version },
+        "delete" => Change::Delete { version },
         _ => return refuse(400, "do is create, set or delete."),
     };
-    {
-        let tree = attached.dispatcher.tree();
-        let Some(node) = tree.get(guard) else { return refuse(404, "There is no such znode.") };
-        if !attached.services.schemes.permits(node.acl(), needed, &ids) {
-            return refuse(403, "The ACL does not grant that to you.");
-        }
-    }
-    let mut server = attached.services.config.client_address();
-    server.set_port(attached.services.client_port());
-    if server.ip().is_unspecified() {
-        server.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    log::info!("Console: {} {what}s {path} as {}", request.peer, login.split(':').next().unwrap_or_default());
-    match loopback::change(server, &[("digest", login.as_bytes())], path, &change) {
+    let users: Vec<&str> = ids.iter().filter(|identity| !matches!(&*identity.scheme, "ip" | "super")).map(user_name).collect();
+    log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
+    match loopback::change(&attached.dispatcher, request.peer, ids, path, &change) {
         Ok(()) => answer(200, |json| json.key("done").boolean(true)),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(409, "Somebody has changed it since: load it again."),
         Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => refuse(409, "It exists already."),
