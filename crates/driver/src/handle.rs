@@ -204,8 +204,12 @@ impl Handle {
     /// Starts the thread, which connects to a server.
     ///
     /// # Errors
-    /// The system cannot create a poll or a thread.
+    /// The system cannot create a poll or a thread, or `client` asks for TLS or SASL and `security` has none.
     pub fn start(mut options: StartOptions, sink: Box<dyn Sink>) -> io::Result<Self> {
+        if options.client.tls && !options.security.has_tls() || options.client.sasl && !options.security.has_login() {
+            let text = "client.tls or client.sasl is set, but security has no such settings; make them with Security::from_properties";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
         let poll = Poll::new()?;
         let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
         let inbox = Arc::new(Inbox { items: Mutex::default(), wakeup: Arc::clone(&wakeup) });

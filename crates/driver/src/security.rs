@@ -147,6 +147,9 @@ impl Security {
             let for_words = open(&lenient).map_err(SecurityError::Tls)?;
             security.remarks.extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
             security.tls = Some(Tls { context, for_words, accepts_address: !fips_mode });
+        } else if let Some(name) = properties.asks_for_tls().filter(|_| properties.get("zookeeper.client.secure").is_none()) {
+            let name = name.escape_debug();
+            security.remarks.push(format!("{name} has no effect, so connections are made without TLS; write zookeeper.client.secure=true"));
         }
         if properties.is_true("zookeeper.sasl.client", true) {
             security.read_login(properties)?;

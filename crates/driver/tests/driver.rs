@@ -532,3 +532,13 @@ fn a_read_only_server_is_left_for_a_read_write_one() {
     handle.close(PendingRequests::Await);
     assert!(handle.join(LONG));
 }
+
+#[test]
+fn protection_without_its_settings_is_refused() {
+    for (tls, sasl) in [(true, false), (false, true)] {
+        let mut options = StartOptions::new(options_of("127.0.0.1:1"));
+        (options.client.tls, options.client.sasl) = (tls, sasl);
+        let recorder = Recorder { sender: std::sync::mpsc::channel().0, on_completion: Box::new(|_| {}) };
+        assert!(Handle::start(options, Box::new(recorder)).is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidInput));
+    }
+}

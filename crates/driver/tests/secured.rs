@@ -272,3 +272,19 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
         assert!(parts.iter().all(|part| text.contains(part)) && !text.contains("changeit") && !text.contains('\n'), "{text}");
     }
 }
+
+#[test]
+fn protection_that_is_asked_for_is_not_dropped() {
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/saved.properties");
+    let text = "\u{feff}zookeeper.client.secure=true\r\n";
+    let mut properties = Properties::default();
+    std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    assert!(properties.add_file(file).unwrap_err().contains("UTF-16"));
+    std::fs::write(file, text).unwrap();
+    properties.add_file(file).unwrap();
+    assert!(properties.is_true("zookeeper.client.secure", false));
+
+    let of_jvm = |flags: &str| Properties::of_environment(|name| (name == "JAVA_TOOL_OPTIONS").then(|| flags.to_owned()));
+    assert!(of_jvm("'-Dzookeeper.client.secure=true'").is_true("zookeeper.client.secure", false));
+    assert!(Security::from_properties(&of_jvm("-Dclient.secure=true")).unwrap().remarks()[0].contains("without TLS"));
+}
