@@ -320,6 +320,20 @@ impl Protected {
 }
 
 #[test]
+fn logins_are_demanded_beside_an_existing_configuration() {
+    let container = Protected::new();
+    fs::create_dir_all(container.path("conf")).expect("a directory");
+    let lines = format!("dataDir={}\nclientPort={}\nadmin.enableServer=false\n", container.path("data"), container.plain);
+    fs::write(container.path("conf/zoo.cfg"), lines).expect("writable");
+    let address = format!("localhost:{}", container.plain);
+    container.serving(|_| {
+        assert!(container.text(&["zkCli.sh", "-server", &address, "create", "/a"]).contains("Created /a"));
+        let stranger = container.text(&["zkCli.sh", "-Dzookeeper.sasl.client=false", "-server", &address, "create", "/b"]);
+        assert!(!stranger.contains("Created /b"), "{stranger}");
+    });
+}
+
+#[test]
 fn variables_protect_a_container() {
     let container = Protected::new();
     let (plain, secured) = (format!("localhost:{}", container.plain), format!("localhost:{}", container.secured));

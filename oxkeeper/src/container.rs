@@ -63,14 +63,39 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
     })
 }
 
+const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
+
 /// Returns the option that names the JAAS file of this container, if there is one with this section and the flags name no other.
 fn login_of(section: &str, variable: Variable<'_>) -> Option<String> {
-    const OPTION: &str = "-Djava.security.auth.login.config=";
-    let file = configuration_file(variable).with_file_name(protection::JAAS_FILE);
-    let has_other =
-        ["JVMFLAGS", "SERVER_JVMFLAGS", "CLIENT_JVMFLAGS"].iter().any(|name| variable(name).is_some_and(|flags| flags.contains(OPTION)));
-    let has_section = fs::read_to_string(&file).is_ok_and(|text| text.contains(section));
-    (has_section && !has_other).then(|| format!("{OPTION}{}", file.display()))
+    let has_section = |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
+    let [usual, spare] = jaas_files(variable);
+    let files = [Some(spare).filter(|_| protection::asks_for_logins(variable)), Some(usual)];
+    let file = files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
+    Some(format!("{JAAS_OPTION}{}", file.display()))
+}
+
+fn names_jaas_file(variable: Variable<'_>) -> bool {
+    ["JVMFLAGS", "SERVER_JVMFLAGS", "CLIENT_JVMFLAGS"].iter().any(|name| variable(name).is_some_and(|flags| flags.contains(JAAS_OPTION)))
+}
+
+/// Returns the places of the JAAS file: beside zoo.cfg, and in the data directory, since a mounted configuration is often read-only.
+fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
+    let data = variable("ZOO_DATA_DIR").unwrap_or_else(|| "/data".to_owned());
+    [configuration_file(variable).with_file_name(protection::JAAS_FILE), Path::new(&data).join(protection::JAAS_FILE)]
+}
+
+/// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A file in the data directory is
+/// written anew at each start.
+fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Result<(), Failure> {
+    let [usual, spare] = jaas_files(variable);
+    let set = settings(zoo_cfg, variable)?;
+    if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name))) {
+        return Ok(());
+    }
+    // Logins between members need lines in zoo.cfg. The server warns if they are missing.
+    let Some(jaas) = protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))? else { return Ok(()) };
+    let _ = fs::remove_file(&spare);
+    write_once(&spare, &jaas, is_given_away)
 }
 
 fn configuration_file(variable: Variable<'_>) -> PathBuf {
@@ -102,6 +127,8 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         }
         let further = std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
+    } else if is_server && arguments.get(1).is_some_and(|word| word == "start-foreground") && protection::asks_for_logins(variable) {
+        add_logins(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
     if !id_file.exists() {
@@ -126,7 +153,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
         fs::create_dir_all(directory).map_err(failed)?;
     }
     // Passwords are the server's own business.
-    let mode = if text.contains("password") { 0o600 } else { 0o666 };
+    let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) { 0o600 } else { 0o666 };
     File::options()
         .write(true)
         .create_new(true)
@@ -168,6 +195,8 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
                 Ok(set) => {
                     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
                     let options = log_options(&variable).into_iter().chain(login_of("Server {", &variable));
+                    // A zoo.cfg that was not made from the variables lacks these lines.
+                    let options = options.chain(protection::login_lines(&variable).into_iter().map(|line| format!("-Dzookeeper.{line}")));
                     let arguments = options.chain([file.display().to_string()]);
                     oxkeeper_server::main_with(arguments, variable)
                 }

@@ -47,6 +47,18 @@ fn asks_for(variable: Variable<'_>, name: &str) -> bool {
     variable(name).is_some_and(|value| is_yes(&value))
 }
 
+/// Returns whether clients have to log in.
+pub fn asks_for_logins(variable: Variable<'_>) -> bool {
+    asks_for(variable, "ZOO_ENABLE_AUTH")
+}
+
+/// Returns the lines of zoo.cfg that make clients log in. Bitnami's image closes `/` by an ACL that it sets in its first start; these close
+/// the server to everybody else.
+pub fn login_lines(variable: Variable<'_>) -> Vec<String> {
+    let lines = ["authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", "sessionRequireClientSASLAuth=true"];
+    if asks_for_logins(variable) { lines.map(str::to_owned).into() } else { Vec::new() }
+}
+
 /// Returns the lines of zoo.cfg.
 pub fn lines(variable: Variable<'_>) -> Vec<String> {
     let mut lines = Vec::new();
@@ -60,11 +72,7 @@ pub fn lines(variable: Variable<'_>) -> Vec<String> {
         lines.extend(stores(variable, "ZOO_TLS_QUORUM", "ssl.quorum"));
         lines.extend(variable("ZOO_TLS_QUORUM_CLIENT_AUTH").map(|auth| format!("ssl.quorum.clientAuth={auth}")));
     }
-    if asks_for(variable, "ZOO_ENABLE_AUTH") {
-        lines.push("authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider".to_owned());
-        // Bitnami's image closes `/` by an ACL that it sets in its first start. This closes the server to everybody else.
-        lines.push("sessionRequireClientSASLAuth=true".to_owned());
-    }
+    lines.extend(login_lines(variable));
     if asks_for(variable, "ZOO_ENABLE_QUORUM_AUTH") {
         lines.extend(["enableSasl", "learnerRequireSasl", "serverRequireSasl"].map(|option| format!("quorum.auth.{option}=true")));
     }

@@ -59,14 +59,15 @@ pub fn any_option(name: &str, value: &str) -> Option<String> {
     Some(format!("{}={value}", option.replace('_', ".")))
 }
 
-/// Whether a variable looks like one for this image and is none. Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a
+/// Whether a variable looks like one for this image, or is one of Confluent's, and is not read. Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a
 /// service with the name `zoo`.
 pub fn is_unread(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHERS.contains(&name) || protection::VARIABLES.contains(&name) || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
     let is_read = is_known(name) || name.strip_suffix(super::OF_FILE).is_some_and(is_known) || name.starts_with(ANY_OPTION);
-    name.starts_with("ZOO_") && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
+    let is_meant = name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
+    is_meant && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
 }
 
 /// Returns a zoo.cfg made from the variables, and from further lines.
