@@ -200,3 +200,33 @@ fn operations_are_guarded_limited_and_audited() {
         assert!(log.contains(text), "{text}: {log}");
     }
 }
+
+#[test]
+fn protection_that_is_not_in_force_is_a_finding() {
+    let variable = |name: &str, value: &str| Options { environment: vec![(name.to_owned(), value.to_owned())], ..Options::usual() };
+    for (options, option) in [
+        (variable("JAVA_TOOL_OPTIONS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"), Some("sessionRequireClientSASLAuth")),
+        (variable("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf"), Some("java.security.auth.login.config")),
+        (variable("ZOOKEEPER_SECURE_CLIENT_PORT", "2281"), Some("secureClientPort")),
+        (variable("ZOO_TLS_QUORUM_ENABLE", "yes"), Some("sslQuorum")),
+        (variable("ZOO_CFG_EXTRA", "admin.snapshot.enabled=false"), Some("admin.snapshot.enabled")),
+        (Options::usual().line("audit.enable", "yes"), Some("audit.enable")),
+        (Options::usual().line("secureClientport", "2281"), Some("secureClientPort")),
+        (Options::usual().line("enforce.auth.schemes", "digest"), Some("enforce.auth.schemes")),
+        (variable("ZOO_TLS_QUORUM_ENABLE", "no"), None),
+        (variable("_JAVA_OPTIONS", "-Dzookeeper.audit.enable=true").line("audit.enable", "true"), None),
+        (Options::usual().property("zookeeper.audit.enable", "true").line("audit.enable", "false"), None),
+    ] {
+        let server = Server::start(Subject::Oxkeeper, &options);
+        let health = four_letter(server.address(), b"hlth").expect("an answer");
+        let named = health.split_once("asks for the protection of ").and_then(|(_, rest)| rest.split(',').next());
+        assert_eq!(named, option, "{health}");
+    }
+}
+
+#[test]
+fn preflight_takes_the_properties_of_the_server() {
+    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let printed = run(&["preflight", "-Dzookeeper.audit.enable=yes", &server.configuration().display().to_string()]);
+    assert!(printed.contains("audit.enable=yes is wrong"), "{printed}");
+}

@@ -119,6 +119,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         Run::Parsed(main) => {
             let rest = match first {
                 "status" | "4lw" | "preflight" => match security::take(first, &arguments[1..]) {
+                    Ok(rest) if first == "preflight" => preflight::definitions(&arguments[1..]).chain(rest).collect(),
                     Ok(rest) => rest,
                     Err(failure) => return Some(ended(Err(failure))),
                 },
@@ -335,6 +336,7 @@ fn preflight_arguments(command: Command) -> Command {
         .arg(
             Arg::new("config").value_name("ZOO.CFG").required(true).value_hint(clap::ValueHint::FilePath).help("The server's configuration"),
         )
+        .arg(Arg::new("define").short('D').value_name("NAME=VALUE").action(clap::ArgAction::Append).help("A property of the server"))
         .arg(switch("offline", "Look at this member's files only, and ask no other member"))
         .after_help(
             "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for versions, roles and configuration. The exit code \
@@ -650,7 +652,7 @@ fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 fn check(matches: &ArgMatches) -> Result<u8, Failure> {
-    preflight::run(Path::new(text(matches, "config").expect("required")), !matches.get_flag("offline"))
+    preflight::run(Path::new(text(matches, "config").expect("required")), &texts(matches, "define"), !matches.get_flag("offline"))
 }
 
 fn digest(matches: &ArgMatches) -> Result<u8, Failure> {

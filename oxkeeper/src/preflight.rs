@@ -79,11 +79,20 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
     report.add(findings);
 }
 
+/// Returns the `-D` words that are meant for the server. With `zookeeper.client.secure`, the stores are those of the client that asks the
+/// other members.
+pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
+    let is_secure = arguments.iter().any(|word| word.starts_with("-Dzookeeper.client.secure="));
+    let is_of_client = move |word: &str| is_secure && word.starts_with("-Dzookeeper.ssl.") && !word.starts_with("-Dzookeeper.ssl.quorum.");
+    arguments.iter().filter(move |word| word.starts_with("-D") && word.contains('=') && !is_of_client(word)).cloned()
+}
+
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would start without options that the
 /// scripts set, or if the ensemble, which is asked if `asks_members`, is not ready for an exchange.
-pub fn run(file: &Path, asks_members: bool) -> Result<u8, Failure> {
+pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
-    let request = Request::of_file(file, |name| std::env::var(name).ok());
+    let mut request = Request::of_file(file, |name| std::env::var(name).ok());
+    definitions.iter().for_each(|definition| request.define(&format!("-D{definition}")));
     let loaded = match config::load(&request) {
         Ok(loaded) => Some(loaded),
         Err(error) => {

@@ -60,7 +60,7 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} has looked for a leader {{ $value }} times in 15 minutes" }
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host|protection"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Its /api/health says what to do" }

@@ -8,6 +8,7 @@ use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
 use super::table::{self, Status};
+use super::wishes::{self, Wish};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
@@ -43,12 +44,14 @@ pub struct Request {
     pub definitions: Vec<Definition>,
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
+    /// The protection that other variables ask for.
+    pub wishes: Vec<Wish>,
 }
 
 impl Request {
     /// Reads the definitions in both variables, without a source.
     fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut request = Self::default();
+        let mut request = Self { wishes: wishes::of_environment(&variable), ..Self::default() };
         // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last of equal -D words counts.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             for word in split_words(&variable(name).unwrap_or_default()) {
@@ -70,6 +73,25 @@ impl Request {
     #[must_use]
     pub fn of_file(file: &Path, variable: impl Fn(&str) -> Option<String>) -> Self {
         Self { source: Source::File(file.to_owned()), ..Self::of_variables(variable) }
+    }
+
+    /// Adds a `-D` word of the command line.
+    pub fn define(&mut self, word: &str) {
+        self.definitions.extend(definition(word, "command line"));
+    }
+
+    /// Returns the protection that the files of the scripts ask for in properties which this request lacks.
+    pub(super) fn lost_wishes(&self) -> Vec<Wish> {
+        let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
+        let mut found = Vec::new();
+        for file in FILES_OF_SCRIPTS.iter().chain([&FILE_OF_PACKAGES]).map(|name| zoo_cfg.with_file_name(name)) {
+            let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
+            for key in defined_keys(&text).into_iter().filter(|key| has_effect(key) && self.definition(key).is_none()) {
+                let value = text.rsplit_once(&format!("-D{key}=")).and_then(|(_, rest)| rest.split_whitespace().next());
+                found.extend(value.and_then(|value| Wish::of(key, value, &file.display().to_string())));
+            }
+        }
+        found
     }
 
     /// Returns a warning for each of these files beside zoo.cfg that defines a property which this request lacks. The scripts read
@@ -263,7 +285,7 @@ fn flag_name(word: &str) -> &str {
 }
 
 /// Splits a text as a shell does: at blanks, with `'...'`, `"..."` and backslashes. The end of the text closes an open quote.
-fn split_words(text: &str) -> Vec<String> {
+pub(super) fn split_words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;

@@ -16,6 +16,7 @@ use super::dynamic;
 use super::ensemble;
 use super::table::{self, OptionRow, Place, Status};
 use super::value::{self, Kind, Value, clamp};
+use super::wishes::Wish;
 use super::{
     AdminConfig, AuthProviders, ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties, EnsembleConfig, Loaded,
     MemberOptions, MetricsProvider, MetricsTls, Notice, OperatorConfig, Secret, SecurityOptions, ServerConfig, secrets, shown, shown_key,
@@ -72,8 +73,11 @@ pub fn load(request: &Request) -> Result<Loaded, ConfigError> {
         Err(ConfigError { exit_code, message: lines.join("\n") })
     };
     match config {
-        Some(config) if loader.problems.is_empty() => match loader.unexpected {
-            None => Ok(Loaded { config, notices: loader.notices }),
+        Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {
+            None => {
+                config.security.dropped = loader.dropped_wishes(request, &config);
+                Ok(Loaded { config, notices: loader.notices })
+            }
             Some(message) => refuse(EXIT_UNEXPECTED_ERROR, vec![message]),
         },
         _ => refuse(EXIT_INVALID_INVOCATION, loader.problems),
@@ -134,6 +138,8 @@ struct Loader {
     unexpected: Option<String>,
     /// Options that a key without effect was to turn on, and what to say of that key.
     wanted_protections: Vec<(String, String)>,
+    /// The protection that zoo.cfg and the `-D` words ask for, also by keys without effect.
+    wishes: Vec<Wish>,
     notices: Vec<Notice>,
     problems: Vec<String>,
 }
@@ -163,6 +169,52 @@ impl Loader {
         }
     }
 
+    /// Notes the protection that a setting asks for. `may_be_misspelled` is false for properties that may be those of other programs.
+    fn note_wish(&mut self, key: &str, text: &str, origin: &Origin, may_be_misspelled: bool) {
+        let key = key.trim_start_matches(properties::BYTE_ORDER_MARK);
+        let (name, place) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
+        let meant = || table::nearest(name).filter(|_| may_be_misspelled && table::find(name).is_none());
+        self.wishes.extend(Wish::of(name, text, &place).or_else(|| Wish::of(meant()?, text, &place)));
+    }
+
+    /// Returns the wishes that are not met, and warns of those that no other notice names.
+    fn dropped_wishes(&mut self, request: &Request, config: &ServerConfig) -> Vec<Wish> {
+        let has_links = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.options.tls.dials || ensemble.options.tls.accepts_both);
+        let has_tls = has_links
+            || config.security.takes_tls_clients()
+            || config.operator.metrics_tls.is_some()
+            || config.operator.admin.as_ref().is_some_and(|admin| admin.force_https || admin.port_unification);
+        let is_dropped = |wish: &&Wish| match wish.option {
+            _ if wish.is_for_jvm() => has_tls,
+            option if option.starts_with("ssl.") && !has_tls => false,
+            "enforce.auth.schemes" | "enforce.auth.enabled" | "sessionRequireClientSASLAuth" => config.security.enforced_schemes.is_none(),
+            "ssl.quorum.clientHostnameVerification" if has_links && self.is_unchecked_by_default(config) => true,
+            option => !wish.is_met_by(self.values.get(option)),
+        };
+        // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
+        let is_overridden = |wish: &&Wish| {
+            let option = if wish.option == "enforce.auth.schemes" { "enforce.auth.enabled" } else { wish.option };
+            let is_valid = self.settings.get(option).is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
+            is_valid && (option != wish.option || !wish.is_met_by(self.values.get(option)))
+        };
+        let (lost, own) = (request.lost_wishes(), self.wishes.iter().filter(|wish| !is_overridden(wish)));
+        let mut dropped: Vec<Wish> = own.chain(&lost).filter(is_dropped).cloned().collect();
+        // The scripts of the packages pass the words of `JAVA_OPTS` on, and those are judged already.
+        let is_new = |wish: &&Wish| !request.definitions.iter().any(|given| given.key.strip_prefix("zookeeper.") == Some(wish.option));
+        let of_variables: Vec<Wish> = request.wishes.iter().filter(is_new).filter(is_dropped).cloned().collect();
+        let is_silent = |wish: &&Wish| wish.is_for_jvm() || wish.option == "ssl.quorum.clientHostnameVerification";
+        for wish in dropped.iter().filter(is_silent).chain(&of_variables) {
+            self.warn(format!("{}: {}", wish.text(), wish.remedy()));
+        }
+        dropped.extend(of_variables);
+        dropped
+    }
+
+    /// Returns whether members check no host names only because `ssl.quorum.hostnameVerification` is not set.
+    fn is_unchecked_by_default(&self, config: &ServerConfig) -> bool {
+        config.security.fips_mode && !self.values.contains_key("ssl.quorum.hostnameVerification")
+    }
+
     fn info(&mut self, message: String) {
         self.notices.push(Notice { level: Level::Info, message });
     }
@@ -182,6 +234,7 @@ impl Loader {
             let text = trim(text);
             let place = Origin::Definition(origin);
             self.raw.insert(key.to_owned(), text.to_owned());
+            self.note_wish(key, text, &place, key.starts_with("zookeeper."));
             let (name, prefixed) = match key.strip_prefix("zookeeper.") {
                 Some(name) => (name, true),
                 None => (key, false),
@@ -279,6 +332,7 @@ impl Loader {
     }
 
     fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
+        self.note_wish(key, text, &origin, true);
         if is_quorum_key(key) {
             if has_dynamic_file {
                 self.problems.push(format!("{origin}: {key} must stand in the dynamicConfigFile"));
@@ -969,7 +1023,8 @@ impl Loader {
                 Some("X509AuthenticationProvider") => providers.x509 = true,
                 Some("EnsembleAuthenticationProvider") => providers.ensemble = true,
                 _ => problems.push(format!(
-                    "{}: {name}={class} asks for protection that this version cannot give: Java classes cannot be loaded. Use                      SASLAuthenticationProvider, X509AuthenticationProvider or EnsembleAuthenticationProvider of org.apache.zookeeper.server.auth",
+                    "{}: {name}={class} asks for protection that this version cannot give: Java classes cannot be loaded. Use \
+                     SASLAuthenticationProvider, X509AuthenticationProvider or EnsembleAuthenticationProvider of org.apache.zookeeper.server.auth",
                     self.origin(name)
                 )),
             }

@@ -25,6 +25,7 @@ mod rows;
 mod secrets;
 pub mod table;
 pub mod value;
+pub mod wishes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -357,6 +358,8 @@ pub struct SecurityOptions {
     pub fips_mode: bool,
     /// ssl.*, ssl.quorum.* and metricsProvider.ssl.*, by their names in zoo.cfg. [`crate::tls::options`] reads them.
     pub tls: EffectiveProperties,
+    /// The protection that was asked for and is not in force.
+    pub dropped: Vec<wishes::Wish>,
 }
 
 impl SecurityOptions {

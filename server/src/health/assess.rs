@@ -77,6 +77,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(clock(facts));
     drafts.extend(facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)));
     drafts.extend(facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)));
+    drafts.extend(facts.dropped.iter().map(|wish| Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())));
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(facts.ensemble.iter().flat_map(|ensemble| others(facts, ensemble, &members, has_quorum)));
@@ -400,6 +401,7 @@ mod tests {
             clock: ClockFacts::default(),
             certificates: Vec::new(),
             misfits: Vec::new(),
+            dropped: Vec::new(),
         }
     }
 

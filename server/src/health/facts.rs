@@ -1,5 +1,6 @@
 //! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except for those of certificates.
 
+use crate::config::wishes::Wish;
 use crate::tls::Misfit;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
@@ -29,6 +30,8 @@ pub struct Facts {
     pub certificates: Vec<Certificate>,
     /// The certificates of members that do not name their hosts.
     pub misfits: Vec<Misfit>,
+    /// The protection that was asked for and is not in force.
+    pub dropped: Vec<Wish>,
 }
 
 /// What clients get.

@@ -53,6 +53,7 @@ kinds! {
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate ends soon, or has ended.";
     CertificateHost "certificate-host" "The certificate of a member does not name its host.";
+    Protection      "protection"     "Protection was asked for, and is not in force.";
     Elections       "elections"      "Leaders do not last.";
 }
 

@@ -125,6 +125,7 @@ impl HealthMonitor {
             syncs: SyncFacts { threshold_ms, running_since_ms: noted(&self.sync_began_ms), ..*unpoisoned(self.syncs.lock()) },
             clock: unpoisoned(self.clock.lock()).facts(now),
             certificates: certificates(),
+            dropped: services.config.security.dropped.clone(),
             misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
         }
     }

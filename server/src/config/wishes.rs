@@ -1,0 +1,177 @@
+//! Requests for protection, wherever they were made. [`super::load`] compares them with the options in force, so that none is dropped
+//! silently. Those that stop the start are judged there.
+
+use super::args::split_words;
+use super::table;
+use super::value::Value;
+
+/// Options that protect when they are true.
+const SWITCHES: [&str; 18] = [
+    "admin.forceHttps",
+    "admin.needClientAuth",
+    "audit.enable",
+    "client.portUnification",
+    "enforce.auth.enabled",
+    "quorum.auth.enableSasl",
+    "quorum.auth.learnerRequireSasl",
+    "quorum.auth.serverRequireSasl",
+    "sessionRequireClientSASLAuth",
+    "ssl.clientHostnameVerification",
+    "ssl.crl",
+    "ssl.hostnameVerification",
+    "ssl.ocsp",
+    "ssl.quorum.clientHostnameVerification",
+    "ssl.quorum.crl",
+    "ssl.quorum.hostnameVerification",
+    "ssl.quorum.ocsp",
+    "sslQuorum",
+];
+/// Options that protect when they are false.
+const OPENERS: [&str; 7] = [
+    "DigestAuthenticationProvider.enabled",
+    "admin.enableServer",
+    "admin.restore.enabled",
+    "admin.snapshot.enabled",
+    "oxkeeper.admin.logLevel.enabled",
+    "oxkeeper.admin.moveLeader.enabled",
+    "oxkeeper.console.enabled",
+];
+/// Options that protect by being set.
+const RESTRICTIONS: [&str; 12] = [
+    "admin.serverAddress",
+    "clientPortAddress",
+    "enforce.auth.schemes",
+    "java.security.auth.login.config",
+    "metricsProvider.httpsPort",
+    "oxkeeper.admin.hostNames",
+    "oxkeeper.session.secretFile",
+    "secureClientPort",
+    "ssl.ciphersuites",
+    "ssl.enabledProtocols",
+    "ssl.quorum.ciphersuites",
+    "ssl.quorum.enabledProtocols",
+];
+/// Options that protect with the value `need`.
+const CLIENT_AUTH: [&str; 2] = ["ssl.clientAuth", "ssl.quorum.clientAuth"];
+/// Properties by which a JVM restricts TLS. They have no effect here.
+const OF_JVM: [&str; 9] = [
+    "com.sun.net.ssl.checkRevocation",
+    "com.sun.security.enableCRLDP",
+    "java.security.properties",
+    "jdk.certpath.disabledAlgorithms",
+    "jdk.tls.disabledAlgorithms",
+    "jdk.tls.namedGroups",
+    "jdk.tls.server.cipherSuites",
+    "jdk.tls.server.protocols",
+    "ocsp.enable",
+];
+
+/// Variables whose `-D` words the JVM, Kafka's scripts or other launchers obey.
+const FLAG_VARIABLES: [&str; 8] =
+    ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "JAVA_OPTS", "JAVA_OPTIONS", "JVM_OPTS", "KAFKA_OPTS", "EXTRA_ARGS"];
+/// Beginnings of the variables of images. The rest of a name often spells an option, as in `ZOOKEEPER_SSL_QUORUM`.
+const BEGINNINGS: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
+/// Variables that do not spell their option.
+const ALIASES: [(&str, &str); 8] = [
+    ("ZOO_ADMINSERVER_ENABLED", "admin.enableServer"),
+    ("ZOO_ENABLE_ADMIN_SERVER", "admin.enableServer"),
+    ("ZOO_ENABLE_AUTH", "java.security.auth.login.config"),
+    ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth.enableSasl"),
+    ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth"),
+    ("ZOO_TLS_CLIENT_ENABLE", "secureClientPort"),
+    ("ZOO_TLS_QUORUM_CLIENT_AUTH", "ssl.quorum.clientAuth"),
+    ("ZOO_TLS_QUORUM_ENABLE", "sslQuorum"),
+];
+
+/// A request for protection. It has no value, which may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wish {
+    /// The option that would give the protection, or a property of the JVM.
+    pub option: &'static str,
+    /// Where it was asked for.
+    pub place: String,
+}
+
+impl Wish {
+    /// Returns the wish in a setting, if it asks for protection. The key may have the prefix of properties.
+    pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
+        let name = key.strip_prefix("zookeeper.").unwrap_or(key);
+        // Many guides have this key, which no ZooKeeper reads.
+        let name = if name == "requireClientAuthScheme" { "sessionRequireClientSASLAuth" } else { name };
+        let option = options().find(|option| *option == name)?;
+        let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
+        let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
+        let asks = match option {
+            _ if OPENERS.contains(&option) => is_no,
+            _ if CLIENT_AUTH.contains(&option) => word.eq_ignore_ascii_case("need"),
+            _ => !is_no && (SWITCHES.contains(&option) || !["", "0.0.0.0", "::"].contains(&word)),
+        };
+        asks.then(|| Self { option, place: place.to_owned() })
+    }
+
+    /// Says what is missing.
+    #[must_use]
+    pub fn text(&self) -> String {
+        format!("{} asks for the protection of {}, which is not in force", self.place, self.option)
+    }
+
+    /// Says what to do about it.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        match self.option {
+            _ if self.is_for_jvm() => "only a JVM obeys it; use the options ssl.* of zoo.cfg, and remove it".to_owned(),
+            "ssl.quorum.clientHostnameVerification" => "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned(),
+            option if option.starts_with("java.") => format!("give -D{option}=FILE in SERVER_JVMFLAGS, or remove the request"),
+            option => format!("set {option} in zoo.cfg, or remove the request"),
+        }
+    }
+
+    /// Returns whether it is one for a JVM.
+    pub(super) fn is_for_jvm(&self) -> bool {
+        OF_JVM.contains(&self.option)
+    }
+
+    /// Returns whether the option gives the protection with this value, which is `None` if it is not set.
+    pub(super) fn is_met_by(&self, value: Option<&Value>) -> bool {
+        let Some(row) = table::find(self.option) else { return false };
+        let default = row.kind.parse(row.default);
+        match value.or(default.as_ref()) {
+            _ if RESTRICTIONS.contains(&self.option) => value.is_some(),
+            // Between members the default is weaker than the same value written out.
+            _ if value.is_none() && self.option.starts_with("ssl.quorum.") && self.option.ends_with("Verification") => false,
+            Some(Value::Bool(is_on)) => *is_on != OPENERS.contains(&self.option),
+            Some(other) => other.written().eq_ignore_ascii_case("need"),
+            None => false,
+        }
+    }
+}
+
+/// Returns the names of all options and properties that can protect.
+fn options() -> impl Iterator<Item = &'static str> {
+    SWITCHES.into_iter().chain(OPENERS).chain(RESTRICTIONS).chain(CLIENT_AUTH).chain(OF_JVM)
+}
+
+/// Returns the wishes in the variables that a JVM or an image would obey. `variable` gives their values.
+pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Wish> {
+    let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
+    let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let of_images = of_images.filter(|name| BEGINNINGS.iter().any(|beginning| name.starts_with(beginning)));
+    let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
+    let mut wishes = Vec::new();
+    // Bitnami's image does not start with this unless clients log in.
+    if variable("ALLOW_ANONYMOUS_LOGIN").is_some_and(|value| matches!(value.as_str(), "no" | "false")) {
+        wishes.extend(Wish::of("java.security.auth.login.config", "yes", "ALLOW_ANONYMOUS_LOGIN"));
+    }
+    for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
+        let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
+        let rest = BEGINNINGS.iter().find_map(|beginning| name.strip_prefix(beginning)).map(letters);
+        let spelled = options().chain(["requireClientAuthScheme"]).find(|option| rest == Some(letters(option)));
+        let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
+        wishes.extend(alias.or(spelled).and_then(|option| Wish::of(option, &value, &name)));
+        for word in split_words(&value) {
+            let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
+            wishes.extend(setting.and_then(|setting| setting.split_once('=')).and_then(|(key, text)| Wish::of(key, text, &name)));
+        }
+    }
+    wishes
+}
