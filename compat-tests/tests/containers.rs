@@ -267,7 +267,8 @@ impl Protected {
         let directory = TemporaryDirectory::new();
         let at = |name: &str| directory.path.join(name);
         // The server's user may not reach the originals.
-        fs::copy(oxkeeper_program(), at("oxkeeper")).expect("the program is built");
+        // A file that this process writes stays open in the children of other tests for a moment, and cannot be run then.
+        must(Command::new("cp").arg(oxkeeper_program()).arg(at("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh", "zkCli.sh"] {
             symlink("oxkeeper", at(name)).expect("writable");
         }
