@@ -140,6 +140,29 @@ fn the_console_demands_what_the_client_port_demands() {
 }
 
 #[test]
+fn a_certificate_is_the_login_of_the_console() {
+    let (options, port) = with_admin();
+    let mut options = options.line("admin.portUnification", "true").line("admin.needClientAuth", "true");
+    for family in ["ssl", "ssl.quorum"] {
+        options = options.line(&format!("{family}.keyStore.location"), &store("server.pem"));
+        options = options.line(&format!("{family}.trustStore.location"), &store("ca.pem"));
+    }
+    // The check of members' host names does not concern the AdminServer's clients.
+    let options = options.line("ssl.quorum.hostnameVerification", "true").line("secureClientPort", &free_port().to_string());
+    let mut server = Server::start(Subject::Oxkeeper, &options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "x509"));
+    assert_eq!(status(port, "GET", "/api/node?path=/", &[]), 403);
+    for (query, words, expected) in
+        [("path=/", &[][..], "zookeeper"), ("do=create&path=/a", &["-d", "", "-H", "Authorization: x509"], "done")]
+    {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--noproxy", "*", "--cacert", &store("ca.pem"), "--cert", &store("client.pem")]).args(words);
+        let output = curl.arg(format!("https://localhost:{port}/api/node?{query}")).output().expect("curl runs");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    }
+    assert!(logged(&mut server, "znode=/a")[0].contains("CN="));
+}
+
+#[test]
 fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
     let (options, port) = with_admin();
     let (mut server, mut client) = start(&options);
@@ -204,7 +227,11 @@ fn operations_are_guarded_limited_and_audited() {
 #[test]
 fn protection_that_is_not_in_force_is_a_finding() {
     let variable = |name: &str, value: &str| Options { environment: vec![(name.to_owned(), value.to_owned())], ..Options::usual() };
+    let directory = TemporaryDirectory::new();
+    let flags = directory.path.join("flags");
+    fs::write(&flags, "# -Dzookeeper.admin.forceHttps=true\n-Dzookeeper.audit.enable=true\n").expect("a file");
     for (options, option) in [
+        (variable("JVMFLAGS", &format!("@{}", flags.display())), Some("audit.enable")),
         (variable("JAVA_TOOL_OPTIONS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"), Some("sessionRequireClientSASLAuth")),
         (variable("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf"), Some("java.security.auth.login.config")),
         (variable("ZOOKEEPER_SECURE_CLIENT_PORT", "2281"), Some("secureClientPort")),

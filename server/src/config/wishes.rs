@@ -168,10 +168,23 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
         let spelled = options().chain(["requireClientAuthScheme"]).find(|option| rest == Some(letters(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
         wishes.extend(alias.or(spelled).and_then(|option| Wish::of(option, &value, &name)));
-        for word in split_words(&value) {
+        for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
             wishes.extend(setting.and_then(|setting| setting.split_once('=')).and_then(|(key, text)| Wish::of(key, text, &name)));
         }
     }
+    for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
+        let words = words_in_files(&variable(name).unwrap_or_default());
+        let settings = words.iter().filter_map(|word| word.strip_prefix("-D")?.split_once('='));
+        wishes.extend(settings.filter_map(|(key, text)| Wish::of(key, text, &format!("a file in {name}"))));
+    }
     wishes
+}
+
+/// Returns the words in the files from which these flags make a JVM read further ones.
+fn words_in_files(flags: &str) -> Vec<String> {
+    let words = split_words(flags);
+    let files = words.iter().filter_map(|word| word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile=")));
+    let text: String = files.filter_map(|file| std::fs::read_to_string(file).ok()).map(|text| text + "\n").collect();
+    text.lines().filter(|line| !line.trim_start().starts_with('#')).flat_map(split_words).collect()
 }
