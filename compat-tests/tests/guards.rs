@@ -195,9 +195,13 @@ fn pages_of_other_sites_are_refused() {
     ] {
         assert_eq!(status(port, "GET", "/commands/stat_reset", fields), expected, "{fields:?}");
     }
-    for (host, route, expected) in
-        [("wiki.test:1", "/api/node", 403), ("proxy.test", "/api/node", 200), ("[::1]:1", "/api/node", 200), ("wiki.test", "/livez", 200)]
-    {
+    for (host, route, expected) in [
+        ("wiki.test:1", "/api/node", 403),
+        ("proxy.test", "/api/node", 200),
+        ("[::1]:1", "/api/node", 200),
+        ("wiki.test", "/livez", 200),
+        ("zk.test", "/commands/stat_reset", 200),
+    ] {
         let answer = http::exchange(port, format!("GET {route} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes());
         assert_eq!(http::parse(&answer.expect("an answer")).expect("HTTP").status, expected, "{host} {route}");
     }

@@ -134,7 +134,7 @@ pub fn check_site(config: &AdminConfig, own_host: &str, request: &Request, actio
         || request.field("accept").is_some_and(|accept| accept.starts_with("image/"));
     let knows_its_names = config.address.is_some_and(|address| address.is_loopback()) || !config.host_names.is_empty();
     let is_other_host = knows_its_names && request.field("host").is_some_and(|host| !is_own_host(config, own_host, host));
-    if is_other_host && (is_browser || action != Action::Report) {
+    if is_other_host && (is_browser || request.path.starts_with("/api/")) {
         return Err((403, "This server does not know the name under which it was asked: add it to oxkeeper.admin.hostNames"));
     }
     let source = request.field("origin").or_else(|| request.field("referer"));
