@@ -25,7 +25,7 @@ use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_server::config;
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
-use oxkeeper_zab::{Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid};
+use oxkeeper_zab::{Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid};
 use peak_alloc::PeakAlloc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -160,6 +160,9 @@ pub fn config(bytes: &[u8]) {
 pub fn election(bytes: &[u8]) {
     let _ = within(bytes, 64, Opening::decode);
     let Some((control, message)) = bytes.split_first() else { return };
+    if let Some(beat) = Beat::decode(&[b"beat", message].concat()) {
+        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
+    }
     let read = within(message, 64, Notification::decode);
     if let Ok(Notification { config: Some(Ok(config)), .. }) = &read {
         let text = config.to_text();

@@ -13,7 +13,8 @@ use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 
-/// The shortest session timeout, and the range above it.
+/// The shortest session timeout, the shortest usual one, and the range above that.
+const SHORT_TIMEOUT_MS: u64 = 1000;
 const SESSION_TIMEOUT_MS: u64 = 4000;
 const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
 /// The client port of server 0; the others follow.
@@ -315,6 +316,20 @@ impl Client {
         }
         let learned = self.drain(now_ms);
         assert_eq!(learned, [], "a request alone shows nothing");
+    }
+
+    /// Makes one write of so many bytes.
+    pub fn ask_to_write_much(&mut self, now_ms: u64, bytes: usize) {
+        self.number += 1;
+        self.create(now_ms, "/much-", &marked(self.number, bytes), CreateMode::PERSISTENT_SEQUENTIAL);
+        let learned = self.drain(now_ms);
+        assert_eq!(learned, [], "a request alone shows nothing");
+    }
+
+    /// Starts another client program, which connects to this server.
+    pub fn head_for(&mut self, now_ms: u64, server: usize) {
+        self.heads_for = Some(server);
+        self.die(now_ms);
     }
 
     /// Searches for its own sequential znode, as recipes for locks do.
@@ -635,7 +650,11 @@ fn marked(number: u64, size: usize) -> Vec<u8> {
 
 fn machine(now_ms: u64, servers: usize, seed: u64, session: SessionId, first_xid: i32, can_be_read_only: bool) -> Machine {
     let hosts = (0..servers).map(|at| HostPort { host: Ipv4Addr::LOCALHOST.to_string(), port: FIRST_PORT + at as u16 }).collect();
-    let timeout_ms = SESSION_TIMEOUT_MS + seed % SESSION_TIMEOUT_SPREAD_MS;
+    let timeout_ms = match seed % 7 {
+        0 => SHORT_TIMEOUT_MS + seed % (SESSION_TIMEOUT_MS - SHORT_TIMEOUT_MS),
+        1 => SESSION_TIMEOUT_MS,
+        _ => SESSION_TIMEOUT_MS + seed % SESSION_TIMEOUT_SPREAD_MS,
+    };
     let mut options = Options::new(hosts, Chroot::default(), timeout_ms as i32, seed);
     if session != SessionId::NONE {
         options.session = session;

@@ -7,8 +7,10 @@ mod errands;
 mod forgetting;
 mod healing;
 mod histories;
+mod holders;
 mod inflict;
 mod lives;
+mod physics;
 mod quiet_time;
 mod report;
 mod wires;
@@ -18,6 +20,7 @@ pub use self::report::ClusterReport;
 use self::clients::Socket;
 use self::errands::Errand;
 use self::forgetting::Forgetting;
+use self::physics::{InTransit, Physics};
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::clock::Clock;
@@ -32,19 +35,21 @@ use crate::member::{Event, Member, MemberOptions};
 use crate::mutants;
 use crate::quorums::{any_can_be_spared, decide, in_groups, lines};
 use crate::random::Random;
+use crate::told::{Pace, Told};
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_ledger::{Arrival, LinkReader, Means, Served, synchronise_within};
-use oxkeeper_proto::Zxid;
 use oxkeeper_proto::lineage::Standing;
+use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
+use oxkeeper_proto::{OpCode, Reader, Record as _, Zxid};
 use oxkeeper_replica::core::{Input, LocalSessions};
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{DiskRef, OpenOptions};
-use oxkeeper_zab::{Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan};
+use oxkeeper_zab::{Beat, Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan, lease};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -88,6 +93,8 @@ struct Host {
     /// The end and the beginning of a pause.
     paused_until_ms: u64,
     paused_since_ms: Option<u64>,
+    /// Until then it is paused by its own work, so that its beats go on.
+    busy_until_ms: u64,
     /// The sum of its pauses.
     stood_ms: u64,
     /// The end of its last pause.
@@ -146,6 +153,7 @@ impl Host {
             listens: Vec::new(),
             paused_until_ms: 0,
             paused_since_ms: None,
+            busy_until_ms: 0,
             stood_ms: 0,
             went_on_ms: 0,
             stutters: 0,
@@ -183,8 +191,8 @@ struct Link {
     /// The member that has accepted, and its number of the link.
     leader: (usize, LinkId),
     /// The bytes in transit to the leader and to the learner.
-    to_leader: VecDeque<Vec<u8>>,
-    to_learner: VecDeque<Vec<u8>>,
+    to_leader: InTransit<Vec<u8>>,
+    to_learner: InTransit<Vec<u8>>,
     readers: [LinkReader; 2],
     /// Whether the leader's end and the learner's end are open.
     open: [bool; 2],
@@ -216,8 +224,18 @@ pub struct Cluster {
     options: MemberOptions,
     hosts: Vec<Host>,
     /// The election messages in transit, and the last one that a cut link holds back.
-    election: BTreeMap<(usize, usize), VecDeque<Bytes>>,
+    election: BTreeMap<(usize, usize), InTransit<Bytes>>,
     held_back: BTreeMap<(usize, usize), Bytes>,
+    /// The beats in transit, by receiver and sender.
+    beats: BTreeMap<(usize, usize), InTransit<Beat>>,
+    /// The election connections carry no beats, although the links work.
+    are_beats_lost: bool,
+    physics: Physics,
+    told: Told,
+    /// How often each marked write was sent to a leader, by session and record.
+    forwarded: BTreeMap<(i64, Bytes), usize>,
+    /// Java has been a member.
+    had_java: bool,
     /// The directions that are cut.
     cuts: BTreeMap<(usize, usize), bool>,
     links: BTreeMap<u64, Link>,
@@ -270,6 +288,7 @@ fn draw_options(random: &mut Random, reconfig_enabled: bool, observer_masters: b
         outstanding_limit: [1000, 1000, 1000, 3][random.below(4) as usize],
         read_only_after_ms: random.one_in(4).then(|| random.below(3000)),
         keep_clients_ms: 0,
+        silence_ms: 700,
     };
     if random.one_in(6) {
         options.local_sessions = if random.one_in(2) { LocalSessions::On } else { LocalSessions::Upgraded };
@@ -316,6 +335,12 @@ impl Cluster {
         if keeps_clients(scenario.seed) {
             options.keep_clients_ms = options.tick_ms * u64::from(options.sync_limit);
         }
+        if Random::new(scenario.seed ^ 0x001e_a5e5).one_in(10) {
+            options.silence_ms = 0;
+        }
+        let mut told = Told::default();
+        told.is_off = options.silence_ms == 0 || has_oracle;
+        let physics = Physics::draw(scenario.seed);
         // Truncations are rare, so in some runs the power fails after the first one of each member.
         let awaited_after_cut = faults.of(FaultKind::PowerCutAt) > 0 && random.one_in(2);
         let disk = || layout::empty_disk(has_separate_logs(scenario.seed));
@@ -353,6 +378,12 @@ impl Cluster {
             hosts,
             election: BTreeMap::new(),
             held_back: BTreeMap::new(),
+            beats: BTreeMap::new(),
+            are_beats_lost: false,
+            physics,
+            told,
+            forwarded: BTreeMap::new(),
+            had_java: false,
             cuts: BTreeMap::new(),
             links: BTreeMap::new(),
             next_link: 1,
@@ -408,6 +439,7 @@ impl Cluster {
             self.observe_quiet_time();
         }
         self.report.virtual_ms = self.now.mono_ms - begun_ms;
+        self.report.expiries = self.told.checked;
         self.report.acknowledged = self.oracle.acknowledged;
         self.report.by_groups = self.oracle.by_groups;
         self.report.reconfigurations = self.oracle.reconfigurations;
@@ -461,6 +493,7 @@ impl Cluster {
         self.maintain_files();
         self.continue_forgetting();
         let host = self.some_host();
+        self.beat(host);
         if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms {
             return;
         }
@@ -605,9 +638,18 @@ impl Cluster {
                 self.hosts[host].lifetimes.prolonged(header.client_id, awake_ms, created.time_out as u64);
             }
             Txn::CloseSession(_) if header.cxid == 0 && is_proposed => {
-                self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms)
+                self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms);
+                self.told.proposed(self.now.mono_ms, header.zxid);
             }
             _ => {}
+        }
+    }
+
+    /// Notes a committed transaction that may be the expiry of a session.
+    fn note_expiry(&mut self, payload: &[u8]) {
+        let header = TxnHeader::read(&mut Reader::new(payload)).expect("a transaction");
+        if header.kind == OpCode::CLOSE_SESSION.0 && header.cxid == 0 {
+            self.told.expired(header.client_id, header.zxid);
         }
     }
 
@@ -653,7 +695,9 @@ impl Cluster {
 
     /// Checks that a leader which has just looked at the clock has ended all silent sessions.
     fn check_silent_sessions(&mut self, host: usize) {
-        let awake_ms = self.awake_ms(host);
+        let (awake_ms, now) = (self.awake_ms(host), self.local_now(host));
+        // A new leader waits for the leases of short sessions, and for observers that take none.
+        let unleased_ms = if self.had_java { u64::from(self.options.sync_limit) * self.options.tick_ms } else { 0 };
         let Host { member: Some(member), lifetimes, .. } = &mut self.hosts[host] else { return };
         // A session that a client asks for is touched when it is let in, which may wait for a leader or for earlier writes.
         for client in self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. })) {
@@ -668,7 +712,10 @@ impl Cluster {
             return;
         }
         for (session, timeout_ms) in member.living() {
-            lifetimes.lives(session.0, awake_ms, timeout_ms as u64, self.options.tick_ms);
+            if member.awaits_lease(now, session) {
+                lifetimes.prolonged(session.0, awake_ms, 0);
+            }
+            lifetimes.lives(session.0, awake_ms, lease::expiry_ms(timeout_ms as u64) + unleased_ms, self.options.tick_ms);
         }
     }
 
@@ -684,22 +731,20 @@ impl Cluster {
     /// Returns the time until the next timer; 0 if a member has work.
     fn idle_ms(&self) -> u64 {
         let is_paused = |host: usize| self.hosts[host].paused_until_ms > self.now.mono_ms;
-        let waits = |queue: &VecDeque<Vec<u8>>, host: usize| !queue.is_empty() && !is_paused(host);
-        let is_busy = self.election.iter().any(|((_, to), queue)| !queue.is_empty() && !is_paused(*to))
-            || self.links.values().any(|link| waits(&link.to_leader, link.leader.0) || waits(&link.to_learner, link.learner.0))
-            || self.hosts.iter().enumerate().any(|(at, host)| {
-                !is_paused(at)
-                    && host.slow_until_ms <= self.now.mono_ms
-                    && !host.is_full
-                    && host.member.as_ref().is_some_and(Member::has_work)
-            });
+        let is_busy = self.hosts.iter().enumerate().any(|(at, host)| {
+            !is_paused(at) && host.slow_until_ms <= self.now.mono_ms && !host.is_full && host.member.as_ref().is_some_and(Member::has_work)
+        });
         if is_busy {
             return 0;
         }
         let timers = self.hosts.iter().filter_map(|host| Some(host.clock.world_ms(host.member.as_ref()?.next_timer_ms()?)));
         let restarts = self.hosts.iter().filter(|host| host.member.is_none()).map(|host| host.restart_at_ms);
         let clients = self.clients.iter().filter_map(Client::next_timer_ms);
-        let next = timers.chain(restarts).chain(clients).min().unwrap_or(self.now.mono_ms + 100);
+        let votes = self.election.iter().map(|((_, to), queue)| (*to, queue.next_ms()));
+        let beats = self.beats.iter().map(|((to, _), queue)| (*to, queue.next_ms()));
+        let packets = self.links.values().flat_map(|l| [(l.leader.0, l.to_leader.next_ms()), (l.learner.0, l.to_learner.next_ms())]);
+        let arrivals = votes.chain(beats).chain(packets).filter_map(|(to, at_ms)| at_ms.filter(|_| !is_paused(to)));
+        let next = timers.chain(restarts).chain(clients).chain(arrivals).min().unwrap_or(self.now.mono_ms + 100);
         next.saturating_sub(self.now.mono_ms).min(2_000)
     }
 
@@ -713,7 +758,9 @@ impl Cluster {
 
     /// Carries out what a member asks for, and reports its events to the cluster oracle.
     fn process_outputs(&mut self, host: usize) {
+        let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return };
+        member.watch_lease(now);
         let (events, steps) = (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
@@ -725,6 +772,8 @@ impl Cluster {
             }
             if let Event::Applied(_, payload, _) = &event {
                 self.judge_session(host, serves, false, payload);
+                self.note_expiry(payload);
+                self.charge(host, payload.len());
             }
             if matches!(event, Event::Serving(..)) {
                 self.lives += 1;
@@ -738,6 +787,7 @@ impl Cluster {
                 Event::Resumed(session, timeout_ms) => {
                     let awake_ms = self.awake_ms(host);
                     self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
+                    self.told.resumed(session.0, timeout_ms as u64);
                 }
                 _ => {}
             }

@@ -33,6 +33,7 @@ mod quorums;
 mod random;
 mod shrink;
 mod standalone;
+mod told;
 mod trace;
 
 pub use cluster::{Cluster, ClusterReport, FaultLog, Scenario};

@@ -17,6 +17,7 @@ use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store};
 use oxkeeper_tree::{Tree, TreeOptions, View};
+use oxkeeper_zab::Vitals;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -294,12 +295,22 @@ impl Reactors {
         std::mem::take(&mut reactor.front.submissions)
     }
 
+    /// Makes the reactors obey the lease of their member.
+    pub fn obey(&mut self, vitals: &Vitals) {
+        self.0.iter_mut().for_each(|reactor| reactor.front.obey(vitals.lease()));
+    }
+
+    /// Returns whether a front has to be drained before anything is sent.
+    pub fn is_lease_due(&self, now: Now, front: usize) -> bool {
+        self.0[front].front.is_lease_due(|| now.mono_ms)
+    }
+
     /// Takes what a reactor has for its clients.
     pub fn take_seen(&mut self, front: usize) -> Vec<Seen> {
-        let outputs = &mut self.0[front].outputs;
+        let Reactor { front, outputs, .. } = &mut self.0[front];
         let mut seen = Vec::new();
         for (slot, buffer) in outputs.buffers.iter_mut().enumerate() {
-            if !buffer.is_empty() {
+            if !buffer.is_empty() && !front.is_held(slot as u32) {
                 seen.push(Seen::Bytes(slot as u32, std::mem::take(buffer)));
             }
         }

@@ -50,6 +50,8 @@ pub struct MemberOptions {
     pub read_only_after_ms: Option<u64>,
     /// How long clients are kept after the last word of a leader.
     pub keep_clients_ms: u64,
+    /// How long a leader may be silent; 0: as in ZooKeeper, without leases.
+    pub silence_ms: u64,
 }
 
 impl MemberOptions {
@@ -58,6 +60,7 @@ impl MemberOptions {
             tick_ms: self.tick_ms,
             init_limit: self.init_limit,
             sync_limit: self.sync_limit,
+            silence_ms: self.silence_ms,
             cache_entries: self.cache_entries,
             last_counter: self.last_counter,
             force_snapshot_sync: self.force_snapshot_sync,
@@ -206,7 +209,8 @@ impl Member {
             ..core_options(options.tick_ms, sid.0 as u8)
         };
         core_options.prepare.reconfig_enabled = options.reconfig_enabled;
-        let reactors = Reactors::new(&schemes, &core_options, true, options.outstanding_limit);
+        let mut reactors = Reactors::new(&schemes, &core_options, true, options.outstanding_limit);
+        reactors.obey(peer.vitals());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         core.keep_clients(now, options.keep_clients_ms);
         let mut member = Self {
@@ -248,7 +252,9 @@ impl Member {
     /// The sessions in the tree that are not about to end, with their timeouts.
     pub fn living(&self) -> impl Iterator<Item = (SessionId, i32)> {
         let is_ending = |session| self.core.sessions().get(session).is_some_and(|known| known.closing);
-        self.tree.sessions().filter(move |(session, _)| !is_ending(*session))
+        let longest_ms =
+            |session, logged_ms: i32| self.core.sessions().get(session).map_or(logged_ms, |known| known.resumed_ms.max(logged_ms));
+        self.tree.sessions().filter(move |(session, _)| !is_ending(*session)).map(move |(session, ms)| (session, longest_ms(session, ms)))
     }
 
     /// The peer.
@@ -331,6 +337,21 @@ impl Member {
     pub fn drain(&mut self, now: Now, front: usize) {
         let inputs = self.reactors.drain(now, &self.tree, front);
         self.handle(now, inputs);
+    }
+
+    /// Lets the fronts read the lease if that is due, as reactors do before they send.
+    pub fn watch_lease(&mut self, now: Now) {
+        for front in 0..FRONTS {
+            if self.reactors.is_lease_due(now, front) {
+                self.drain(now, front);
+            }
+        }
+    }
+
+    /// Returns whether a leader waits for the lease of a member before it ends a session.
+    pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
+        let known = self.core.sessions().get(session);
+        known.is_some_and(|known| self.peer().vitals().earliest_expiry_ms(&known.whereabouts) > now.mono_ms)
     }
 
     /// Takes what a reactor has for its clients.

@@ -94,6 +94,9 @@ fn whatever_goes_wrong() {
         ("watches", sum.watched, 500),
         ("syncs", sum.syncs, 3_000),
         ("answers without a leader", sum.read_only, 300),
+        ("expiries of sessions that had a connection", sum.expiries, 1_000),
+        ("partitions in the quiet time", sum.experiments[5], 20),
+        ("heavy writes in the quiet time", sum.experiments[6], 10),
         ("clients turned away", sum.shut_out, 100),
     ] {
         assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");

@@ -21,6 +21,7 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
     let mut faults = ClusterFaults::default();
     let rates: &[(FaultKind, u64)] = match bug {
         Mutant::OwnerForgotten => &[(FaultKind::Errand, 100), (FaultKind::Reset, 2000)],
+        Mutant::KeptOverSnapshot => &[(FaultKind::Reset, 150)],
         Mutant::SnapKeptInMemory => &[(FaultKind::Files, 60)],
         Mutant::NewcomerCounts | Mutant::GapVotes => &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)],
         _ => return None,
@@ -86,7 +87,7 @@ fn each_bug_that_is_put_back_is_found() {
 /// Without a bug the same faults violate nothing.
 #[test]
 fn faults_that_bring_out_bugs_are_none() {
-    for bug in [Mutant::OwnerForgotten, Mutant::GapVotes, Mutant::SnapKeptInMemory] {
+    for bug in [Mutant::OwnerForgotten, Mutant::GapVotes, Mutant::SnapKeptInMemory, Mutant::KeptOverSnapshot] {
         for seed in RANGES[0]..RANGES[0] + 400 {
             world(bug, seed).run(STEPS);
         }

@@ -99,6 +99,24 @@ pub enum Mutant {
     SettledEarly,
     /// What a client wrote before it left for another server is carried out behind what it has written there.
     StrayedClientWrites,
+    /// Only what comes in on a link is a sign of life, although data and work delay it there.
+    BeatsQueue,
+    /// A leader grants a fresh lease although no quorum has confirmed it lately.
+    GrantWithoutQuorum,
+    /// A leader ends a session while a member that it no longer hears may still answer the client.
+    LeaseNotAwaited,
+    /// A member keeps connections open when its lease has run out.
+    ServedWithoutLease,
+    /// A member answers clients until it closes their connections.
+    AnsweredUntilClose,
+    /// A leader whose links are closed goes on until its next check.
+    LeadsWithoutLinks,
+    /// Clients wait at a member that reaches no quorum.
+    WaitsWithoutProspect,
+    /// A request is handed on to one leader after the other.
+    HandedOnAgain,
+    /// A connection that has resumed a session sends the leader its own xids, which the connection before it may use, too.
+    XidsShared,
 }
 
 impl Mutant {
@@ -144,6 +162,14 @@ impl Mutant {
         (Self::LeftAlone, "one-link-elects-nobody"),
         (Self::SilenceTolerated, "silence-is-noticed"),
         (Self::HandedOverEarly, "handed-over-complete"),
+        (Self::BeatsQueue, "life-does-not-queue"),
+        (Self::GrantWithoutQuorum, "told-before-expiry, under a leader that is cut off"),
+        (Self::LeaseNotAwaited, "told-before-expiry, on the leader"),
+        (Self::ServedWithoutLease, "told-before-expiry, the close"),
+        (Self::AnsweredUntilClose, "told-before-expiry, the last answer"),
+        (Self::LeadsWithoutLinks, "silence-is-noticed, closed links"),
+        (Self::WaitsWithoutProspect, "waiting-can-pay"),
+        (Self::HandedOnAgain, "handed-on-once"),
     ];
 
     /// Those that members with files of another history show, which the simulator seldom makes: conversations of `zab` find them.
@@ -154,7 +180,8 @@ impl Mutant {
     ];
 
     /// Those that need a client's request in one certain place at the moment of an election: `tests/ensemble` of `replica` finds them.
-    pub const OF_ELECTIONS: &[(Self, &str)] = &[(Self::SettledEarly, "settled-first"), (Self::StrayedClientWrites, "newest-home")];
+    pub const OF_ELECTIONS: &[(Self, &str)] =
+        &[(Self::SettledEarly, "settled-first"), (Self::StrayedClientWrites, "newest-home"), (Self::XidsShared, "own-answer")];
 
     /// One that needs a standstill of all members at once, which is rare: `tests/silence.rs` of `zab` finds it.
     pub const OF_STANDSTILLS: &[(Self, &str)] = &[(Self::StandstillCounts, "silence-while-awake")];

@@ -70,3 +70,23 @@ pub(crate) fn is_outcome(id: (SessionId, i32), op: OpCode, body: &[u8], header: 
 pub(crate) fn has_left(has_strayed: bool) -> bool {
     !is(Mutant::StrayedClientWrites) && intact::has_left(has_strayed)
 }
+
+pub(crate) fn holds_output(age_ms: u64, timeout_ms: u64) -> bool {
+    !is(Mutant::AnsweredUntilClose) && intact::holds_output(age_ms, timeout_ms)
+}
+
+pub(crate) fn has_run_out(age_ms: u64, timeout_ms: u64) -> bool {
+    !is(Mutant::ServedWithoutLease) && intact::has_run_out(age_ms, timeout_ms)
+}
+
+pub(crate) fn gives_up(without_prospect_ms: u64, patience_ms: u64) -> bool {
+    !is(Mutant::WaitsWithoutProspect) && intact::gives_up(without_prospect_ms, patience_ms)
+}
+
+pub(crate) fn may_hand_on(was_handed_on: bool, bytes: usize) -> bool {
+    intact::may_hand_on(was_handed_on && !is(Mutant::HandedOnAgain), bytes)
+}
+
+pub(crate) fn needs_own_cxid(is_handed_on: bool, is_resumed: bool) -> bool {
+    intact::needs_own_cxid(is_handed_on, is_resumed && !is(Mutant::XidsShared))
+}

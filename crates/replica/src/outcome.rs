@@ -1,6 +1,6 @@
 //! Compares the request of a client with a transaction.
 
-use crate::request::{CreateKind, MultiRequest, WriteRequest, read_multi};
+use crate::request::{MultiRequest, WriteRequest, read_multi};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{ControlKind, InternalKind, OpCode, OpKind, Reader, WriteKind};
 
@@ -23,22 +23,23 @@ pub(crate) fn fits(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
 }
 
 fn is_of(write: &WriteRequest<'_>, txn: &Txn<'_>) -> bool {
-    let bytes = |data: Option<&[u8]>| data.unwrap_or_default().to_vec();
+    let is_same = |asked: Option<&[u8]>, logged: Option<&[u8]>| asked.unwrap_or_default() == logged.unwrap_or_default();
     match (write, txn) {
         (_, Txn::Error(_)) | (WriteRequest::Reconfig(_), Txn::Reconfig(_)) => true,
-        (WriteRequest::Create { op, request }, txn) => {
-            let (path, data) = match (op, txn) {
-                (CreateKind::Create | CreateKind::Create2, Txn::Create(t) | Txn::Create2(t)) => (&t.path, t.data),
-                (CreateKind::Container, Txn::CreateContainer(t)) => (&t.path, t.data),
-                (CreateKind::Ttl, Txn::CreateTtl(t)) => (&t.path, t.data),
+        (WriteRequest::Create { request, .. }, txn) => {
+            // In a multi, ZooKeeper chooses the kind of the transaction by the flags of the request, not by its operation.
+            let (path, data) = match txn {
+                Txn::Create(t) | Txn::Create2(t) => (&t.path, t.data),
+                Txn::CreateContainer(t) => (&t.path, t.data),
+                Txn::CreateTtl(t) => (&t.path, t.data),
                 _ => return false,
             };
             // The names of sequential nodes go on behind the path of the request.
             let is_same_path = path.as_deref().unwrap_or_default().starts_with(request.path.as_deref().unwrap_or_default());
-            is_same_path && bytes(data) == bytes(request.data)
+            is_same_path && is_same(request.data, data)
         }
         (WriteRequest::Delete(request), Txn::Delete(t)) => request.path == t.path,
-        (WriteRequest::SetData(request), Txn::SetData(t)) => request.path == t.path && bytes(request.data) == bytes(t.data),
+        (WriteRequest::SetData(request), Txn::SetData(t)) => request.path == t.path && is_same(request.data, t.data),
         (WriteRequest::SetAcl(request), Txn::SetAcl(t)) => request.path == t.path,
         (WriteRequest::Check(request), Txn::Check(t)) => request.path == t.path,
         _ => false,

@@ -9,7 +9,7 @@ use crate::sessions::SessionTracker;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
 use oxkeeper_tree::{OwnerKind, Tree};
-use oxkeeper_zab::DiskStep;
+use oxkeeper_zab::{DiskStep, lease};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -84,4 +84,31 @@ pub(crate) fn is_outcome(id: (SessionId, i32), op: OpCode, body: &[u8], header: 
 /// `newest-home`: returns whether the writes of a kept connection are refused.
 pub(crate) fn has_left(has_strayed: bool) -> bool {
     has_strayed
+}
+
+/// `told-before-expiry`: returns whether a client is sent nothing while the base of the lease is so old.
+pub(crate) fn holds_output(age_ms: u64, timeout_ms: u64) -> bool {
+    age_ms >= lease::answer_ms(timeout_ms)
+}
+
+/// `told-before-expiry`: returns whether a client is disconnected when the base of the lease has become so old.
+pub(crate) fn has_run_out(age_ms: u64, timeout_ms: u64) -> bool {
+    age_ms >= lease::close_ms(timeout_ms)
+}
+
+/// `waiting-can-pay`: returns whether a member without a leader lets its clients go.
+pub(crate) fn gives_up(without_prospect_ms: u64, patience_ms: u64) -> bool {
+    without_prospect_ms >= patience_ms
+}
+
+/// `handed-on-once`: returns whether a request that a leader has got and not carried out is given to the next one. It may be the
+/// reason why that leader is gone, and one that is large is the most likely to be.
+pub(crate) fn may_hand_on(was_handed_on: bool, bytes: usize) -> bool {
+    const LARGEST_BYTES: usize = 64 << 10;
+    !was_handed_on && bytes <= LARGEST_BYTES
+}
+
+/// `own-answer`: returns whether a request goes to the leader with a cxid of this member in place of its xid.
+pub(crate) fn needs_own_cxid(is_handed_on: bool, is_resumed: bool) -> bool {
+    is_handed_on || is_resumed
 }

@@ -7,7 +7,8 @@ use crate::request::ConnId;
 use crate::rules;
 use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
-use oxkeeper_zab::LinkId;
+use oxkeeper_zab::lease::Whereabouts;
+use oxkeeper_zab::{LinkId, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -71,6 +72,8 @@ impl Reports {
 pub struct Session {
     /// Timeout at its creation, milliseconds.
     pub timeout_ms: i32,
+    /// Timeout of its last connection with this server, milliseconds.
+    pub resumed_ms: i32,
     /// When it expires if it is not heard from, milliseconds of the monotonic clock.
     pub deadline_ms: u64,
     /// Whether it is being closed, so that no more writes are accepted.
@@ -80,6 +83,8 @@ pub struct Session {
     pub owner: Option<Owner>,
     /// Whether the owner is a connection that has ended.
     pub has_left: bool,
+    /// Where its client may be active, which delays its expiry while such a member is not heard.
+    pub whereabouts: Whereabouts,
 }
 
 impl Session {
@@ -113,7 +118,10 @@ impl SessionTracker {
     /// Adds a session, or replaces it.
     pub fn open(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, owner: Option<Owner>) {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
-        if let Some(old) = self.sessions.insert(id, Session { timeout_ms, deadline_ms, closing: false, owner, has_left: false }) {
+        let mut whereabouts = Whereabouts::default();
+        whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
+        let session = Session { timeout_ms, resumed_ms: timeout_ms, deadline_ms, closing: false, owner, has_left: false, whereabouts };
+        if let Some(old) = self.sessions.insert(id, session) {
             self.leave_bucket(id, old.deadline_ms);
         }
         self.buckets.entry(deadline_ms).or_default().insert(id);
@@ -121,11 +129,17 @@ impl SessionTracker {
 
     /// Postpones the deadline of a session that was heard from. Returns false if it is unknown or closing.
     pub fn touch(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {
+        self.touch_through(now_ms, id, timeout_ms, None)
+    }
+
+    /// Does the same as [`Self::touch`] for a sign of life that may have come through a learner.
+    pub fn touch_through(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, learner: Option<Sid>) -> bool {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return false };
         if session.closing {
             return false;
         }
+        session.whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), learner);
         // Reports of two connections may arrive in either order, so the deadline never moves back.
         if deadline_ms > session.deadline_ms {
             self.move_to(id, deadline_ms);
@@ -136,11 +150,16 @@ impl SessionTracker {
     /// Sets the deadline of a session that its client resumes, perhaps with a shorter timeout. Returns false if it is unknown or
     /// closing.
     pub fn renew(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {
-        let lives = self.sessions.get(&id).is_some_and(|session| !session.closing);
-        if lives {
-            self.move_to(id, self.deadline(now_ms, timeout_ms));
-        }
-        lives
+        let Some(session) = self.sessions.get_mut(&id).filter(|session| !session.closing) else { return false };
+        session.resumed_ms = timeout_ms;
+        self.move_to(id, self.deadline(now_ms, timeout_ms));
+        true
+    }
+
+    /// Notes the timeout of a connection that was kept over an election, and counts it from now unless the deadline is later.
+    pub fn keep(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
+        self.touch(now_ms, id, timeout_ms);
+        self.sessions.entry(id).and_modify(|session| session.resumed_ms = timeout_ms);
     }
 
     /// Returns a session.
@@ -162,9 +181,12 @@ impl SessionTracker {
         }
     }
 
-    /// Returns the open connections of this server that own a session.
-    pub fn connections(&self) -> impl Iterator<Item = (SessionId, ConnId)> {
-        self.sessions.iter().filter(|(_, session)| !session.has_left).filter_map(|(id, session)| Some((*id, session.connection()?)))
+    /// Returns the open connections of this server that own a session, with their timeouts in milliseconds.
+    pub fn connections(&self) -> impl Iterator<Item = (SessionId, ConnId, i32)> {
+        self.sessions
+            .iter()
+            .filter(|(_, session)| !session.has_left)
+            .filter_map(|(id, session)| Some((*id, session.connection()?, session.resumed_ms)))
     }
 
     /// Marks a session as closing. It no longer expires.
@@ -192,6 +214,11 @@ impl SessionTracker {
         let session = self.sessions.remove(&id)?;
         self.leave_bucket(id, session.deadline_ms);
         Some(session)
+    }
+
+    /// Sets a later deadline, also for a session that [`Self::expired`] has returned.
+    pub fn defer(&mut self, id: SessionId, deadline_ms: u64) {
+        self.move_to(id, deadline_ms);
     }
 
     /// Returns the sessions that have expired, with their timeouts. They stay tracked, but do not expire again.

@@ -51,8 +51,14 @@ impl Leader {
         leader.now.mono_ms += 5_000;
         leader.handle(Input::Tick);
         leader.handle(Input::LinkUp { link: FOLLOWER });
-        let info =
-            LearnerInfo { sid: Some(Sid(1).0), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: false, past: None };
+        let info = LearnerInfo {
+            sid: Some(Sid(1).0),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: false,
+            past: None,
+            takes_leases: false,
+        };
         leader.receive(Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
         leader.receive(Packet::with_data(PacketKind::ACKEPOCH, Zxid::ZERO, Bytes::from_static(&[0; 4])));
         let said = leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));

@@ -21,6 +21,9 @@ use bytes::Bytes;
 use log::{info, warn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+/// The longest wait for a vote while clients wait, milliseconds.
+const URGENT_WAIT_MS: u64 = 200;
+
 /// The intervals of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionOptions {
@@ -145,6 +148,8 @@ pub struct Election {
     /// Notifications that are not handled yet: this server's own, and while idle the last one of each server.
     waiting: VecDeque<(Sid, Notification)>,
     wait_ms: u64,
+    /// Clients wait for this election, so the wait does not grow beyond [`URGENT_WAIT_MS`].
+    is_urgent: bool,
     /// When all voters are notified again.
     resend_at_ms: u64,
     /// The leaders that other servers follow.
@@ -183,6 +188,7 @@ impl Election {
             departed: None,
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
+            is_urgent: false,
             resend_at_ms: 0,
             followed: Established::default(),
             outputs: VecDeque::new(),
@@ -231,6 +237,11 @@ impl Election {
     /// Notes that the leader of an epoch has handed over, so that it is not joined again.
     pub fn set_departed(&mut self, leader: Sid, epoch: i64) {
         self.departed = Some((leader, epoch));
+    }
+
+    /// Sets whether clients wait for this election. An observer learns the result only by asking again.
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
+        self.is_urgent = is_urgent;
     }
 
     /// Notes that a quorum no longer hears this server.
@@ -381,7 +392,8 @@ impl Election {
         match self.phase {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.settle(self.proposal),
             Phase::Voting if now_ms >= self.resend_at_ms => {
-                self.wait_ms = self.wait_ms.saturating_mul(2).min(self.options.max_notification_ms);
+                let urgent_ms = if self.is_urgent { URGENT_WAIT_MS.max(self.options.min_notification_ms) } else { u64::MAX };
+                self.wait_ms = self.wait_ms.saturating_mul(2).min(self.options.max_notification_ms).min(urgent_ms);
                 self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
                 self.notify_all();
                 self.drain(now_ms);

@@ -1,9 +1,10 @@
 //! An observer master (`observerMasterPort`): a follower that synchronises observers, forwards committed transactions to them,
 //! and relays their clients' requests to the leader. Observers see a leader in it, but it decides nothing.
 
+use crate::beat::{Beat, Meaning};
 use crate::learner::{Learners, Stage, SyncTarget};
 use crate::output::{ClientEvent, Output};
-use crate::packet::{self, Packet, PacketKind, RequestData};
+use crate::packet::{self, Heartbeat, Packet, PacketKind, RequestData};
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
 use crate::rules;
@@ -11,7 +12,7 @@ use crate::shared::{Shared, epoch_zxid};
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The sender of a request whose answer the leader owes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,11 @@ struct Revalidation {
     origin: Origin,
 }
 
+/// Returns what an observer master says to observers that take leases.
+fn terms(is_leased: bool) -> Heartbeat {
+    Heartbeat { grants_leases: is_leased, asks_for_sessions: true, ..Heartbeat::default() }
+}
+
 /// The observers of an observer master, and what they wait for.
 pub(crate) struct Feeding {
     epoch: i64,
@@ -40,6 +46,9 @@ pub(crate) struct Feeding {
     /// The origins of pending syncs, oldest first. Bounded, like `revalidations`, by the credit of the ensemble's connections.
     syncs: VecDeque<Origin>,
     revalidations: VecDeque<Revalidation>,
+    /// How far the last report of each observer reaches. Its sessions go to the leader with this server's next report, and this
+    /// must not arrive before them.
+    ends_of_reports: BTreeMap<Sid, Beat>,
 }
 
 impl Feeding {
@@ -47,7 +56,7 @@ impl Feeding {
     pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
         let ping_ms = now_ms + shared.options.tick_ms / 2;
         let (syncs, revalidations) = (VecDeque::new(), VecDeque::new());
-        Self { epoch, leader, observers: Learners::default(), ping_ms, syncs, revalidations }
+        Self { epoch, leader, observers: Learners::default(), ping_ms, syncs, revalidations, ends_of_reports: BTreeMap::new() }
     }
 
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
@@ -76,20 +85,31 @@ impl Feeding {
         }
     }
 
-    pub fn tick(&mut self, now_ms: u64, shared: &mut Shared) {
+    /// Returns whether an observer serves clients without a lease.
+    pub fn has_unleased(&self) -> bool {
+        self.observers.has_unleased()
+    }
+
+    pub fn take_ends_of_reports(&mut self) -> BTreeMap<Sid, Beat> {
+        std::mem::take(&mut self.ends_of_reports)
+    }
+
+    /// `is_leased`: the leader grants leases. Observers ask it for them themselves.
+    pub fn tick(&mut self, now_ms: u64, shared: &mut Shared, is_leased: bool) {
         self.observers.close_silent(now_ms, shared);
         if now_ms < self.ping_ms {
             return;
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
-            shared.send_plain(observer.link, PacketKind::PING, shared.history.last_committed());
+            let data = observer.takes_leases.then(|| terms(is_leased).encode());
+            shared.send(observer.link, Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) });
         }
     }
 
     // --- What observers send ---
 
-    pub fn packet(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId, packet: Packet) {
+    pub fn packet(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId, packet: Packet, is_leased: bool) {
         let Some(at) = self.observers.find(link) else { return };
         self.observers[at].heard(now_ms);
         match (self.observers[at].stage, packet.kind) {
@@ -103,15 +123,24 @@ impl Feeding {
                 self.observers[at].last = packet.zxid;
                 self.synchronise(now_ms, shared, at);
             }
-            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => self.observers.up_to_date(shared, at),
+            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+                self.observers.up_to_date(shared, at, terms(is_leased));
+            }
             // The second acknowledgement of NEWLEADER.
             (Stage::Serving, PacketKind::ACK) if packet.zxid.counter() == 0 => {}
             (Stage::Serving, PacketKind::PING) => {
                 let sessions = packet::decode_touched(packet.data.as_ref());
                 if !sessions.is_empty() {
-                    shared.outputs.push_back(Output::Client(ClientEvent::Touched { sessions }));
+                    shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: self.observers[at].sid, sessions }));
                 }
             }
+            (Stage::Serving, PacketKind::BEAT) => match Beat::of_packet(&packet).filter(|_| is_leased) {
+                Some(beat @ Beat { meaning: Meaning::Reported { .. }, .. }) => {
+                    self.ends_of_reports.insert(self.observers[at].sid, beat);
+                }
+                Some(_) => shared.send(self.leader, packet),
+                None => {}
+            },
             (Stage::Serving, PacketKind::REQUEST) => match RequestData::decode(packet.data.as_ref()) {
                 Some(request) => {
                     if request.op == OpCode::SYNC {
@@ -160,6 +189,13 @@ impl Feeding {
         }
     }
 
+    /// Passes a grant on to an observer.
+    pub fn pass_on(&self, shared: &mut Shared, to: Sid, packet: Packet) {
+        if let Some(observer) = self.observers.iter().find(|observer| observer.sid == to && observer.stage == Stage::Serving) {
+            shared.send(observer.link, packet);
+        }
+    }
+
     /// Notes that a client of this server has asked for a sync.
     pub fn own_sync(&mut self) {
         self.syncs.push_back(Origin::Own);
@@ -187,7 +223,7 @@ impl Feeding {
             return shared.outputs.push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));
         };
         if is_valid {
-            shared.outputs.push_back(Output::Client(ClientEvent::Touched { sessions: vec![(session, timeout_ms)] }));
+            shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: shared.me(), sessions: vec![(session, timeout_ms)] }));
             shared.outputs.push_back(Output::Client(ClientEvent::Moved { session }));
         }
         if self.observers.find(link).is_some() {

@@ -7,11 +7,12 @@
 mod broadcast;
 mod catch_up;
 mod handshake;
+mod leases;
 
 use crate::config::Config;
 use crate::feeding::Feeding;
 use crate::output::{Output, PeerStep};
-use crate::packet::{Packet, PacketKind, WANTS_TO_LEAD};
+use crate::packet::{Heartbeat, Packet, PacketKind, WANTS_TO_LEAD};
 use crate::peer::{Input, LearnerPort, LinkId};
 use crate::quorum::Sid;
 use crate::shared::{LEADER_TIMED_OUT, Reason, Shared};
@@ -66,8 +67,8 @@ pub(crate) struct Following {
     deadline_ms: u64,
     /// When the upstream was heard last, milliseconds.
     heard_ms: u64,
-    /// The leader sends frequent heartbeats.
-    has_heartbeats: bool,
+    /// What the upstream has said last about leases and hand-overs, from UPTODATE on.
+    terms: Heartbeat,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
     /// The last transaction whose digest is not that of the tree, the difference, and how many in a row had the same one.
@@ -111,7 +112,7 @@ impl Following {
             began_ms: now_ms,
             deadline_ms: now_ms + shared.ticks_ms(limit),
             heard_ms: now_ms,
-            has_heartbeats: false,
+            terms: Heartbeat::default(),
             new_config: None,
             suspect: None,
             is_upstream_ours: false,
@@ -153,9 +154,9 @@ impl Following {
         self.is_upstream_ours
     }
 
-    /// When something last came in from the upstream, once this learner serves.
-    pub fn heard_ms(&self, shared: &Shared) -> Option<u64> {
-        self.is_serving().then(|| self.deadline_ms.saturating_sub(shared.ticks_ms(shared.options.sync_limit)))
+    /// Whether the upstream has answered, and the learner is on its way to serving.
+    pub fn is_admitted(&self) -> bool {
+        !matches!(self.stage, Stage::Dialling { .. } | Stage::Registering)
     }
 
     /// The leader's epoch, once it is that of the history here.
@@ -178,21 +179,9 @@ impl Following {
         self.leader
     }
 
-    /// Whether the leader sends its followers frequent heartbeats: it and all voters that it hears are of this release at least.
-    pub fn has_heartbeats(&self) -> bool {
-        self.has_heartbeats && self.is_serving()
-    }
-
     /// Whether the leader may hand over to this server.
     pub fn may_lead_next(&self) -> bool {
-        self.has_heartbeats() && !self.is_observer
-    }
-
-    /// Returns whether the leader has been silent for longer than is tolerated, although it promised frequent heartbeats. An observer
-    /// only gets the PINGs that Java's leaders send, too.
-    pub fn is_leader_silent(&self, now_ms: u64, shared: &Shared) -> bool {
-        let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
-        self.has_heartbeats() && shared.awake.silence_ms(self.heard_ms, now_ms) >= shared.patience_ms(now_ms) + interval_ms
+        (self.terms.hands_over || self.terms.is_frequent) && !self.is_observer
     }
 
     pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
@@ -200,7 +189,7 @@ impl Following {
         match self.stage {
             Stage::Dialling { retry_ms, .. } if self.link.is_none() => retry_ms.min(self.deadline_ms),
             Stage::Weighing { until_ms, .. } => until_ms.min(self.deadline_ms),
-            Stage::Serving if self.has_heartbeats => feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms()),
+            Stage::Serving if self.needs_ticks() => feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms()),
             _ => feeding.min(self.deadline_ms),
         }
     }
@@ -233,7 +222,10 @@ impl Following {
             Input::SnapshotReceived { link } if self.link == Some(link) => return self.snapshot_received(now_ms, shared),
             Input::Progress { link } if self.link == Some(link) => self.heard(now_ms, shared),
             Input::LinkDown { link } => self.feed(|feeding| feeding.link_down(link)),
-            Input::Packet { link, packet } => self.feed(|feeding| feeding.packet(now_ms, shared, link, packet)),
+            Input::Packet { link, packet } => {
+                let is_leased = self.is_leased();
+                self.feed(|feeding| feeding.packet(now_ms, shared, link, packet, is_leased));
+            }
             Input::Progress { link } => self.feed(|feeding| feeding.progress(now_ms, link)),
             Input::LogSynced { through } => {
                 shared.history.synced(through);
@@ -273,7 +265,7 @@ impl Following {
             Stage::Registering => self.leader_info(shared, &packet),
             Stage::Deciding => self.decide(now_ms, shared, &packet),
             Stage::Synchronising | Stage::Settling { .. } | Stage::Settled => self.synchronise(now_ms, shared, packet),
-            Stage::Serving => self.serve(shared, packet),
+            Stage::Serving => self.serve(now_ms, shared, packet),
             Stage::Dialling { .. } | Stage::Accepting { .. } | Stage::Weighing { .. } | Stage::Receiving { .. } => {
                 Err("a packet that the leader had no reason to send")
             }
@@ -314,7 +306,11 @@ impl Following {
             self.dial(shared, attempts);
         }
         self.recheck_promise(now_ms, shared)?;
-        self.feed(|feeding| feeding.tick(now_ms, shared));
+        if self.needs_ticks() {
+            self.keep_lease(now_ms, shared);
+        }
+        let is_leased = self.is_leased();
+        self.feed(|feeding| feeding.tick(now_ms, shared, is_leased));
         Ok(())
     }
 

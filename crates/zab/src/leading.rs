@@ -121,6 +121,11 @@ impl Leading {
         self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > patience_ms
     }
 
+    /// Returns whether a quorum has connected.
+    pub fn has_quorum(&self) -> bool {
+        self.phase != Phase::Discovery
+    }
+
     pub fn is_established(&self) -> bool {
         self.phase == Phase::Established
     }
@@ -178,6 +183,11 @@ impl Leading {
         self.learners.find(link).map_or(link, |at| self.learners[at].first_link)
     }
 
+    /// Returns the number of the member at the other end of `link`.
+    pub fn learner(&self, link: LinkId) -> Option<Sid> {
+        self.learners.find(link).map(|at| self.learners[at].sid)
+    }
+
     pub fn view(&self) -> LeaderView {
         LeaderView { since_ms: self.established_ms, pending_syncs: self.syncs.len(), proposal_sizes: self.proposal_sizes }
     }
@@ -193,8 +203,10 @@ impl Leading {
     /// # Errors
     /// Why the role ends.
     pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+        let has_link_ended = matches!(input, Input::LinkDown { .. });
         self.take(now_ms, shared, input)?;
-        self.finish_hand_over(now_ms, shared)
+        self.finish_hand_over(now_ms, shared)?;
+        if has_link_ended { self.check_links(shared) } else { Ok(()) }
     }
 
     fn take(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
@@ -277,6 +289,7 @@ impl Leading {
             (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => self.synchronised(now_ms, shared, at),
             (Stage::Synchronised | Stage::Serving, PacketKind::ACK) => self.acknowledged(shared, at, packet.zxid),
             (Stage::Synchronised | Stage::Serving, PacketKind::PING) => return self.pinged(now_ms, shared, at, &packet),
+            (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
             (Stage::Synchronised | Stage::Serving, PacketKind::REQUEST) => self.request(shared, at, packet),
             (Stage::Synchronised | Stage::Serving, PacketKind::REVALIDATE) => match packet::decode_revalidate(packet.data.as_ref()) {
                 Some((session, timeout_ms)) => {

@@ -4,7 +4,7 @@
 //! tracks what it acknowledges.
 
 use crate::output::{Output, PeerStep};
-use crate::packet::{Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
+use crate::packet::{Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
 use crate::rules;
@@ -49,6 +49,8 @@ pub(crate) struct Learner {
     pub is_ours: bool,
     /// What it has said about its history; Java's servers say nothing.
     pub past: Option<Past>,
+    /// It holds a lease if the leader grants one.
+    pub takes_leases: bool,
     /// The last transaction that it had before it was synchronised.
     pub last: Zxid,
     /// Where its synchronisation comes from.
@@ -79,6 +81,7 @@ impl Learner {
             is_observer: false,
             is_ours: false,
             past: None,
+            takes_leases: false,
             last: Zxid::ZERO,
             source: Source::Memory,
             heard_ms: now_ms,
@@ -303,7 +306,7 @@ impl Learners {
         let learner = &mut self.list[at];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_ours, learner.past) = (info.is_ours, info.past);
+        (learner.is_ours, learner.past, learner.takes_leases) = (info.is_ours, info.past, info.takes_leases);
         learner.is_full = info.past.is_some_and(|past| past.is_full);
         learner.accepted = epoch_of(packet.zxid);
         true
@@ -373,9 +376,16 @@ impl Learners {
         self.list.iter().filter(|learner| learner.stage == Stage::Synchronising && learner.source == source).count()
     }
 
-    /// Sends UPTODATE.
-    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize) {
-        self.list[at].stage = Stage::Serving;
-        shared.send_plain(self.list[at].link, PacketKind::UPTODATE, Zxid(-1));
+    /// Sends UPTODATE, with the terms of the leases for a learner that takes them.
+    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: Heartbeat) {
+        let learner = &mut self.list[at];
+        learner.stage = Stage::Serving;
+        let data = learner.takes_leases.then(|| terms.encode());
+        shared.send(learner.link, Packet { data, ..Packet::new(PacketKind::UPTODATE, Zxid(-1)) });
+    }
+
+    /// Returns whether a learner serves clients without a lease.
+    pub fn has_unleased(&self) -> bool {
+        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.takes_leases)
     }
 }

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod beat;
 mod config;
 mod election;
 mod established;
@@ -17,6 +18,7 @@ mod kept;
 mod kept_copy;
 mod leading;
 mod learner;
+pub mod lease;
 mod lineage;
 mod masters;
 mod notification;
@@ -35,8 +37,10 @@ mod shared;
 mod silence;
 mod sync;
 mod views;
+mod vitals;
 mod vote;
 
+pub use beat::Beat;
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use kept::{ConfigFileStep, DynamicConfigFiles};
@@ -51,4 +55,5 @@ pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
 pub use rules::plan_from_log;
 pub use sync::{SyncJob, SyncPlan, committed_packets};
+pub use vitals::Vitals;
 pub use vote::{PeerState, Vote};

@@ -96,6 +96,22 @@ pub(crate) fn silence_ms(heard_ms: u64, awake_ms: u64, now_ms: u64) -> u64 {
     intact::silence_ms(heard_ms, if is(Mutant::StandstillCounts) { 0 } else { awake_ms }, now_ms)
 }
 
+pub(crate) fn heard_ms(on_link_ms: u64, by_beat_ms: u64) -> u64 {
+    intact::heard_ms(on_link_ms, if is(Mutant::BeatsQueue) { 0 } else { by_beat_ms })
+}
+
+pub(crate) fn age_of_grant(since_confirmed_ms: u64) -> u64 {
+    if is(Mutant::GrantWithoutQuorum) { 0 } else { intact::age_of_grant(since_confirmed_ms) }
+}
+
+pub(crate) fn may_hear_client(reported_ms: u64, silent_ms: u64) -> bool {
+    !is(Mutant::LeaseNotAwaited) && intact::may_hear_client(reported_ms, silent_ms)
+}
+
+pub(crate) fn resigns_at_once(is_left: bool) -> bool {
+    !is(Mutant::LeadsWithoutLinks) && intact::resigns_at_once(is_left)
+}
+
 pub(crate) fn leaves_silent_leader(does_quorum_agree: bool) -> bool {
     !is(Mutant::SilenceTolerated) && (is(Mutant::LeftAlone) || intact::leaves_silent_leader(does_quorum_agree))
 }

@@ -17,6 +17,9 @@ pub struct PeerOptions {
     pub init_limit: u32,
     /// `syncLimit`, ticks.
     pub sync_limit: u32,
+    /// How long a leader may be silent before the members elect another one (`oxkeeper.leaderSilenceMs`), milliseconds. With 0 only
+    /// `syncLimit` counts, and there are no leases.
+    pub silence_ms: u64,
     /// `connectToLearnerMasterLimit`, ticks; 0 stands for `initLimit`.
     pub connect_limit: u32,
     /// The number of committed transactions that are kept in memory for learners (`zookeeper.commitLogCount`).
@@ -70,6 +73,7 @@ impl PeerOptions {
             tick_ms: 2000,
             init_limit: 10,
             sync_limit: 5,
+            silence_ms: 700,
             connect_limit: 0,
             cache_entries: 500,
             cache_bytes: 16 << 20,

@@ -164,6 +164,8 @@ pub enum ClientEvent {
     },
     /// Leader or observer master: a learner has heard from these sessions.
     Touched {
+        /// The learner.
+        from: Sid,
         /// The sessions and their timeouts in milliseconds.
         sessions: Vec<(SessionId, i32)>,
     },

@@ -68,6 +68,8 @@ kinds! {
     ACKEPOCH = 18,
     /// Leader to observer: a committed reconfiguration.
     INFORMANDACTIVATE = 19,
+    /// Both ways, only between servers that have agreed on leases: a [`crate::Beat`].
+    BEAT = 1001,
 }
 
 impl fmt::Display for PacketKind {
@@ -211,6 +213,8 @@ pub struct LearnerInfo {
     pub is_ours: bool,
     /// The history of an Oxkeeper server. Those of version e6b81e1 do not send it.
     pub past: Option<Past>,
+    /// Whether the learner holds a lease if its leader grants one. It says so behind its history.
+    pub takes_leases: bool,
 }
 
 /// Marks what Oxkeeper servers add behind the bytes that Java reads.
@@ -274,12 +278,16 @@ impl LeaderInfo {
     }
 }
 
-/// What a leader says in the data of a PING to learners that have sent their [`Past`]. Java's leaders send no data there, and its
-/// learners read none.
+/// What a leader says in the data of a PING to learners that have sent their [`Past`], and in that of UPTODATE to those that take
+/// leases. Java's leaders send no data there, and its learners read none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Heartbeats come often, and followers agree to leave the leader soon after they end.
+    /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders of release 2 say that.
     pub is_frequent: bool,
+    /// The learner is to hold a lease, and to leave the leader soon after its grants end.
+    pub grants_leases: bool,
+    /// All voters understand a hand-over.
+    pub hands_over: bool,
     /// The answer is to name the sessions that were heard from, as it does to a PING without data.
     pub asks_for_sessions: bool,
     /// The leader has handed over to this follower.
@@ -290,6 +298,8 @@ impl Heartbeat {
     const FREQUENT: u8 = 1;
     const SESSIONS: u8 = 2;
     const SUCCESSOR: u8 = 4;
+    const LEASES: u8 = 8;
+    const HANDS_OVER: u8 = 16;
 
     /// Reads the data of a PING; `None` from a leader that says nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
@@ -297,6 +307,8 @@ impl Heartbeat {
         let successor = rest.get(..8).filter(|_| flags & Self::SUCCESSOR != 0);
         Some(Self {
             is_frequent: flags & Self::FREQUENT != 0,
+            grants_leases: flags & Self::LEASES != 0,
+            hands_over: flags & Self::HANDS_OVER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
             successor: successor.map(|sid| Sid(i64::from_be_bytes(sid.try_into().expect("eight bytes")))),
         })
@@ -306,6 +318,8 @@ impl Heartbeat {
     pub fn encode(&self) -> Bytes {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let flags = flag(self.is_frequent, Self::FREQUENT)
+            | flag(self.grants_leases, Self::LEASES)
+            | flag(self.hands_over, Self::HANDS_OVER)
             | flag(self.asks_for_sessions, Self::SESSIONS)
             | flag(self.successor.is_some(), Self::SUCCESSOR);
         let mut out = vec![flags];
@@ -340,6 +354,8 @@ const MILESTONE_BYTES: usize = 16;
 const NO_MILESTONE: Milestone = Milestone { zxid: Zxid(-1), mark: Mark::UNKNOWN };
 
 impl Past {
+    const BYTES: usize = 9 + 3 * MILESTONE_BYTES;
+
     fn decode(data: &[u8]) -> Option<Self> {
         let current = i64::from_be_bytes(data.get(1..9)?.try_into().expect("eight bytes"));
         let [last, held, begin, ..] = decode_milestones(data.get(9..))[..] else { return None };
@@ -370,6 +386,7 @@ impl LearnerInfo {
             config_version: long(12),
             is_ours: added.is_some(),
             past: added.and_then(Past::decode),
+            takes_leases: added.and_then(|added| added.get(Past::BYTES)).is_some_and(|flags| flags & 1 != 0),
         }
     }
 
@@ -384,6 +401,7 @@ impl LearnerInfo {
         }
         if let Some(past) = &self.past {
             past.encode(&mut out);
+            out.push(u8::from(self.takes_leases));
         }
         out.into()
     }
@@ -476,7 +494,14 @@ mod tests {
 
     /// Each pair: what Java sent (leader sid 3, epoch 1), and the packet.
     fn captured() -> Vec<(Vec<u8>, Packet)> {
-        let info = LearnerInfo { sid: Some(2), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: false, past: None };
+        let info = LearnerInfo {
+            sid: Some(2),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: false,
+            past: None,
+            takes_leases: false,
+        };
         let transaction = hex(
             "03000019ece10000 00000002 0000000100000003 000001a2015f890c 00000005 00000002 2f61 00000001 32 00000001 00000002 000000021f9882d9",
         );
@@ -567,11 +592,20 @@ mod tests {
         for (length, sid, version, config) in
             [(0, None, 1, None), (8, Some(2), 1, None), (12, Some(2), PROTOCOL_VERSION, None), (20, Some(2), PROTOCOL_VERSION, Some(5))]
         {
-            let whole =
-                LearnerInfo { sid: Some(2), protocol_version: PROTOCOL_VERSION, config_version: Some(5), is_ours: false, past: None }
-                    .encode();
+            let whole = LearnerInfo {
+                sid: Some(2),
+                protocol_version: PROTOCOL_VERSION,
+                config_version: Some(5),
+                is_ours: false,
+                past: None,
+                takes_leases: false,
+            }
+            .encode();
             let info = LearnerInfo::decode(Some(&whole[..length]));
-            assert_eq!(info, LearnerInfo { sid, protocol_version: version, config_version: config, is_ours: false, past: None });
+            assert_eq!(
+                info,
+                LearnerInfo { sid, protocol_version: version, config_version: config, is_ours: false, past: None, takes_leases: false }
+            );
         }
     }
 
@@ -582,7 +616,13 @@ mod tests {
         assert_eq!(decode_touched(Some(&encode_touched(&sessions).slice(..23))), sessions[..1]);
         assert_eq!(decode_touched(None), []);
         for (successor, length) in [(None, 1), (Some(Sid(-3)), 9)] {
-            let heartbeat = Heartbeat { is_frequent: true, asks_for_sessions: successor.is_none(), successor };
+            let heartbeat = Heartbeat {
+                is_frequent: true,
+                grants_leases: true,
+                hands_over: successor.is_some(),
+                asks_for_sessions: successor.is_none(),
+                successor,
+            };
             let data = heartbeat.encode();
             assert_eq!((data.len(), Heartbeat::decode(Some(&data))), (length, Some(heartbeat)));
         }

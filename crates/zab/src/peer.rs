@@ -4,6 +4,7 @@
 //! The peer has no clock, file or socket; what must be durable first comes back as an input.
 
 mod hand_over;
+mod prospects;
 mod silence;
 
 use crate::config::{Config, Member};
@@ -20,12 +21,16 @@ use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
 use crate::rules;
 use crate::shared::{HANDED_OVER, NO_ANSWER, Reason, Shared};
+use crate::vitals::Vitals;
 use crate::vote::PeerState;
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid};
 use silence::Doubts;
 use std::collections::VecDeque;
+use std::sync::Arc;
+
+pub use prospects::WITHOUT_PROSPECT_MS;
 
 pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
 pub use crate::options::{Durable, PeerOptions};
@@ -64,6 +69,10 @@ pub struct Peer {
     is_retired: bool,
     /// This server has led, no quorum answered it, and it has heard no vote since.
     is_deaf: bool,
+    /// When this server last had a leader, or the prospect of one, milliseconds.
+    prospect_ms: u64,
+    /// The epoch of the last role in which clients were served, and whether that role had a lease.
+    served: Option<(i64, bool)>,
     masters: Masters,
 }
 
@@ -89,6 +98,8 @@ impl Peer {
             doubts: Doubts::default(),
             is_retired: false,
             is_deaf: false,
+            prospect_ms: 0,
+            served: None,
             masters: Masters::default(),
         }
     }
@@ -121,8 +132,11 @@ impl Peer {
             doubts: Doubts::default(),
             is_retired: false,
             is_deaf: false,
+            prospect_ms: now_ms,
+            served: None,
             masters: Masters::default(),
         };
+        peer.shared.share_quorums();
         peer.look(now_ms);
         peer.poll_election(now_ms);
         peer
@@ -164,6 +178,9 @@ impl Peer {
             self.watch_leader(now_ms);
         }
         self.settle_role(now_ms);
+        if is_tick {
+            self.watch_prospects(now_ms);
+        }
     }
 
     /// Does the same as [`Peer::handle`] with [`Input::Propose`]. On a standalone server only [`Output::Append`] can follow from it. To be
@@ -213,6 +230,9 @@ impl Peer {
                 }
                 if let Err(error) = election.receive(now_ms, from, &message) {
                     warn!("A message from server {from} is not a notification: {error}");
+                }
+                if message.starts_with(&(PeerState::Looking as i32).to_be_bytes()) {
+                    self.shared.vitals.lock().reach(now_ms, from, true);
                 }
                 self.hear_vote(now_ms);
                 self.poll_election(now_ms);
@@ -309,6 +329,9 @@ impl Peer {
     /// Answers [`crate::ClientEvent::Ping`] with the sessions that were heard from.
     pub fn answer_ping(&mut self, zxid: Zxid, touched: &[(SessionId, i32)]) {
         self.send_upstream(Packet::with_data(PacketKind::PING, zxid, packet::encode_touched(touched)));
+        if let State::Following(following) = &mut self.state {
+            following.end_report(&mut self.shared);
+        }
     }
 
     fn send_upstream(&mut self, packet: Packet) {
@@ -340,6 +363,11 @@ impl Peer {
         }
     }
 
+    /// Whether this server is no member of an ensemble.
+    pub fn is_standalone(&self) -> bool {
+        self.election.is_none()
+    }
+
     /// Whether an election is on. False while the last role ends or an observer pauses.
     pub fn is_looking(&self) -> bool {
         matches!(self.state, State::Looking)
@@ -368,6 +396,16 @@ impl Peer {
     #[inline]
     pub fn first_link(&self, link: LinkId) -> LinkId {
         if let State::Leading(leading) = &self.state { leading.first_link(link) } else { link }
+    }
+
+    /// Returns the number of the learner at the other end of a leader's link, unless that has ended.
+    pub fn learner(&self, link: LinkId) -> Option<Sid> {
+        if let State::Leading(leading) = &self.state { leading.learner(link) } else { None }
+    }
+
+    /// The member's signs of life and its lease, which need a caller of their own.
+    pub fn vitals(&self) -> &Arc<Vitals> {
+        &self.shared.vitals
     }
 
     /// Whether clients can be served: by an established leader, or by a learner that is up to date.
@@ -599,12 +637,19 @@ impl Peer {
             }
             _ => {}
         }
-        let confirmed_ms = match &self.state {
-            State::Leading(leading) => leading.confirmed_ms(),
-            State::Following(following) => following.heard_ms(&self.shared).unwrap_or(0),
-            State::Ending { .. } | State::Pausing { .. } | State::Looking => 0,
+        let served = match &self.state {
+            State::Leading(leading) if leading.is_established() => {
+                let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
+                Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
+            }
+            State::Following(following) if following.is_serving() => Some((following.last_word_ms(&self.shared), following.is_leased())),
+            _ => None,
         };
-        self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
+        if let Some((confirmed_ms, was_leased)) = served {
+            self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
+            (self.prospect_ms, self.served) = (now_ms, Some((self.shared.current, was_leased)));
+        }
+        self.shared.vitals.lock().resign();
         if let Some(election) = &mut self.election {
             election.stop();
             if let State::Following(following) = &self.state
@@ -617,6 +662,7 @@ impl Peer {
         self.shared.abandon_snapshot();
         self.shared.outputs.push_back(Output::Role(RoleChange::Look { reason }));
         self.state = State::Ending { step: self.shared.barrier() };
+        self.watch_prospects(now_ms);
     }
 
     /// Begins the role that an election has given.
@@ -651,6 +697,7 @@ impl Peer {
         {
             election.set_config(&self.shared.config, Some(self.shared.last_seen()));
             election.set_observer(self.shared.is_observer());
+            self.shared.share_quorums();
         }
     }
 

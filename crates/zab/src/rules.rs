@@ -155,6 +155,27 @@ pub(crate) fn silence_ms(heard_ms: u64, awake_ms: u64, now_ms: u64) -> u64 {
     now_ms.saturating_sub(heard_ms.max(awake_ms))
 }
 
+/// `life-does-not-queue`: returns when another server was heard last, on its link or by a beat.
+pub(crate) fn heard_ms(on_link_ms: u64, by_beat_ms: u64) -> u64 {
+    on_link_ms.max(by_beat_ms)
+}
+
+/// `told-before-expiry`: returns the age that a grant passes on. A leader that was cut off together with the learner may have a
+/// successor already, which counts from the last confirmation at the earliest.
+pub(crate) fn age_of_grant(since_confirmed_ms: u64) -> u64 {
+    since_confirmed_ms
+}
+
+/// `told-before-expiry`: returns whether a member that has reported through `reported_ms` may still be answering a client.
+pub(crate) fn may_hear_client(reported_ms: u64, silent_ms: u64) -> bool {
+    reported_ms < silent_ms
+}
+
+/// `silence-is-noticed`: returns whether a leader resigns in the moment in which its links are no longer a quorum.
+pub(crate) fn resigns_at_once(is_left: bool) -> bool {
+    is_left
+}
+
 /// `one-link-elects-nobody`: returns whether a follower leaves a silent leader.
 pub(crate) fn leaves_silent_leader(does_quorum_agree: bool) -> bool {
     does_quorum_agree

@@ -9,12 +9,14 @@ use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::rules;
 use crate::silence::{Awake, Patience};
+use crate::vitals::Vitals;
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The reason why a role ends.
 pub(crate) type Reason = &'static str;
@@ -45,6 +47,7 @@ pub(crate) struct Shared {
     pub successor: Option<Sid>,
     pub awake: Awake,
     pub patience: Patience,
+    pub vitals: Arc<Vitals>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
     pub accepted: i64,
@@ -94,6 +97,7 @@ impl Shared {
             successor: None,
             awake: Awake::default(),
             patience: Patience::default(),
+            vitals: Vitals::new(options.me),
             options,
             config,
             history,
@@ -128,9 +132,23 @@ impl Shared {
         u64::from(ticks) * self.options.tick_ms
     }
 
-    /// Returns the silence after which another server is doubted.
+    /// Whether this member takes part in leases. Observers without a number cannot be told apart by their beats.
+    pub fn takes_leases(&self) -> bool {
+        self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
+    }
+
+    /// Returns the silence after which another server is doubted. A round trip is added, since TCP needs that much longer to
+    /// repeat a lost beat.
     pub fn patience_ms(&self, now_ms: u64) -> u64 {
-        self.patience.ms(now_ms, self.ticks_ms(self.options.sync_limit))
+        let usual_ms = self.options.silence_ms;
+        let round_trip_ms = self.vitals.lock().round_trip_ms().min(usual_ms);
+        (self.patience.ms(now_ms, usual_ms) + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
+    }
+
+    /// Tells the vitals by which rules a quorum is counted.
+    pub fn share_quorums(&self) {
+        let seen = self.seen.iter().map(|(_, quorum)| quorum);
+        self.vitals.lock().set_quorums([&self.quorum].into_iter().chain(seen).cloned().collect());
     }
 
     pub fn send(&mut self, link: LinkId, packet: Packet) {

@@ -2,11 +2,8 @@
 
 use crate::rules;
 
-/// The interval of heartbeats, and of the ticks that measure silence, milliseconds.
+/// The interval of beats, and of the ticks that measure silence, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
-/// The silence after which a leader or a follower is doubted, milliseconds. It must exceed a pause of half a second, the interval
-/// of heartbeats and the time on the way.
-const PATIENCE_MS: u64 = 700;
 /// A tick that comes so long after the last one shows that this process has not run, milliseconds.
 const STANDSTILL_MS: u64 = 250;
 /// An election within this time of the last one doubles the patience, milliseconds.
@@ -39,15 +36,16 @@ impl Awake {
     }
 }
 
-/// How much silence is tolerated: more while elections follow each other quickly.
+/// How much silence is tolerated: twice as much while elections follow each other quickly. It grows no further, since a silent
+/// leader has to be replaced before the leases of the shortest usual sessions run out.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Patience {
     /// When the last leader was found.
     found_ms: Option<u64>,
     /// Its epoch.
     epoch: i64,
-    /// How many elections in a row came within [`CALM_MS`] of the one before.
-    hurried: u32,
+    /// That election came within [`CALM_MS`] of the one before.
+    was_hurried: bool,
 }
 
 impl Patience {
@@ -56,7 +54,7 @@ impl Patience {
         if std::mem::replace(&mut self.epoch, epoch) == epoch {
             return;
         }
-        self.hurried = if self.is_hurried(now_ms) { self.hurried + 1 } else { 0 };
+        self.was_hurried = self.is_hurried(now_ms);
         self.found_ms = Some(now_ms);
     }
 
@@ -69,10 +67,9 @@ impl Patience {
         self.found_ms.is_some_and(|found_ms| now_ms < found_ms + CALM_MS)
     }
 
-    /// Returns the silence after which another server is doubted, at most `limit_ms` (`syncLimit`).
-    pub fn ms(&self, now_ms: u64, limit_ms: u64) -> u64 {
-        let doublings = if self.is_hurried(now_ms) { self.hurried.min(16) } else { 0 };
-        (PATIENCE_MS << doublings).min(limit_ms)
+    /// Returns the silence after which another server is doubted; `usual_ms` in calm times.
+    pub fn ms(&self, now_ms: u64, usual_ms: u64) -> u64 {
+        if self.was_hurried && self.is_hurried(now_ms) { 2 * usual_ms } else { usual_ms }
     }
 }
 
@@ -102,11 +99,11 @@ mod tests {
             (&[][..], 5, 700),
             (&[0], 5, 700),
             (&[0, 30], 31, 1400),
-            (&[0, 30, 50], 51, 2800),
+            (&[0, 30, 50], 51, 1400),
             (&[0, 30, 50], 110, 700),
             (&[0, 30, 95], 96, 700),
             (&[0, 30, 95, 100], 101, 1400),
-            (&[0, 1, 2, 3, 4, 5, 6, 7], 8, 10_000),
+            (&[0, 1, 2, 3, 4, 5, 6, 7], 8, 1400),
         ] {
             let mut patience = Patience::default();
             for (epoch, second) in (1..).zip::<&[u64]>(found) {
@@ -114,7 +111,7 @@ mod tests {
                 // It has lost its link and comes back.
                 patience.found(second * 1000 + 10, epoch);
             }
-            assert_eq!(patience.ms(at * 1000, 10_000), patience_ms, "{found:?} at {at}");
+            assert_eq!(patience.ms(at * 1000, 700), patience_ms, "{found:?} at {at}");
         }
     }
 }

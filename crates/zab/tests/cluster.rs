@@ -546,7 +546,7 @@ impl World {
                 assert_eq!(op, OpCode::SYNC);
                 self.give(n, Input::Sync { origin: SyncOrigin::Link(link) });
             }
-            ClientEvent::Touched { sessions } => assert_eq!(sessions, [(SessionId(n as i64), 1)].map(|_| sessions[0])),
+            ClientEvent::Touched { sessions, .. } => assert_eq!(sessions, [(SessionId(n as i64), 1)].map(|_| sessions[0])),
             ClientEvent::Revalidate { link, session, .. } => {
                 if let Some(peer) = &mut self.nodes[n].peer {
                     peer.answer_revalidate(link, session, true);

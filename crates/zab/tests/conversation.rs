@@ -102,7 +102,7 @@ impl Server {
                 Output::Client(ClientEvent::Request { link, session, cxid, op, body, auth }) => {
                     format!("{}request {} {cxid} {} {body:?} {auth:?}", self.link_text(link), session.0, op.0)
                 }
-                Output::Client(ClientEvent::Touched { sessions }) => format!("touched {sessions:?}"),
+                Output::Client(ClientEvent::Touched { sessions, .. }) => format!("touched {sessions:?}"),
                 Output::Client(ClientEvent::Revalidate { link, session, timeout_ms }) => {
                     format!("{}revalidate {} {timeout_ms}", self.link_text(link), session.0)
                 }
@@ -202,7 +202,7 @@ fn learner_with(durable: Durable, options: PeerOptions) -> Server {
     assert_eq!(server.peer.role(), Role::Following);
     let link = server.dialled;
     let hello = server.give(Input::LinkUp { link });
-    assert_eq!(hello, [format!("FOLLOWERINFO {accepted}:0 85 bytes")]);
+    assert_eq!(hello, [format!("FOLLOWERINFO {accepted}:0 86 bytes")]);
     server
 }
 
@@ -367,7 +367,7 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkUp { link }), ["FOLLOWERINFO 5:0 85 bytes"]);
+    assert_eq!(server.give(Input::LinkUp { link }), ["FOLLOWERINFO 5:0 86 bytes"]);
     assert_eq!(server.hears(leader_info(5)), ["ACKEPOCH 0:0 -1"], "the promise was made; now only a snapshot will do");
     assert_eq!(server.hears_plain(PacketKind::DIFF, z(3, 1)), ["install 0:0"], "everything there is, instead");
     assert_eq!(server.proposed(z(1, 1)), ["append 1:1"]);
@@ -449,7 +449,7 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
     assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), ["dial 3"]);
     assert_eq!(server.peer.role(), Role::Observing);
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 2:0 85 bytes"]);
+    assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 2:0 86 bytes"]);
     server.hears(leader_info(5));
     server.done();
     server.hears_plain(PacketKind::DIFF, z(2, 3));
@@ -484,7 +484,7 @@ fn an_observer_follows_below_its_promise_but_not_below_its_history() {
         server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
         server.notification(2, PeerState::Following, 3, z(9, 9), 9);
         let link = server.dialled;
-        assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 7:0 85 bytes"]);
+        assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 7:0 86 bytes"]);
         server
     };
     let mut server = registered(5);
@@ -517,7 +517,14 @@ fn elected_in(config: &Config, durable: Durable, cache_entries: usize) -> Server
 }
 
 fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
-    let info = LearnerInfo { sid: Some(sid), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: false, past: None };
+    let info = LearnerInfo {
+        sid: Some(sid),
+        protocol_version: PROTOCOL_VERSION,
+        config_version: Some(0),
+        is_ours: false,
+        past: None,
+        takes_leases: false,
+    };
     Packet::with_data(kind, z(accepted, 0), info.encode())
 }
 
@@ -600,9 +607,10 @@ fn an_uncommitted_tail_is_committed_with_the_new_epoch() {
     let mut server = established(500);
     server.propose();
     server.give(Input::LogSynced { through: z(3, 1) });
-    assert_eq!(server.give(Input::LinkDown { link: LinkId(1) }), [""; 0]);
-    server.sleep();
-    assert_eq!(server.sleep(), ["listen false", "look: not enough followers are synchronised", "barrier"]);
+    assert_eq!(
+        server.give(Input::LinkDown { link: LinkId(1) }),
+        ["listen false", "look: not enough followers are synchronised", "barrier"]
+    );
     server.done();
     server.notification(1, PeerState::Looking, 3, z(3, 1), 3);
     // Its second election is its second round.
@@ -705,7 +713,14 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
     server.give(Input::LogSynced { through: z(3, 1) });
     server.plain_from(1, PacketKind::ACK, z(3, 1));
     server.give(Input::LinkUp { link: LinkId(2) });
-    let ours = LearnerInfo { sid: Some(2), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: true, past: None };
+    let ours = LearnerInfo {
+        sid: Some(2),
+        protocol_version: PROTOCOL_VERSION,
+        config_version: Some(0),
+        is_ours: true,
+        past: None,
+        takes_leases: false,
+    };
     server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
     assert_eq!(server.from(2, ack_epoch(z(2, 9), 2))[..3], ["2> TRUNC 2:3", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]);
 }
@@ -721,8 +736,14 @@ fn another_history_is_replaced_and_not_continued() {
     ] {
         let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
         let past = Past { is_full: true, current: 2, last: Milestone { zxid: z(2, 3), mark }, ..Past::default() };
-        let info =
-            LearnerInfo { sid: Some(1), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: true, past: Some(past) };
+        let info = LearnerInfo {
+            sid: Some(1),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: true,
+            past: Some(past),
+            takes_leases: false,
+        };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
         server.done();
@@ -832,9 +853,16 @@ fn acknowledgements_on_an_older_link_do_not_count() {
 
 #[test]
 fn learners_that_cannot_be_led_are_dropped() {
-    let later_config =
-        LearnerInfo { sid: Some(2), protocol_version: PROTOCOL_VERSION, config_version: Some(1), is_ours: false, past: None };
-    let old_protocol = LearnerInfo { sid: Some(2), protocol_version: 1, config_version: Some(0), is_ours: false, past: None };
+    let later_config = LearnerInfo {
+        sid: Some(2),
+        protocol_version: PROTOCOL_VERSION,
+        config_version: Some(1),
+        is_ours: false,
+        past: None,
+        takes_leases: false,
+    };
+    let old_protocol =
+        LearnerInfo { sid: Some(2), protocol_version: 1, config_version: Some(0), is_ours: false, past: None, takes_leases: false };
     let cases: [(&str, Vec<Packet>); 5] = [
         ("a later configuration", vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), later_config.encode())]),
         ("an old protocol", vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), old_protocol.encode())]),
@@ -875,7 +903,14 @@ fn a_follower_that_is_ahead_does_not_elect() {
 #[test]
 fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
     let promised = |sid, past| {
-        let info = LearnerInfo { sid: Some(sid), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: true, past };
+        let info = LearnerInfo {
+            sid: Some(sid),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: true,
+            past,
+            takes_leases: false,
+        };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
     let comes = |server: &mut Server, packet| {
@@ -982,8 +1017,14 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     for (is_full, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
         let past = Past { is_full, current: 2, last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN }, ..Past::default() };
-        let info =
-            LearnerInfo { sid: Some(1), protocol_version: PROTOCOL_VERSION, config_version: Some(0), is_ours: true, past: Some(past) };
+        let info = LearnerInfo {
+            sid: Some(1),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: true,
+            past: Some(past),
+            takes_leases: false,
+        };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
         server.done();
@@ -1180,10 +1221,10 @@ fn a_later_proposal_confirms_a_sync_whose_answer_comes_before_its_commit() {
     // Later followers may answer the PING when the first ones have gone.
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(5) }), [""; 0]);
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), ["1> PING 3:2"]);
-    server.give(Input::LinkDown { link: LinkId(1) });
     joins(&mut server, 2, 2, 2);
     server.from(2, ack_epoch(z(3, 2), -1));
     server.plain_from(2, PacketKind::ACK, z(3, 0));
+    server.give(Input::LinkDown { link: LinkId(1) });
     assert_eq!(server.sleep(), ["2> PING 3:2"]);
     assert_eq!(server.plain_from(2, PacketKind::PING, z(3, 2)), ["sync 5 done"]);
 }
@@ -1389,10 +1430,11 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
         server.give(Input::Oracle { says });
         server.propose();
         assert_eq!(server.give(Input::LogSynced { through: z(3, 1) }), [""; 0], "the other is there");
-        server.give(Input::LinkDown { link: LinkId(1) });
-        let mut lines = server.sleep();
-        if server.peer.role() == Role::Leading {
-            lines.extend(server.sleep());
+        let mut lines = server.give(Input::LinkDown { link: LinkId(1) });
+        for _ in 0..2 {
+            if server.peer.role() == Role::Leading {
+                lines.extend(server.sleep());
+            }
         }
         match says {
             Some(true) => assert_eq!(lines, ["commit 3:1"]),

@@ -156,6 +156,7 @@ impl ServerConfig {
             tick_ms: u64::from(self.tick_time_ms),
             init_limit: options.init_limit,
             sync_limit: options.sync_limit,
+            silence_ms: options.leader_silence_ms,
             connect_limit: options.connect_to_learner_master_limit,
             cache_entries: options.commit_log_count as usize,
             seed,

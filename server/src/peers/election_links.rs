@@ -4,8 +4,8 @@
 //! number, the connection is closed again and the other side connects back. Notifications go over the connection that is kept,
 //! each behind its length. Only the newest notification for a server is queued, and the last one is repeated on a new connection.
 //!
-//! `oxkeeper_zab::Election` gives the notifications their meaning. Everything here runs in the thread of [`super::Peers`] and
-//! never blocks. Any program can connect to this port: a violation of the protocol ends its own connection, and the limits
+//! `oxkeeper_zab::Election` gives the notifications their meaning, and `oxkeeper_zab::Vitals` the beats between them. Nothing here
+//! blocks. Any program can connect to this port: a violation of the protocol ends its own connection, and the limits
 //! below bound the memory.
 
 use super::connection::{Connection, SocketOptions, Tokens};
@@ -21,7 +21,7 @@ use log::{debug, error, info, warn};
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{FlushOutcome, Wakeup, WriteBuffer};
-use oxkeeper_zab::{ANONYMOUS, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid};
+use oxkeeper_zab::{ANONYMOUS, Beat, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -54,6 +54,8 @@ const PROTECTED_CONNECT_BACK_MS: u64 = 3000;
 const REDIAL_MS: (u64, u64) = (250, 5000);
 /// Bounds of the pause after a refused login, which doubles with each. They are those of Java's elections, which set its pauses.
 const REFUSED_MS: (u64, u64) = (250, 60_000);
+/// Interval at which beats make a server be dialed.
+const BEAT_DIAL_MS: u64 = 1000;
 /// Interval between warnings about one unreachable server.
 const WARNING_INTERVAL_MS: u64 = 10_000;
 /// Age at which a queued notification no longer causes a dial.
@@ -98,6 +100,8 @@ pub struct ElectionLinks {
     /// Number for the next observer that has none.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
+    /// The beats of this turn, which bounds them.
+    beats: Vec<(Sid, Beat)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     failure: Option<ElectionFailure>,
@@ -112,6 +116,8 @@ struct Remote {
     /// The one open connection.
     link: Option<Token>,
     redial_at_ms: Option<u64>,
+    /// When a beat may cause the next dial.
+    beat_dial_ms: u64,
     /// Until then it may connect back, after it has got our opening, or need not hear from us, after a refused login.
     silent_until_ms: u64,
     /// Attempts in a row that a login has ended: ours, or probably that of the other side, which has not connected back.
@@ -189,6 +195,7 @@ impl ElectionLinks {
             unfinished: BTreeSet::new(),
             next_anonymous: -1,
             received: VecDeque::new(),
+            beats: Vec::new(),
             changed: BTreeSet::new(),
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
@@ -248,6 +255,32 @@ impl ElectionLinks {
             None if remote.silent_until_ms > now_ms => remote.redial_at_ms = Some(remote.silent_until_ms),
             None => self.dial(registry, to, now_ms),
         }
+    }
+
+    /// Sends a beat if that is possible at once. Otherwise it is dropped, since the next one says more.
+    pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
+        let remote = self.remote(registry, beat.to());
+        let Some(token) = remote.link else {
+            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) && remote.redial_at_ms.is_none() {
+                remote.beat_dial_ms = now_ms + BEAT_DIAL_MS;
+                self.dial(registry, beat.to(), now_ms);
+            }
+            return;
+        };
+        if let Some(link) = self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0) {
+            link.output.frame(|out| out.extend_from_slice(&beat.encode()));
+            self.flush(registry, token, now_ms);
+        }
+    }
+
+    /// Returns the beats since the last call, each with the server at the other end of its connection.
+    pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
+        std::mem::take(&mut self.beats)
+    }
+
+    /// Whether there are notifications, changes or a failure to be taken.
+    pub fn has_news(&self) -> bool {
+        !self.received.is_empty() || !self.changed.is_empty() || self.failure.is_some()
     }
 
     /// Returns the notifications since the last call, in order for each server.
@@ -595,11 +628,15 @@ impl ElectionLinks {
             let length = usize::try_from(announced).ok().filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
             let length = length.ok_or_else(|| format!("it announces a message of {announced} bytes"))?;
             let Some((message, behind)) = body.split_at_checked(length) else { break };
+            rest = behind;
+            if let Some(beat) = Beat::decode(message) {
+                self.beats.push((peer, beat));
+                continue;
+            }
             if self.received.len() >= MOST_RECEIVED {
                 self.received.pop_front();
             }
             self.received.push_back((peer, Bytes::copy_from_slice(message)));
-            rest = behind;
         }
         let taken = link.input.len() - rest.len();
         link.input.drain(..taken);

@@ -5,7 +5,9 @@
 //! [`connection`] lists.
 //!
 //! This thread reads packets and passes them to the core in batches. Most packets are sent by the thread that caused them.
+//! The election connections have a thread of their own ([`beats`]).
 
+mod beats;
 mod connection;
 mod dial;
 pub mod election_links;
@@ -24,6 +26,7 @@ mod transport;
 use crate::config::EnsembleConfig;
 use crate::metrics::Metrics;
 use crate::runtime::pulse::Pulse;
+use beats::{Beats, SharedElection};
 use connection::{Connection, SocketOptions, Tokens};
 use dial::{Attempts, DialEvent, DialOptions, Dialer};
 use election_links::{ElectionLinks, LinkChange};
@@ -38,7 +41,7 @@ use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::Store;
-use oxkeeper_zab::{ConfigStep, LinkId, PeerStep, Sid};
+use oxkeeper_zab::{ConfigStep, LinkId, PeerStep, Sid, Vitals};
 use readers::Readers;
 use security::LinkSecurity;
 use stages::{Greeting, Ready, Refused};
@@ -81,7 +84,8 @@ pub struct PeerSockets {
     poll: Poll,
     ensemble: EnsembleConfig,
     links: Arc<Links>,
-    election: ElectionLinks,
+    election: Arc<SharedElection>,
+    election_poll: Poll,
     security: Option<Arc<LinkSecurity>>,
 }
 
@@ -93,11 +97,12 @@ impl PeerSockets {
     pub fn open(ensemble: &EnsembleConfig, security: Option<Arc<LinkSecurity>>, metrics: &Metrics) -> io::Result<Self> {
         let poll = Poll::new()?;
         let links = Links::new(Wakeup::of_poll(poll.registry(), WAKE)?, metrics.clone());
-        let mut election = ElectionLinks::open(ensemble, poll.registry());
-        if let Some(security) = &security {
-            election.protect(security.clone(), links.wakeup.clone());
-        }
-        Ok(Self { poll, ensemble: ensemble.clone(), links, election, security })
+        let (election, election_poll) = SharedElection::open(|registry, wakeup| {
+            let mut election = ElectionLinks::open(ensemble, registry);
+            security.iter().for_each(|security| election.protect(security.clone(), wakeup.clone()));
+            election
+        })?;
+        Ok(Self { poll, ensemble: ensemble.clone(), links, election, election_poll, security })
     }
 
     pub fn links(&self) -> &Arc<Links> {
@@ -111,7 +116,7 @@ pub struct Peers {
     poll: Poll,
     ensemble: EnsembleConfig,
     links: Arc<Links>,
-    election: ElectionLinks,
+    election: Arc<SharedElection>,
     /// Connects to leaders.
     dialer: Dialer<LinkId>,
     /// The quorum port, open while this server leads or feeds observers.
@@ -136,9 +141,16 @@ struct Oracle {
 }
 
 impl Peers {
-    /// `longest_transaction` bounds the packets.
-    pub fn new(host: Arc<dyn Host>, sockets: PeerSockets, store: Arc<Mutex<Store>>, longest_transaction: usize) -> Self {
-        let PeerSockets { poll, ensemble, links, election, security } = sockets;
+    /// Returns this thread and that of the election connections. `longest_transaction` bounds the packets.
+    pub fn new(
+        host: Arc<dyn Host>,
+        sockets: PeerSockets,
+        vitals: Arc<Vitals>,
+        store: Arc<Mutex<Store>>,
+        longest_transaction: usize,
+    ) -> (Self, Beats) {
+        let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
+        let beats = Beats { host: host.clone(), poll: election_poll, election: election.clone(), vitals, peers: links.wakeup.clone() };
         let handshakes = security.map(|security| {
             let limit_ms = security.learner_limit_ms;
             let mut handshakes = Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
@@ -149,7 +161,7 @@ impl Peers {
         let dial = DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
         let listen =
             ListenOptions { retry_ms: BIND_PAUSE_MS, most_attempts: 0, is_one_enough: true, accepts_per_turn: ACCEPTS_PER_TURN, socket };
-        Self {
+        let peers = Self {
             host,
             poll,
             election,
@@ -163,7 +175,8 @@ impl Peers {
             oracle: Oracle::default(),
             tasks: Vec::new(),
             inputs: Vec::new(),
-        }
+        };
+        (peers, beats)
     }
 
     /// Runs until the server stops. `tick_ms` is the configured tickTime.
@@ -199,17 +212,12 @@ impl Peers {
     /// Waits for an event, a task or the next timer.
     fn sleep(&mut self, core_timer_ms: Option<u64>, events: &mut Events) {
         let handshakes = self.handshakes.as_ref();
-        let timers = [
-            core_timer_ms,
-            self.election.next_timer_ms(),
-            self.dialer.next_timer_ms(),
-            self.listeners.next_timer_ms(),
-            handshakes.and_then(Handshakes::next_timer_ms),
-        ];
+        let timers =
+            [core_timer_ms, self.dialer.next_timer_ms(), self.listeners.next_timer_ms(), handshakes.and_then(Handshakes::next_timer_ms)];
         let longest_ms = if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { LONGEST_SLEEP_MS };
         let now_ms = self.host.now().mono_ms;
         let wait_ms = timers.into_iter().flatten().min().map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
-        let has_finished = || handshakes.is_some_and(Handshakes::has_finished) || self.election.has_finished_handshakes();
+        let has_finished = || handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_news();
         let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
         let may_sleep = !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.fall_asleep(has_task);
         let polled = self.poll.poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
@@ -222,11 +230,8 @@ impl Peers {
 
     fn on_event(&mut self, event: &Event, now_ms: u64) {
         let registry = self.poll.registry();
-        let is_handled = self.readers.on_event(registry, event, &mut self.inputs)
-            || self.dialer.on_event(registry, event.token(), now_ms)
-            || self.listeners.on_event(event.token());
-        if !is_handled {
-            self.election.on_event(registry, event, now_ms);
+        if !self.readers.on_event(registry, event, &mut self.inputs) && !self.dialer.on_event(registry, event.token(), now_ms) {
+            self.listeners.on_event(event.token());
         }
     }
 
@@ -247,7 +252,7 @@ impl Peers {
     fn step(&mut self, step: PeerStep, now_ms: u64) {
         let registry = self.poll.registry();
         match step {
-            PeerStep::Notify { to, message } => self.election.send(registry, to, message, now_ms),
+            PeerStep::Notify { to, message } => self.election.change(|links, registry| links.send(registry, to, message, now_ms)),
             PeerStep::Dial { link, leader, port } => {
                 self.dialer.dial(registry, link, self.ensemble.learner_addresses(leader, port), now_ms);
             }
@@ -277,7 +282,7 @@ impl Peers {
             }
         }
         let (config, last_seen) = ensemble.reached();
-        self.election.set_config(self.poll.registry(), &config, last_seen.as_ref());
+        self.election.change(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_hosts(ensemble.hosts());
         }
@@ -375,15 +380,16 @@ impl Peers {
         self.inputs.push(Input::LinkUp { link: id });
     }
 
-    /// Exchanges notifications.
+    /// Takes what has come in on the election connections.
     fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
-        self.election.tick(self.poll.registry(), now_ms);
-        let received = self.election.take_received();
+        let mut links = self.election.lock();
+        let (received, changes, failure) = (links.take_received(), links.take_changes(), links.failure().cloned());
+        drop(links);
         // Before any input that the core may decide on with the oracle.
         self.ask_oracle(now_ms, is_tick_due || !received.is_empty());
         self.inputs.extend(received.into_iter().map(|(from, message)| Input::Notification { from, message }));
-        self.inputs.extend(self.election.take_changes().into_iter().map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }));
-        if let Some(failure) = self.election.failure() {
+        self.inputs.extend(changes.into_iter().map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }));
+        if let Some(failure) = failure {
             // As in Java: without its election port a member can never join the ensemble again.
             error!("{}", failure.message);
             std::process::exit(failure.exit_code);

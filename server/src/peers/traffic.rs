@@ -114,6 +114,10 @@ impl PacketHistory {
     }
 
     fn add(capacity: usize, packets: &mut VecDeque<(SystemTime, PacketKind)>, kind: PacketKind) {
+        // Ten beats a second would soon be all that is left.
+        if kind == PacketKind::BEAT {
+            return;
+        }
         if packets.len() >= capacity {
             packets.pop_front();
         }

@@ -605,6 +605,9 @@ impl Reactor {
 
     /// Sends new output, and ends the connections that were waiting for that.
     fn send_outputs(&mut self, now: Now, front: &mut Front) {
+        if front.is_lease_due(clock::now_ms) {
+            self.drain(clock::later(now), front);
+        }
         if self.services.is_leaving() {
             self.dismiss_answered(front);
         }
@@ -640,6 +643,9 @@ impl Reactor {
     }
 
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
+        if front.is_held(slot) {
+            return self.hold_output(front, slot);
+        }
         let Some(connection) = self.connections[slot as usize].as_deref_mut().filter(|connection| !connection.is_blocked) else { return };
         let buffer = &mut self.outputs.buffers[slot as usize];
         let pending = buffer.pending_bytes();
@@ -676,6 +682,16 @@ impl Reactor {
             self.close(front, slot);
         } else if was_full || connection.is_readable || front.has_backlog(slot) {
             list(&mut self.ready, connection, slot);
+        }
+    }
+
+    /// Sends nothing on a connection that the member's lease does not cover. It is still read, which keeps its session alive.
+    #[cold]
+    fn hold_output(&mut self, front: &mut Front, slot: u32) {
+        match self.connections[slot as usize].as_deref_mut() {
+            Some(connection) if connection.phase.is_ending() => self.close(front, slot),
+            Some(connection) if connection.is_readable => list(&mut self.ready, connection, slot),
+            _ => {}
         }
     }
 

@@ -212,6 +212,9 @@ impl Opened {
         let ready = listeners.ready_message(services.config.ensemble.is_some());
         let is_snapshot_old = snapshot_zxid != Some(tree.last_zxid());
         let reactors = open_reactors(&services, now)?;
+        if services.config.ensemble.is_some() {
+            reactors.iter().for_each(|reactor| unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease()));
+        }
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
         let (to_log, logger) = mpsc::sync_channel::<Logger>(1);
@@ -419,7 +422,10 @@ fn start_peers(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>, sockets:
     let config = &dispatcher.services.config;
     let (tick_ms, longest) = (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
     let wakeup = sockets.links().wakeup.clone();
-    let peers = Peers::new(dispatcher.clone(), sockets, dispatcher.services.store.clone(), longest);
+    let vitals = dispatcher.core().peer().vitals().clone();
+    let (peers, beats) = Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
+    let election = beats.election.wakeup.clone();
+    threads.spawn_until(Place::Peers, "Heartbeats", move || election.wake(), move || beats.run())?;
     threads.spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms)).map(drop)
 }
 

@@ -35,6 +35,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("SessionTracker", "expires sessions, reaps containers and TTL nodes"),
     ("CommandThread", "answers four-letter words"),
     ("QuorumPeer", "talks to the other members"),
+    ("Heartbeats", "sends and answers signs of life, and carries votes"),
     ("LearnerHandler", "brings a learner up to date"),
     ("Resolver", "looks up the address of a member"),
     ("HugePages", "moves the tree into huge pages"),

@@ -17,6 +17,7 @@ pub(super) struct Socket {
     /// When it was used last, and how long it may be idle.
     moved_ms: u64,
     patience_ms: u64,
+    pace: Pace,
 }
 
 impl Socket {
@@ -45,7 +46,7 @@ impl Cluster {
             self.let_go(index);
             let host = self.at[index];
             let is_paused = self.hosts[host].paused_until_ms > now_ms;
-            if is_paused && !self.hosts[host].is_quiet {
+            if is_paused && !self.hosts[host].is_quiet && !self.is_healing {
                 self.ask_a_server_that_stands_still(index);
             }
             if is_due {
@@ -168,7 +169,17 @@ impl Cluster {
                 let slot = member.accept(now, front);
                 let patience_ms = client.timeout_ms() + self.options.tick_ms;
                 let (unread, is_read, over_from_ms, moved_ms) = (VecDeque::new(), true, None, now_ms);
-                self.sockets.push(Socket { host, front, slot, unread, is_read, over_from_ms, moved_ms, patience_ms });
+                self.sockets.push(Socket {
+                    host,
+                    front,
+                    slot,
+                    unread,
+                    is_read,
+                    over_from_ms,
+                    moved_ms,
+                    patience_ms,
+                    pace: Pace::new(now_ms, client.timeout_ms()),
+                });
                 client.connect(now_ms, front, slot);
                 // Requests before the session is open wait for it.
                 if is_quiet && client.can_ask() {
@@ -305,6 +316,9 @@ impl Cluster {
             trace!("   client {index}: heard at {} for {}, {}", self.now.mono_ms, client.timeout_ms(), client.session);
             host.lifetimes.heard(client.session.0, self.now.mono_ms, client.timeout_ms());
         }
+        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((self.at[index], front, slot))) {
+            socket.pace.heard(self.now.mono_ms);
+        }
     }
 
     /// Lets a client notice that the server has closed its connection.
@@ -340,6 +354,9 @@ impl Cluster {
                         let socket = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)));
                         socket.into_iter().for_each(|socket| socket.moved_ms = self.now.mono_ms);
                         let Some(index) = self.client_at(host, front, slot) else { continue };
+                        if let Some((session, timeout_ms, pace)) = self.holder(index) {
+                            self.told.was_answered(self.now.mono_ms, host, session, timeout_ms, pace);
+                        }
                         for learned in self.clients[index].receive(self.now.mono_ms, &bytes) {
                             self.check_learned(host, index, learned);
                         }
@@ -354,6 +371,22 @@ impl Cluster {
                 }
             }
         }
+        for index in (0..CLIENTS).filter(|index| self.at[*index] == host) {
+            if let Some((session, timeout_ms, pace)) = self.holder(index) {
+                self.told.is_open(self.now.mono_ms, host, session, timeout_ms, pace);
+            }
+        }
+    }
+
+    /// Returns the session, the timeout and the pace of a client that is connected with a global session. If it has resumed that with
+    /// another timeout, the shorter one counts.
+    fn holder(&self, index: usize) -> Option<(i64, u64, Pace)> {
+        let (client, host) = (&self.clients[index], self.at[index]);
+        let Line::Up { front, slot } = client.line else { return None };
+        let member = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients)?;
+        let logged_ms = member.tree().session_timeout_ms(client.session)? as u64;
+        let socket = self.sockets.iter().find(|socket| socket.is((host, front, slot)))?;
+        Some((client.session.0, client.timeout_ms().min(logged_ms), socket.pace))
     }
 
     fn check_learned(&mut self, host: usize, index: usize, learned: Learned) {

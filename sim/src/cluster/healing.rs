@@ -53,9 +53,10 @@ impl Cluster {
         self.faults = ClusterFaults::default();
         self.is_healing = true;
         (self.change, self.isolation, self.is_given) = (None, false, true);
+        self.physics = Physics::default();
         self.cuts.clear();
         for (path, message) in std::mem::take(&mut self.held_back) {
-            self.election.entry(path).or_default().push_back(message);
+            self.election.entry(path).or_default().send(self.now.mono_ms, self.physics, message);
         }
         (0..self.hosts.len()).for_each(|host| self.open_election_links(host));
         for host in &mut self.hosts {

@@ -32,6 +32,7 @@ impl Cluster {
         self.hosts[host].restart_at_ms = self.now.mono_ms + self.random.below(3000);
         self.oracle.retired(host);
         self.election.retain(|(from, to), _| *from != host && *to != host);
+        self.beats.retain(|(to, from), _| *from != host && *to != host);
         self.held_back.retain(|(from, to), _| *from != host && *to != host);
         let ids: Vec<u64> = self.links.iter().filter(|(_, l)| l.leader.0 == host || l.learner.0 == host).map(|(id, _)| *id).collect();
         for id in ids {
@@ -75,13 +76,15 @@ impl Cluster {
                 let has_stranger = self.hosts.iter().any(|host| host.is_stranger);
                 if is_sound && self.faults.of(FaultKind::Files) > 0 && self.random.one_in(2) && !has_stranger {
                     self.hosts[host].javas_life = Some(hide_ours(&self.hosts[host].disk));
+                    (self.had_java, self.told.is_off) = (true, true);
                 }
             }
             let Host { disk, is_lost, is_odd, .. } = &self.hosts[host];
             // An operator who empties a damaged directory also turns `db.autocreate` off.
             let (disk, was_more): (DiskRef, bool) = (mutants::disk(disk), *is_lost && !*is_odd);
             let (now, draw) = (self.local_now(host), self.random.bits());
-            let started = Member::start(&disk, sid_of(host), &self.options, now, draw, was_more);
+            let silence_ms = if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
+            let started = Member::start(&disk, sid_of(host), &MemberOptions { silence_ms, ..self.options.clone() }, now, draw, was_more);
             if self.hosts[host].disk.stopped_before().is_some() {
                 let power_cut = Some(self.random.bits());
                 self.end(host, power_cut);

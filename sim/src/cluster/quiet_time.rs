@@ -6,7 +6,7 @@ use super::*;
 use oxkeeper_zab::Departure;
 
 /// The length of an interval while times are measured.
-const INTERVAL_MS: u64 = 10;
+pub(super) const INTERVAL_MS: u64 = 10;
 /// The intervals in which the ensemble only waits. A shorter one than the standstill that members notice.
 const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
@@ -36,13 +36,18 @@ enum Experiment {
     SilentLeader,
     /// The leader hands over under load, and goes on or ends.
     HandOver,
+    /// A minority is cut off, with clients that hold sessions.
+    Partition,
+    /// One write takes seconds.
+    Burden,
 }
 
 /// A disk that was to fail later has done so now, which ends the quiet time.
-struct Disturbed;
+pub(super) struct Disturbed;
 
 impl Experiment {
-    const ALL: [Self; 5] = [Self::Pause, Self::Standstill, Self::BadLink, Self::SilentLeader, Self::HandOver];
+    const ALL: [Self; 8] =
+        [Self::Pause, Self::Standstill, Self::BadLink, Self::SilentLeader, Self::HandOver, Self::Partition, Self::Partition, Self::Burden];
 }
 
 impl Cluster {
@@ -117,6 +122,8 @@ impl Cluster {
                 self.assert_successor(Some(leader), "the leader is silent");
             }
             Experiment::HandOver => self.observe_hand_over(leader, chance)?,
+            Experiment::Partition => self.observe_partition(leader, chance)?,
+            Experiment::Burden => self.observe_burden(chance)?,
         }
         Ok(())
     }
@@ -166,7 +173,7 @@ impl Cluster {
         let serves = |sid: &Sid| self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving);
         let is_ours = self.hosts.iter().all(|host| host.javas_life.is_none() && !host.is_full);
         // An epoch whose counter ends early ends with an election.
-        let is_ours = is_ours && self.options.last_counter == u32::MAX;
+        let is_ours = is_ours && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
         let is_possible = self.word_for.is_none() && is_ours && self.sync_limit_ms() >= SILENCE_BOUND_MS && any_can_be_spared(config);
         let leads = |host: &Host| host.member.as_ref().is_some_and(|member| member.is_serving && member.peer().role() == Role::Leading);
         let leader = self.hosts.iter().position(leads);
@@ -177,7 +184,7 @@ impl Cluster {
         leader.filter(|leader| is_possible && self.is_voter(*leader) && config.members.keys().all(|sid| follows(*leader, sid)))
     }
 
-    fn sync_limit_ms(&self) -> u64 {
+    pub(super) fn sync_limit_ms(&self) -> u64 {
         u64::from(self.options.sync_limit) * self.options.tick_ms
     }
 
@@ -186,12 +193,12 @@ impl Cluster {
     }
 
     /// Returns the epoch and the upstream of each member that serves.
-    fn followed_leaders(&self) -> Vec<Option<(i64, Option<Sid>)>> {
+    pub(super) fn followed_leaders(&self) -> Vec<Option<(i64, Option<Sid>)>> {
         let of = |host: &Host| host.member.as_ref().filter(|member| member.is_serving).map(|m| (m.peer().epoch(), m.peer().upstream()));
         self.hosts.iter().map(of).collect()
     }
 
-    fn assert_unchanged(&self, before: &[Option<(i64, Option<Sid>)>], why: &str) {
+    pub(super) fn assert_unchanged(&self, before: &[Option<(i64, Option<Sid>)>], why: &str) {
         let now = self.followed_leaders();
         // Spare servers that are not members come and go.
         let is_same = |host: usize| !self.oracle.config().members.contains_key(&sid_of(host)) || now[host] == before[host];
@@ -210,10 +217,12 @@ impl Cluster {
     }
 
     /// Lets so much time pass, in intervals in which all members do all their work.
-    fn work_for(&mut self, ms: u64, interval_ms: u64) -> Result<(), Disturbed> {
+    pub(super) fn work_for(&mut self, ms: u64, interval_ms: u64) -> Result<(), Disturbed> {
         let end_ms = self.now.mono_ms + ms;
         while self.now.mono_ms < end_ms {
             self.pass(interval_ms);
+            // Twice, so that an answer takes no longer than the links make it.
+            (0..2 * self.hosts.len()).for_each(|host| self.beat(host % self.hosts.len()));
             for host in 0..self.hosts.len() {
                 self.work(host)?;
             }
@@ -257,15 +266,14 @@ impl Cluster {
 
     /// Returns whether a member has something to read or to write.
     fn has_mail(&self, host: usize) -> bool {
-        let waits =
-            |link: &Link| (link.leader.0 == host && !link.to_leader.is_empty()) || (link.learner.0 == host && !link.to_learner.is_empty());
-        self.election.iter().any(|((_, to), queue)| *to == host && !queue.is_empty())
-            || self.links.values().any(waits)
+        self.election.iter().any(|((_, to), queue)| *to == host && queue.has_arrived(self.now.mono_ms))
+            || self.links.values().any(|link| link.has_bytes_for(host, self.now.mono_ms))
             || self.hosts[host].member.as_ref().is_some_and(Member::has_work)
     }
 
     /// Lets a server read what a client has sent.
     fn read_quietly(&mut self, index: usize) {
+        self.send_frames(index);
         let host = self.at[index];
         if self.hosts[host].paused_until_ms <= self.now.mono_ms {
             self.read_socket(index, host);
@@ -287,7 +295,6 @@ impl Cluster {
                 Line::Asking { .. } => {}
                 Line::Up { .. } if self.clients[index].can_ask() => {
                     self.clients[index].ask_to_write(now_ms, &mut self.random);
-                    self.send_frames(index);
                     self.read_quietly(index);
                 }
                 Line::Up { .. } => {}

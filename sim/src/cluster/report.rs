@@ -54,7 +54,9 @@ pub struct ClusterReport {
     pub kept: usize,
     pub handed_on: usize,
     /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a hand-over.
-    pub experiments: [usize; 5],
+    pub experiments: [usize; 7],
+    /// Expiries at which it was checked that the client had been told.
+    pub expiries: usize,
     /// A hash of everything that has happened. Two runs of one seed have the same.
     pub trace: u64,
 }
@@ -93,6 +95,7 @@ impl std::ops::AddAssign for ClusterReport {
         self.read_only += other.read_only;
         self.kept += other.kept;
         self.handed_on += other.handed_on;
+        self.expiries += other.expiries;
         self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
@@ -127,6 +130,9 @@ impl ClusterReport {
             ("quiet: bad links", self.experiments[2] as u64),
             ("quiet: silent leaders", self.experiments[3] as u64),
             ("quiet: hand-overs", self.experiments[4] as u64),
+            ("quiet: partitions", self.experiments[5] as u64),
+            ("quiet: heavy writes", self.experiments[6] as u64),
+            ("expiries checked", self.expiries as u64),
             ("configurations", self.reconfigurations as u64),
             ("servers made new", self.replaced as u64),
             ("stuck in a change", self.stuck.len() as u64),

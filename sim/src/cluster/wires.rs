@@ -1,8 +1,15 @@
 //! The network between members: election messages, links, and directions that are cut.
 
 use super::*;
-use oxkeeper_zab::packet::{WANTS_TO_LEAD, decode_touched};
+use oxkeeper_zab::packet::{RequestData, WANTS_TO_LEAD, decode_touched};
 use oxkeeper_zab::{Doubt, PacketKind, PeerStep, SyncJob};
+
+impl Link {
+    /// Returns whether bytes have arrived at a member's end.
+    pub(super) fn has_bytes_for(&self, host: usize, now_ms: u64) -> bool {
+        (self.leader.0 == host && self.to_leader.has_arrived(now_ms)) || (self.learner.0 == host && self.to_learner.has_arrived(now_ms))
+    }
+}
 
 impl Cluster {
     pub(super) fn set_cut(&mut self, from: usize, to: usize, cut: bool) {
@@ -11,13 +18,14 @@ impl Cluster {
         }
         self.cuts.insert((from, to), cut);
         if cut {
+            self.beats.remove(&(to, from));
             // Messages in transit are lost, except the newest, which is sent again when the way is open.
-            if let Some(last) = self.election.remove(&(from, to)).and_then(|mut queue| queue.pop_back()) {
+            if let Some(last) = self.election.remove(&(from, to)).and_then(InTransit::into_last) {
                 self.held_back.insert((from, to), last);
             }
         } else {
             if let Some(message) = self.held_back.remove(&(from, to)) {
-                self.election.entry((from, to)).or_default().push_back(message);
+                self.election.entry((from, to)).or_default().send(self.now.mono_ms, self.physics, message);
             }
             if !self.is_cut(to, from) {
                 self.connect(from, to, true);
@@ -58,12 +66,14 @@ impl Cluster {
     }
 
     pub(super) fn deliver_election(&mut self, to: usize) {
-        let from: Vec<usize> = self.election.iter().filter(|((_, t), queue)| *t == to && !queue.is_empty()).map(|((f, _), _)| *f).collect();
+        let now_ms = self.now.mono_ms;
+        let from: Vec<usize> =
+            self.election.iter().filter(|((_, t), queue)| *t == to && queue.has_arrived(now_ms)).map(|((f, _), _)| *f).collect();
         if from.is_empty() {
             return;
         }
         let from = if self.is_growing { from[0] } else { from[self.random.below(from.len() as u64) as usize] };
-        let message = self.election.get_mut(&(from, to)).and_then(VecDeque::pop_front).expect("not empty");
+        let message = self.election.get_mut(&(from, to)).and_then(|queue| queue.take(now_ms)).expect("it has arrived");
         if Doubt::decode(&message).is_some() && [from, to].iter().any(|end| self.hosts[*end].javas_life.is_some()) {
             // Java neither sends nor reads this.
             return;
@@ -74,9 +84,8 @@ impl Cluster {
 
     /// Delivers some of the bytes on one of a member's links.
     pub(super) fn deliver_packets(&mut self, host: usize) {
-        let mine =
-            |link: &Link| (link.leader.0 == host && !link.to_leader.is_empty()) || (link.learner.0 == host && !link.to_learner.is_empty());
-        let ids: Vec<u64> = self.links.iter().filter(|(_, link)| mine(link)).map(|(id, _)| *id).collect();
+        let now_ms = self.now.mono_ms;
+        let ids: Vec<u64> = self.links.iter().filter(|(_, link)| link.has_bytes_for(host, now_ms)).map(|(id, _)| *id).collect();
         if ids.is_empty() {
             return;
         }
@@ -93,10 +102,10 @@ impl Cluster {
         let mut arrivals = Vec::new();
         let mut failed = false;
         for _ in 0..count {
-            let Some(mut piece) = queue.pop_front() else { break };
+            let Some(mut piece) = queue.take(now_ms) else { break };
             if tears && piece.len() > 1 {
                 let rest = piece.split_off(1 + cut_at % (piece.len() - 1));
-                queue.push_front(rest);
+                queue.put_back(rest);
             }
             let store = if is_leader { None } else { store.as_deref() };
             failed |= link.readers[side].feed(&piece, LONGEST, store, |arrival| arrivals.push(arrival)).is_err();
@@ -107,6 +116,10 @@ impl Cluster {
         let ends = [link.leader.0, link.learner.0];
         let now = self.local_now(host);
         let is_javas = ends.into_iter().any(|end| self.hosts[end].javas_life.is_some());
+        if arrivals.is_empty() {
+            // A part of a long packet shows that its sender is alive.
+            self.give(host, vec![Input::Progress { link: number }]);
+        }
         for arrival in arrivals {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             match arrival {
@@ -151,10 +164,8 @@ impl Cluster {
                     // A newer message replaces the one that was held back.
                     self.held_back.remove(&(host, to));
                     let queue = self.election.entry((host, to)).or_default();
-                    queue.push_back(message);
-                    if queue.len() > 100 {
-                        queue.pop_front();
-                    }
+                    queue.send(self.now.mono_ms, self.physics, message);
+                    queue.limit(100);
                 }
             }
             PeerStep::Listen { on, port } => {
@@ -202,8 +213,8 @@ impl Cluster {
             Link {
                 learner: (host, link),
                 leader: (to, number),
-                to_leader: VecDeque::new(),
-                to_learner: VecDeque::new(),
+                to_leader: InTransit::default(),
+                to_learner: InTransit::default(),
                 readers: [LinkReader::default(), LinkReader::default()],
                 open: [true, true],
                 stalled: [false, false],
@@ -260,6 +271,9 @@ impl Cluster {
     }
 
     pub(super) fn send(&mut self, host: usize, link: LinkId, packet: &Packet) {
+        if packet.kind == PacketKind::REQUEST {
+            self.count_forwarded(host, packet);
+        }
         let mut bytes = Vec::new();
         packet.encode(&mut bytes);
         let is_on_its_way = self.push(host, link, bytes);
@@ -269,6 +283,17 @@ impl Cluster {
             let signs = self.hosts[host].lifetimes.report(|session| is_serving || self.is_connected(host, session));
             let link = self.links.values_mut().find(|other| other.learner == (host, link));
             link.into_iter().for_each(|link| link.signs.push_back(signs.clone()));
+        }
+    }
+
+    /// Checks that a write goes to two leaders at most (`handed-on-once`). Only marked ones can be told apart.
+    fn count_forwarded(&mut self, host: usize, packet: &Packet) {
+        let is_relayed = self.hosts[host].member.as_ref().is_some_and(|member| member.peer().is_observer_master());
+        let Some(RequestData { session, body, .. }) = RequestData::decode(packet.data.as_ref()).filter(|_| !is_relayed) else { return };
+        if body.windows(5).any(|bytes| bytes == [crate::client::MARK, 0, 0, 0, 0]) {
+            let count = self.forwarded.entry((session.0, body)).or_default();
+            *count += 1;
+            assert!(*count <= 2, "seed {}: member {host} hands a write of {session} on for the second time", self.scenario.seed);
         }
     }
 
@@ -303,7 +328,7 @@ impl Cluster {
         let link = self.links.get_mut(&id).expect("found just now");
         let (queue, stalled) = if to_leader { (&mut link.to_leader, link.stalled[0]) } else { (&mut link.to_learner, link.stalled[1]) };
         if !stalled {
-            queue.push_back(bytes);
+            queue.send_bytes(self.now.mono_ms, self.physics, bytes);
         }
         !stalled
     }

@@ -10,6 +10,8 @@ struct Attached {
     connection: ConnId,
     /// The end of the log when the client came here.
     since: Zxid,
+    /// The timeout of the connection, milliseconds. That of a resumed session may differ from the one in the tree.
+    timeout_ms: i32,
 }
 
 /// Global sessions and their connections.
@@ -33,9 +35,14 @@ impl Clients {
         self.attached.get(&session).map(|attached| attached.connection)
     }
 
-    /// Returns all sessions with a connection.
-    pub fn sessions(&self) -> impl Iterator<Item = SessionId> {
-        self.attached.keys().copied()
+    /// Returns all sessions with a connection, and its timeout in milliseconds.
+    pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
+        self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
+    }
+
+    /// Names all sessions with a connection in the next report.
+    pub fn touch_all(&mut self) {
+        self.touched.extend(self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms)));
     }
 
     pub fn len(&self) -> usize {
@@ -43,8 +50,8 @@ impl Clients {
     }
 
     /// Lets only this connection write for the session. Returns the previous one.
-    pub fn attach(&mut self, session: SessionId, connection: ConnId, since: Zxid) -> Option<ConnId> {
-        let old = self.attached.insert(session, Attached { connection, since });
+    pub fn attach(&mut self, session: SessionId, connection: ConnId, since: Zxid, timeout_ms: i32) -> Option<ConnId> {
+        let old = self.attached.insert(session, Attached { connection, since, timeout_ms });
         self.prove(session);
         old.map(|old| old.connection)
     }

@@ -30,7 +30,7 @@ impl Core {
     /// As [`Self::hold_back`], for requests of learners. One may come in with the packet at which the leader gives up handing over, and
     /// must not overtake those that still wait.
     pub(super) fn hold_back_learner(&mut self, request: LearnerRequest) -> Option<LearnerRequest> {
-        if (!self.zab.is_handing_over() && self.held.is_empty()) || matches!(request, LearnerRequest::Touch(_)) {
+        if (!self.zab.is_handing_over() && self.held.is_empty()) || matches!(request, LearnerRequest::Touch(..)) {
             return Some(request);
         }
         self.held.push(Held::Learner(request));

@@ -34,6 +34,8 @@ pub(super) struct InFlight {
     pub identities: Option<Identities>,
     /// Number of the request in its transaction.
     pub cxid: i32,
+    /// An earlier leader has got the request, too.
+    pub was_handed_on: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,
     /// What the tree need not find out about the transaction that was proposed here.
@@ -47,14 +49,15 @@ pub(super) struct InFlight {
 impl InFlight {
     /// Creates an entry for which no client of this server waits.
     pub fn new(session: SessionId, awaits: Awaits) -> Self {
-        Self { session, awaits, body: Bytes::new(), identities: None, cxid: 0, origin: None, plan: None, opens: None, closes: None }
+        let (body, was_handed_on) = (Bytes::new(), false);
+        Self { session, awaits, body, identities: None, cxid: 0, was_handed_on, origin: None, plan: None, opens: None, closes: None }
     }
 
     /// Creates an entry for a write that is proposed here.
     #[inline]
     pub fn proposed(session: SessionId, zxid: Zxid, origin: Option<Origin>, plan: Option<Plan>) -> Self {
-        let awaits = Awaits::Txn(zxid);
-        Self { session, awaits, body: Bytes::new(), identities: None, cxid: 0, origin, plan, opens: None, closes: None }
+        let (awaits, body) = (Awaits::Txn(zxid), Bytes::new());
+        Self { session, awaits, body, identities: None, cxid: 0, was_handed_on: false, origin, plan, opens: None, closes: None }
     }
 
     /// Creates an entry for which a client of this server waits.
@@ -77,6 +80,12 @@ impl InFlight {
     /// Returns the operation that the transaction carries out.
     pub fn op(&self) -> OpCode {
         self.origin.as_ref().map_or(OpCode::CREATE_SESSION, |origin| origin.op)
+    }
+
+    /// Returns the bytes of the request, with those of its client's identities.
+    pub fn bytes(&self) -> usize {
+        let identities = self.identities.iter().flat_map(|identities| identities.iter());
+        self.body.len() + identities.map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>()
     }
 
     /// Returns the request as the client's front has submitted it.

@@ -15,15 +15,15 @@ use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::DiskStep;
+use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use std::collections::BTreeMap;
-
-/// Bits of the counter in a cxid of our own.
-const COUNTER_BITS: u32 = 23;
 
 /// A request that waits for a leader, or for the word that its client is still connected.
 enum Held {
     /// `is_again`: an earlier leader has got it and has not carried it out.
     Write { write: Write, is_again: bool },
+    /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is closed, as by ZooKeeper.
+    Dropped,
     /// Needs no leader, and keeps its place behind such a write.
     Answer(InFlight),
 }
@@ -35,7 +35,9 @@ pub(super) struct Keeping {
     limit_ms: u64,
     /// When all clients are let go if there is no leader before, milliseconds of the monotonic clock.
     until_ms: Option<u64>,
-    /// Sessions that another leader may end earlier, by the time when they are let go.
+    /// How long they are kept without the prospect of a leader, milliseconds.
+    patience_ms: u64,
+    /// After a role without a lease: sessions that another leader may end earlier, by the time when they are let go.
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
@@ -44,17 +46,13 @@ pub(super) struct Keeping {
     /// Clients that ask for a session.
     asked: Vec<Input>,
     held: BTreeMap<ConnId, Vec<Held>>,
-    /// The present request was sent before.
-    is_again: bool,
-    /// Number of requests handed on.
-    handed_on: u32,
 }
 
 /// Settings and time.
 impl Core {
     /// Keeps clients connected without a leader until so long after the last word of one, and lets new ones wait for as long.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
-        self.keeping.limit_ms = limit_ms;
+        (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
             self.keeping.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
@@ -62,10 +60,11 @@ impl Core {
     }
 
     pub(super) fn next_end_ms(&self) -> Option<u64> {
-        self.keeping.until_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
+        let next_ms = self.keeping.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
+        next_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
     }
 
-    /// Lets clients go that have waited for too long.
+    /// Lets clients go that have waited for too long, or wait in vain (`waiting-can-pay`).
     pub(super) fn end_waiting(&mut self, now: Now) {
         while let Some(entry) = self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms) {
             for session in entry.remove() {
@@ -78,6 +77,11 @@ impl Core {
             info!("There has been no leader for too long: clients are disconnected");
             self.let_go(Service::None);
         }
+        let is_in_vain = |_: &mut u64| rules::gives_up(self.zab.without_prospect_ms(now.mono_ms), self.keeping.patience_ms);
+        if self.keeping.until_ms.take_if(is_in_vain).is_some() {
+            info!("No election is within reach, and no leader can be joined: clients are disconnected");
+            self.let_go(Service::None);
+        }
     }
 }
 
@@ -86,17 +90,9 @@ impl Core {
     /// Ends the role. Its clients stay connected if the next leader can tell what has become of their requests.
     pub(super) fn end_role(&mut self, now: Now, tree: &Tree, reason: &str) {
         self.leave_role(now, tree, reason);
-        self.report_kept_sessions(tree);
-    }
-
-    /// Names all kept sessions in the first report to the next leader. It may have counted their timeouts since long before, and
-    /// reports that were sent last can be lost with the link.
-    fn report_kept_sessions(&mut self, tree: &Tree) {
-        for session in self.clients.sessions().collect::<Vec<_>>() {
-            if let Some(timeout_ms) = tree.session_timeout_ms(session) {
-                self.clients.touch(session, timeout_ms);
-            }
-        }
+        // The first report to the next leader names all kept sessions. It may have counted their timeouts since long before, and
+        // reports that were sent last can be lost with the link.
+        self.clients.touch_all();
     }
 
     fn leave_role(&mut self, now: Now, tree: &Tree, reason: &str) {
@@ -121,16 +117,25 @@ impl Core {
         self.keep_requests();
         self.keeping.committed = self.zab.last_committed();
         self.keeping.until_ms = Some(until_ms);
-        for session in self.clients.sessions() {
-            // A client is heard each third of its timeout, so no leader can have ended the session before.
-            let end_ms = tree.session_timeout_ms(session).map(|timeout_ms| confirmed_ms + timeout_ms.unsigned_abs() as u64 * 2 / 3);
-            if let Some(end_ms) = end_ms.filter(|end_ms| *end_ms < until_ms) {
-                self.keeping.ends.entry(end_ms).or_default().push(session);
-            }
+        if !self.zab.was_leased() {
+            self.bound_without_lease(tree, confirmed_ms);
         }
         self.forget_term();
         self.counts.kept += self.clients.len() as u64;
         self.outputs.push_back(Output::Serve(Service::Kept));
+    }
+
+    /// Bounds how long clients are kept that no lease has covered.
+    ///
+    /// A new leader gives each session its whole timeout, so two thirds of it are safe while an election is on. A leader that stays
+    /// counts on from its last report of the session, which may be half a timeout old already. So little of the rest may be spent
+    /// on finding out whether there is an election.
+    fn bound_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
+        for (session, own_ms) in self.clients.sessions() {
+            let Some(timeout_ms) = tree.session_timeout_ms(session).map(|ms| u64::from(ms.min(own_ms).unsigned_abs())) else { continue };
+            self.keeping.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
+            self.keeping.patience_ms = self.keeping.patience_ms.min(timeout_ms / 12);
+        }
     }
 
     /// Lets the clients of a learner ask the next leader for their sessions.
@@ -146,8 +151,8 @@ impl Core {
     /// Takes the clients of a leader for those of a learner.
     fn keep_own_clients(&mut self) {
         let last = self.zab.last_logged();
-        for (session, connection) in self.sessions.connections() {
-            self.clients.attach(session, connection, last);
+        for (session, connection, timeout_ms) in self.sessions.connections() {
+            self.clients.attach(session, connection, last, timeout_ms);
         }
         for entry in self.in_flight.iter_mut().filter(|entry| entry.opens.is_some()) {
             let time_out = self.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
@@ -338,7 +343,7 @@ impl Core {
 
     /// Goes on with the clients of the time before the election.
     pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
-        (self.keeping.until_ms, self.keeping.ends) = (None, BTreeMap::new());
+        (self.keeping.until_ms, self.keeping.ends, self.keeping.patience_ms) = (None, BTreeMap::new(), WITHOUT_PROSPECT_MS);
         self.outputs.push_back(Output::Serve(Service::Full));
         self.let_in();
         self.clients.begin_term();
@@ -389,6 +394,7 @@ impl Core {
             return self.forget_write(connection);
         }
         let held = match entry.awaits {
+            Awaits::Txn(_) | Awaits::Forwarded if !rules::may_hand_on(entry.was_handed_on, entry.bytes()) => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => Held::Write { write: entry.into_write(), is_again: true },
             Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => Held::Answer(entry),
         };
@@ -401,10 +407,16 @@ impl Core {
         if !matches!(self.role, Role::Leading | Role::Learning(_)) {
             return;
         }
+        if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(|held| matches!(held, Held::Dropped))) {
+            // The requests stay here until the connection has ended, so that none behind the dropped one is carried out.
+            info!("Closing a connection: its request is too large to be handed on to this leader, or two others have had it");
+            return self.close(connection);
+        }
         let Some(held) = self.keeping.held.remove(&connection) else { return };
-        let session = held.first().map(|held| match held {
-            Held::Write { write, .. } => write.session,
-            Held::Answer(entry) => entry.session,
+        let session = held.first().and_then(|held| match held {
+            Held::Write { write, .. } => Some(write.session),
+            Held::Answer(entry) => Some(entry.session),
+            Held::Dropped => None,
         });
         let Some(session) = session else { return };
         if !self.is_here(session, connection) || rules::has_left(self.clients.has_strayed(session)) {
@@ -419,25 +431,17 @@ impl Core {
         for held in held {
             match held {
                 Held::Write { write, is_again } => {
-                    self.keeping.is_again = is_again;
+                    self.cxids.is_handed_on = is_again;
                     self.counts.handed_on += u64::from(is_again);
+                    let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
+                    self.in_flight.range_mut(before..).for_each(|entry| entry.was_handed_on = is_again);
                 }
+                Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),
             }
         }
-        self.keeping.is_again = false;
-    }
-
-    /// Returns the cxid with which a request goes to the leader. One that is handed on gets a number of our own, so that no other
-    /// server takes its transaction for that of its client.
-    #[inline]
-    pub(super) fn cxid_of(&mut self, xid: i32) -> i32 {
-        if !self.keeping.is_again {
-            return xid;
-        }
-        self.keeping.handed_on = (self.keeping.handed_on + 1) % (1 << COUNTER_BITS);
-        i32::MIN + (i32::from(self.options.sid) << COUNTER_BITS) + self.keeping.handed_on.cast_signed()
+        self.cxids.is_handed_on = false;
     }
 
     /// Keeps a request that was proposed here until it is answered.

@@ -16,7 +16,7 @@ use oxkeeper_proto::{ControlKind, ErrorCode, InternalKind, JuteError, OpCode, Op
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Input as Zab;
 use oxkeeper_zab::packet::AuthId;
-use oxkeeper_zab::{LinkId, SyncOrigin};
+use oxkeeper_zab::{LinkId, Sid, SyncOrigin};
 use std::collections::VecDeque;
 
 /// Tickets of [`SyncOrigin::Local`]: for the `sync` of a client, and for the confirmation that a denied session needs.
@@ -28,8 +28,8 @@ pub(super) const DENIAL_SYNC: u64 = 1;
 pub(super) enum LearnerRequest {
     /// A write, a `sync`, or the creation of a session.
     Forwarded(Forwarded),
-    /// Sessions that were heard from, with their timeouts in milliseconds.
-    Touch(Vec<(SessionId, i32)>),
+    /// The learner, and the sessions that it has heard from, with their timeouts in milliseconds.
+    Touch(Sid, Vec<(SessionId, i32)>),
     /// The question whether a session that a client wants to resume is alive, with the timeout in milliseconds.
     Revalidate(LinkId, SessionId, i32),
 }
@@ -94,6 +94,12 @@ impl Core {
         self.sessions = SessionTracker::new(self.options.tick_ms);
         for (session, timeout_ms) in tree.sessions() {
             self.sessions.open(now.mono_ms, session, timeout_ms, None);
+            let from_ms = self.zab.first_count_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
+            self.sessions.defer(session, self.sessions.deadline(from_ms, timeout_ms));
+        }
+        // A client that was kept here may have resumed its session with a longer timeout.
+        for (session, timeout_ms) in self.clients.sessions() {
+            self.sessions.keep(now.mono_ms, session, timeout_ms);
         }
         self.clients.touched.clear();
         self.count_ephemerals(tree);
@@ -113,13 +119,13 @@ impl Core {
         let Some(request) = self.hold_back_learner(request) else { return };
         match request {
             LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
-            LearnerRequest::Touch(sessions) => {
+            LearnerRequest::Touch(learner, sessions) => {
                 for (session, timeout_ms) in sessions {
-                    self.sessions.touch(now.mono_ms, session, timeout_ms);
+                    self.sessions.touch_through(now.mono_ms, session, timeout_ms, Some(learner));
                 }
             }
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
-                let lives = self.sessions.touch(now.mono_ms, session, timeout_ms);
+                let lives = self.sessions.touch_through(now.mono_ms, session, timeout_ms, self.zab.learner(link));
                 if lives {
                     self.transfer_session(session, self.learner(link));
                 }
@@ -195,6 +201,7 @@ impl Core {
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
         self.sessions.open(now.mono_ms, session, time_out, Some(self.learner(link)));
+        self.sessions.touch_through(now.mono_ms, session, time_out, self.zab.learner(link));
         self.propose_session(now, session, cxid, time_out, None);
     }
 }
@@ -261,10 +268,17 @@ impl Core {
         self.propose(now, zxid, payload, InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) });
     }
 
+    /// Ends the sessions whose time is up, unless a member's lease still covers them (`told-before-expiry`).
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
         for (session, timeout_ms) in self.sessions.expired(now.mono_ms) {
             if self.is_disk_full {
                 self.sessions.reopen(now.mono_ms, session);
+                continue;
+            }
+            let earliest_ms = self.sessions.get(session).map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
+            if earliest_ms > now.mono_ms {
+                // A member may still be answering the client. Its next report may decide that before its lease has run out.
+                self.sessions.defer(session, earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)));
                 continue;
             }
             self.counts.expired += 1;
@@ -309,12 +323,12 @@ impl Core {
         }
         match op.kind() {
             Some(OpKind::Control(ControlKind::CloseSession)) => {
-                let cxid = self.cxid_of(xid);
+                let cxid = self.cxid_of(connection, xid);
                 self.close_session(now, tree, session, cxid, Some(origin));
             }
             Some(OpKind::Control(ControlKind::Sync)) => self.sync(now, body, origin),
             Some(OpKind::Write(_)) => {
-                let write = ClientWrite { session, cxid: self.cxid_of(xid), op, body: &body, identities: &identities };
+                let write = ClientWrite { session, cxid: self.cxid_of(connection, xid), op, body: &body, identities: &identities };
                 self.propose_write(now, tree, &write, Some(origin));
                 self.remember_request(body, identities);
             }

@@ -1,8 +1,9 @@
 //! The core of a learner (follower or observer). Writes of its clients go to the leader in one queue. A committed
-//! transaction answers the first of them if session and cxid match.
+//! transaction answers the first of them if session, cxid and content match.
 
 use super::{Awaits, Core, InFlight, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
+use crate::outcome;
 use crate::request::{ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi};
 use bytes::Bytes;
 use log::warn;
@@ -33,7 +34,7 @@ impl Core {
     pub(super) fn forward_session(&mut self, now: Now, tree: &Tree, connection: ConnId, timeout_ms: i32) {
         let is_taken = |id| tree.session_timeout_ms(id).is_some() || self.clients.connection(id).is_some();
         let session = draw_session(&mut self.next_session, is_taken);
-        self.clients.attach(session, connection, Zxid::ZERO);
+        self.clients.attach(session, connection, Zxid::ZERO, timeout_ms);
         self.clients.touch(session, timeout_ms);
         let mut body = Vec::new();
         CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
@@ -70,7 +71,7 @@ impl Core {
             return self.close(connection);
         }
         let last = self.zab.last_logged();
-        if let Some(old) = self.clients.attach(session, connection, last).filter(|old| *old != connection) {
+        if let Some(old) = self.clients.attach(session, connection, last, timeout_ms).filter(|old| *old != connection) {
             self.close(old);
         }
         self.resume_session(tree, connection, session, timeout_ms);
@@ -121,7 +122,7 @@ impl Core {
 
     fn send_request(&mut self, body: Bytes, identities: Option<Identities>, origin: Origin, awaits: Awaits) {
         let auth = identities.as_ref().map(|all| all.iter().map(|one| (one.scheme.to_string(), one.id.to_string())).collect());
-        let cxid = self.cxid_of(origin.xid);
+        let cxid = self.cxid_of(origin.connection, origin.xid);
         self.zab.request(origin.session, cxid, origin.op, body.clone(), auth);
         self.in_flight.push_back(InFlight { body, identities, cxid, ..InFlight::asked(origin, awaits) });
     }
@@ -139,9 +140,13 @@ impl Core {
         };
         let entry = if is_ours { self.in_flight.pop_front() } else { None };
         let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opens.is_some());
-        let origin = entry.and_then(|entry| entry.origin);
-        let mut close = None;
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
+        // A connection at a member on ZooKeeper uses its own xids, also after it has taken the session over from here.
+        let is_strange = entry.as_ref().is_some_and(|entry| !outcome::fits(entry.op(), &entry.body, &payload));
+        let mut origin = entry.and_then(|entry| entry.origin);
+        // As in ZooKeeper, a connection whose session has moved is closed without an answer.
+        let mut close = origin.take_if(|_| is_moved || is_strange).map(|origin| origin.connection);
+        close.into_iter().for_each(|connection| self.forget_write(connection));
         if !is_moved && header.cxid != 0 {
             match origin {
                 Some(_) => self.clients.wrote_here(session),
@@ -152,11 +157,7 @@ impl Core {
             self.clients.touched.remove(&session);
             let attached = self.clients.remove(session);
             // A client that has closed its session itself gets the reply before its connection is closed.
-            close = origin.as_ref().map(|origin| origin.connection).or(attached);
-        } else if let Some(origin) = &origin
-            && is_moved
-        {
-            close = Some(origin.connection);
+            close = close.or(origin.as_ref().map(|origin| origin.connection)).or(attached);
         } else if is_upgrade && header.kind == OpCode::ERROR.0 {
             close = self.clients.remove(session);
         }

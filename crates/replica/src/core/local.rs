@@ -41,7 +41,7 @@ impl Core {
     pub(super) fn handle_local_session(&mut self, now: Now, op: OpCode, body: &[u8], origin: Origin) -> Option<Origin> {
         let session = origin.session;
         let Some(local) = self.local.get(session) else { return Some(origin) };
-        let (connection, timeout_ms) = (local.connection(), local.timeout_ms);
+        let (connection, timeout_ms) = (local.connection(), local.resumed_ms);
         if op == OpCode::CLOSE_SESSION {
             self.close_local(origin);
             return None;
@@ -77,7 +77,7 @@ impl Core {
             }
             Role::Learning(_) => {
                 if let Some(connection) = connection {
-                    self.clients.attach(session, connection, self.zab.last_logged());
+                    self.clients.attach(session, connection, self.zab.last_logged(), timeout_ms);
                 }
                 self.clients.touch(session, timeout_ms);
                 let mut body = Vec::new();

@@ -16,11 +16,13 @@
 //! | `handing_over` | a leader that ends its role as planned |
 //! | `local` | sessions that only this server knows |
 //! | `returning` | clients that resume their sessions |
+//! | `cxids` | the numbers by which members recognise the transactions of their clients |
 //! | `incoming` | checks of what other servers send |
 //!
 //! [`oxkeeper_zab::Peer`] decides who leads and what is committed.
 
 mod clients;
+mod cxids;
 mod encoder;
 mod handing_over;
 mod in_flight;
@@ -36,6 +38,7 @@ mod returning;
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
 
 use self::clients::Clients;
+use self::cxids::Cxids;
 use self::encoder::Encoder;
 use self::handing_over::Held;
 use self::in_flight::{Awaits, InFlight};
@@ -88,6 +91,7 @@ pub struct Core {
     /// Clients of a learner, and on a leader those from before its election.
     clients: Clients,
     keeping: Keeping,
+    cxids: Cxids,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// Global sessions that have ended in this term, if local sessions are enabled.
@@ -143,6 +147,7 @@ impl Core {
             sessions: SessionTracker::new(options.tick_ms),
             clients: Clients::default(),
             keeping: Keeping::default(),
+            cxids: Cxids::default(),
             local: SessionTracker::new(options.tick_ms),
             ended: Ended::default(),
             read_only_at_ms: None,
@@ -271,6 +276,7 @@ impl Core {
             Input::Detach { connection, session } => {
                 self.clients.detach(session, connection);
                 self.drop_held(connection);
+                self.cxids.resumed.remove(&connection);
                 self.sessions.leave(session, connection);
                 rules::connection_ended(&mut self.sessions, session);
             }
@@ -289,8 +295,9 @@ impl Core {
                     self.expire(now, tree);
                 }
                 self.expire_local(now);
-                self.end_waiting(now);
                 self.zab.handle(at, Zab::Tick);
+                self.poll_zab(now, tree);
+                self.end_waiting(now);
             }
             Input::Stalled { since_ms } => self.postpone_expiry(now, since_ms),
             Input::Reap { path, max_never_used_ms } => {
@@ -471,12 +478,12 @@ impl Core {
                 let request = leading::Forwarded { link, session, cxid, op, body, auth };
                 self.learner_request(now, tree, LearnerRequest::Forwarded(request));
             }
-            ClientEvent::Touched { sessions } => match &self.role {
+            ClientEvent::Touched { from, sessions } => match &self.role {
                 Role::Learning(_) | Role::Returning => {
                     sessions.into_iter().for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms))
                 }
                 Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Leading => {
-                    self.learner_request(now, tree, LearnerRequest::Touch(sessions));
+                    self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
             ClientEvent::Moved { session } => self.session_moved(session),

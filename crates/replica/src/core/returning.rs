@@ -12,6 +12,7 @@ impl Core {
     /// Tells a client that its session is alive. Its reads wait until all earlier writes of the session are applied: a lock
     /// recipe looks for the node that it has created without hearing of the success.
     pub(super) fn resume_session(&mut self, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+        self.note_resumed(connection);
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
         let waits = rules::waits_for_writes(last.is_some(), tree.last_zxid(), self.zab.last_committed());
         let item = Item::Session { connection, session, timeout_ms, created_ms: None, waits };

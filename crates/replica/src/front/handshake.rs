@@ -1,5 +1,6 @@
 //! The handshake: connect requests and their answers.
 
+use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage};
 use crate::core::Input;
 use crate::frame;
@@ -25,8 +26,7 @@ impl Front {
     /// Handles the first frame of a connection.
     pub(super) fn connect(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Flow {
         let mut r = Reader::with_max_length(bytes, self.options.max_length);
-        let connection = &mut self.connections[context.slot as usize];
-        let peer = JavaAddress(connection.peer);
+        let peer = JavaAddress(self.connections[context.slot as usize].peer);
         if self.service == Service::None {
             info!("Closing the connection from {peer}: ZooKeeperServer not running");
             return Flow::Drop;
@@ -35,11 +35,16 @@ impl Front {
             warn!("Closing the connection from {peer}: its first frame is no connect request");
             return Flow::Drop;
         };
-        if matches!(self.service, Service::Waiting | Service::Kept) {
+        let admission = self.admission(context.now, self.negotiate(request.time_out));
+        if admission == Admission::Refused {
+            info!("Closing the connection from {peer}: this server is out of touch with its ensemble");
+            return Flow::Drop;
+        }
+        if matches!(self.service, Service::Waiting | Service::Kept) || admission == Admission::Waits {
             return self.wait_for_leader(context.slot, request.time_out, bytes);
         }
         let can_be_read_only = r.boolean().ok();
-        connection.knows_read_only = can_be_read_only.is_some();
+        self.connections[context.slot as usize].knows_read_only = can_be_read_only.is_some();
         self.stats.connects += 1;
         if !self.admits(context, &request, can_be_read_only == Some(true)) {
             return Flow::Drop;

@@ -6,14 +6,16 @@
 //! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into the inbox.
 //! 3. [`Front::frame`] for each received frame, while the tree is still held. The returned [`Flow`] decides what happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
-//! 5. [`Front::answer_backlog`] once the bytes in [`Outlets::out`] are sent, if [`Front::has_backlog`].
-//! 6. [`Front::closed`] for a connection that is gone.
+//! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`], [`Front::drain`] comes first.
+//! 6. [`Front::answer_backlog`] once they are sent, if [`Front::has_backlog`].
+//! 7. [`Front::closed`] for a connection that is gone.
 //!
 //! Each submodule implements one part of [`Front`].
 
 mod authentication;
 mod credit;
 mod handshake;
+mod leases;
 mod liveness;
 mod replies;
 mod requests;
@@ -32,6 +34,7 @@ use crate::request::{ConnId, Identities, Now};
 use crate::sessions::Reports;
 use core::net::SocketAddr;
 use credit::Unanswered;
+use leases::LeaseView;
 use liveness::LastTouch;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::SessionId;
@@ -125,6 +128,8 @@ struct Connection {
     is_by_secure_port: bool,
     /// Whether the server has ended it. Nothing more is sent.
     is_ended: bool,
+    /// Whether its output waits for the member's lease, see [`Front::is_held`].
+    is_held: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
     has_left: bool,
     last_touch: LastTouch,
@@ -155,10 +160,11 @@ pub struct Front {
     runnable: Vec<u32>,
     /// Connections that wait for a leader, oldest first. Some may be gone.
     waiting: VecDeque<ConnId>,
-    /// Whether they are let in.
+    /// Whether they are let in: the history of the present leader is applied.
     lets_in: bool,
     /// When the throttle may have tokens for them, milliseconds.
     throttled_until_ms: Option<u64>,
+    lease: LeaseView,
     /// Memory for the bodies of writes.
     bodies: Blocks,
     /// Inputs for the core, in order.
@@ -203,6 +209,7 @@ impl Front {
             waiting: VecDeque::new(),
             lets_in: false,
             throttled_until_ms: None,
+            lease: LeaseView::default(),
             bodies: Blocks::default(),
             submissions: Vec::new(),
             stats: FrontStats::default(),
@@ -228,6 +235,7 @@ impl Front {
             is_hidden: false,
             is_by_secure_port: false,
             is_ended: false,
+            is_held: false,
             has_left: false,
             last_touch: LastTouch::default(),
             request: None,

@@ -26,6 +26,7 @@ impl Front {
         for item in inbox.items.drain(..) {
             self.deliver(now, item, &inbox.bytes, &mut permissions, outlets);
         }
+        self.watch_lease(now, tree, outlets);
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections get none: after a change of
         // role the tree may be an older one.
         if !self.runnable.is_empty() {
@@ -85,7 +86,10 @@ impl Front {
             Item::Undecided { writes } => {
                 self.in_flight.fetch_sub(writes, Ordering::Relaxed);
             }
-            Item::Serve(service) => self.serve(service, outlets),
+            Item::Serve(service) => {
+                self.lease.begin_service(now);
+                self.serve(service, outlets);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Clients that connect while there is no leader. Their requests wait here, so that an election does not send them away and
 //! back. The limits of connections bound them; each ends when its client hangs up, or after its session's timeout.
 
+use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage};
 use crate::inbox::{Item, Service};
 use crate::request::Now;
@@ -23,23 +24,30 @@ impl Front {
         Flow::Pause
     }
 
-    /// When [`Front::drain`] is to be called although the inbox is empty, since clients wait for the throttle. Milliseconds of the
-    /// monotonic clock.
+    /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the throttle, or the lease has to be read.
+    /// Milliseconds of the monotonic clock.
+    #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
-        self.throttled_until_ms.filter(|_| self.lets_in)
+        self.throttled_until_ms.filter(|_| self.lets_in).into_iter().chain(self.lease.next_timer_ms()).min()
     }
 
     /// Handles the connect requests that have waited for a leader, a few in each turn. Those for which the throttle has no tokens wait
     /// longer: the server has made them come together.
     pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
-        if !self.lets_in || !matches!(self.service, Service::Full | Service::ReadOnly) {
+        self.throttled_until_ms = None;
+        if self.waiting.is_empty() || !self.lets_in || !matches!(self.service, Service::Full | Service::ReadOnly) {
             return;
         }
-        self.lets_in = false;
-        self.throttled_until_ms = None;
         let mut count = 0;
-        while let Some(id) = self.waiting.pop_front() {
-            let Some(connection) = self.connection(id).filter(|connection| connection.stage == Stage::Waiting) else { continue };
+        for _ in 0..self.waiting.len() {
+            let Some(id) = self.waiting.pop_front() else { break };
+            let waiting = self.connection(id).filter(|connection| connection.stage == Stage::Waiting);
+            let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else { continue };
+            if self.admission(now, timeout_ms) == Admission::Waits {
+                self.waiting.push_back(id);
+                continue;
+            }
+            let connection = &mut self.connections[id.slot as usize];
             let request = connection.request.take().expect("a waiting connection has a request");
             let is_renewal = ConnectRequest::read(&mut Reader::new(&request)).is_ok_and(|request| request.session_id != 0);
             let admitted = self.options.limits.admit(now.mono_ms, is_renewal);
@@ -47,7 +55,7 @@ impl Front {
             let Ok(deficit) = admitted else {
                 connection.request = Some(request);
                 self.waiting.push_front(id);
-                (self.lets_in, self.throttled_until_ms) = (true, Some(now.mono_ms + THROTTLED_MS));
+                self.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
                 return;
             };
             (connection.stage, connection.is_admitted) = (Stage::Connect, true);

@@ -2,6 +2,8 @@
 
 use crate::ensemble::{Client, Ensemble, create, get, set};
 use oxkeeper_proto::{ErrorCode, Mutant, SessionId, mutant};
+use oxkeeper_replica::core::LocalSessions;
+use oxkeeper_zab::Role;
 
 /// Returns xid and error of each reply.
 fn answers(world: &mut Ensemble, client: Client) -> Vec<(i32, i32)> {
@@ -117,11 +119,12 @@ fn a_client_that_has_written_elsewhere_writes_nothing_older() {
 #[test]
 #[cfg(debug_assertions)]
 fn each_mutant_of_elections_is_found() {
-    let tests: [(Mutant, fn()); 2] = [
+    let tests: [(Mutant, fn()); 3] = [
         (Mutant::SettledEarly, what_the_same_leader_has_proposed_is_answered_and_not_repeated),
         (Mutant::StrayedClientWrites, a_client_that_has_written_elsewhere_writes_nothing_older),
+        (Mutant::XidsShared, a_connection_that_its_session_has_left_gets_no_answer),
     ];
-    assert_eq!(tests.map(|(bug, _)| bug), [Mutant::OF_ELECTIONS[0].0, Mutant::OF_ELECTIONS[1].0]);
+    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2].map(|at| Mutant::OF_ELECTIONS[at].0));
     for (bug, test) in tests {
         mutant::select(Some(bug));
         let outcome = std::panic::catch_unwind(test);
@@ -167,17 +170,89 @@ fn new_clients_wait_for_a_leader() {
 }
 
 #[test]
-fn clients_are_let_go_when_there_is_no_leader_for_too_long() {
+fn clients_are_let_go_after_a_second_without_a_quorum() {
     let mut world = Ensemble::new([0; 3]);
     world.keep_clients();
     let (leader, [one, other]) = (world.leader(), world.followers());
     let client = world.client(one, 30_000);
-    world.kill(leader);
     world.kill(other);
-    world.pass(15_000);
+    world.kill(leader);
+    world.pass(900);
     world.send(client, &get(1, "/"));
     assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![(1, 0)], false));
-    // Another leader may end the session when its timeout has passed.
-    world.pass(10_000);
+    world.pass(200);
     assert!(world.is_closed(client));
+}
+
+#[test]
+fn a_leader_whose_links_are_closed_resigns_and_keeps_its_clients() {
+    let mut world = Ensemble::new([0; 3]);
+    world.keep_clients();
+    let (leader, followers) = (world.leader(), world.followers());
+    let client = world.client(leader, 30_000);
+    followers.into_iter().for_each(|at| world.stop(at));
+    world.reset_links(leader);
+    assert_eq!(world.role(leader), Role::Looking);
+    world.send(client, &create(1, "/a", 0));
+    followers.into_iter().for_each(|at| world.go_on(at, None));
+    world.wait_for_leader_after(3);
+    assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![(1, 0)], false));
+}
+
+/// The small write behind the large one must not be carried out in its place.
+#[test]
+fn a_large_request_is_not_handed_on() {
+    for (local_sessions, writer) in [(LocalSessions::Off, 0), (LocalSessions::Off, 1), (LocalSessions::On, 0)] {
+        let mut world = Ensemble::with([0; 3], local_sessions);
+        world.keep_clients();
+        let (leader, followers) = (world.leader(), world.followers());
+        let [client, neighbour] = [0, 1].map(|_| world.client(followers[writer], 30_000));
+        world.send(client, &create(1, "/a", 0));
+        assert_eq!(answers(&mut world, client), [(1, 0)]);
+        world.stop(leader);
+        world.send(client, &set(2, "/a", &"x".repeat(100_000)));
+        world.send(client, &set(3, "/a", "small"));
+        world.send(neighbour, &create(1, "/b", 0));
+        world.kill(leader);
+        world.wait_for_leader_after(leader);
+        assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![], true));
+        assert_eq!(world.data(client.member, "/a").unwrap_or_default(), "");
+        assert_eq!((answers(&mut world, neighbour), world.is_closed(neighbour)), (vec![(1, 0)], false));
+    }
+}
+
+/// Both connections of a session send the same request with the same xid, and the transaction of the new one is committed while the
+/// old one waits.
+#[test]
+fn a_connection_that_its_session_has_left_gets_no_answer() {
+    for new_home in [0, 1] {
+        let mut world = Ensemble::new([0; 3]);
+        let (leader, [one, other]) = (world.leader(), world.followers());
+        let old = world.client(one, 30_000);
+        let new = world.connect([leader, other][new_home], 30_000, old.session);
+        assert_eq!(world.greeting(new), Some(old.session));
+        [one, other].into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+        [new, old].into_iter().for_each(|client| world.send(client, &create(1, "/a", 0)));
+        [one, other].into_iter().for_each(|at| world.release_log(at));
+        assert_eq!(answers(&mut world, new), [(1, 0)]);
+        assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
+    }
+}
+
+/// The new leader finds only the first timeout in the log.
+#[test]
+fn a_kept_session_keeps_the_longer_timeout_with_which_it_was_resumed() {
+    for home in [0, 1] {
+        let mut world = Ensemble::new([0; 3]);
+        world.keep_clients();
+        let (leader, followers) = (world.leader(), world.followers());
+        let first = world.client(leader, 4000);
+        let client = world.connect(followers[home], 30_000, first.session);
+        assert_eq!(world.greeting(client), Some(first.session));
+        world.pass(2000);
+        world.kill(leader);
+        world.wait_for_leader_after(leader);
+        world.pass(10_000);
+        assert!(!world.is_closed(client), "at member {}", followers[home]);
+    }
 }

@@ -16,7 +16,7 @@ const PROOF: u32 = 3;
 
 impl Following {
     /// Takes a packet behind UPTODATE.
-    pub(super) fn serve(&mut self, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+    pub(super) fn serve(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
         match packet.kind {
             PacketKind::PROPOSAL => {
                 shared.counts.proposals_received += 1;
@@ -33,7 +33,8 @@ impl Following {
                 return self.commit(shared, zxid);
             }
             PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => return self.commit_and_activate(shared, packet),
-            PacketKind::PING => return self.pinged(shared, &packet),
+            PacketKind::PING => return self.pinged(now_ms, shared, &packet),
+            PacketKind::BEAT => self.take_beat(now_ms, shared, packet),
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
                 Some((session, is_valid)) => match &mut self.feeding {
                     Some(feeding) => feeding.revalidated(shared, session, is_valid),
@@ -50,14 +51,16 @@ impl Following {
         Ok(())
     }
 
-    /// Answers a PING: a heartbeat at once, and one of those that Java's leaders send, too, with the sessions.
-    fn pinged(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
+    /// Answers a PING: with the sessions if it asks for them, as those of Java's leaders do, and otherwise at once.
+    fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         let heartbeat = Heartbeat::decode(packet.data.as_deref());
         if let Some(successor) = heartbeat.and_then(|heartbeat| heartbeat.successor) {
             shared.successor = Some(successor);
             return Err(HANDED_OVER);
         }
-        self.has_heartbeats = heartbeat.map_or(self.has_heartbeats, |heartbeat| heartbeat.is_frequent);
+        if let Some(terms) = heartbeat {
+            self.take_terms(now_ms, shared, terms);
+        }
         match heartbeat.is_none_or(|heartbeat| heartbeat.asks_for_sessions) {
             true => shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid })),
             false => self.send(shared, Packet::new(PacketKind::PING, packet.zxid)),

@@ -6,7 +6,7 @@ use crate::feeding::Feeding;
 use crate::history::Lookup;
 use crate::lineage::compare_epochs;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{self, Answer, Packet, PacketKind};
+use crate::packet::{self, Answer, Heartbeat, Packet, PacketKind};
 use crate::peer::LearnerPort;
 use crate::rules;
 use crate::shared::{Reason, Shared, epoch_zxid};
@@ -142,7 +142,7 @@ impl Following {
                 if let Some(config) = self.new_config.take() {
                     self.activate(shared, config, None)?;
                 }
-                self.up_to_date(now_ms, shared);
+                self.up_to_date(now_ms, shared, Heartbeat::decode(packet.data.as_deref()).unwrap_or_default());
                 Ok(())
             }
             PacketKind::UPTODATE | PacketKind::NEWLEADER => Err("the leader's packets are out of order"),
@@ -190,7 +190,7 @@ impl Following {
         self.acknowledge(shared);
     }
 
-    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared) {
+    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
         // Java's followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Serving;
@@ -201,6 +201,7 @@ impl Following {
         *(if self.is_observer { &mut counts.observer_syncs } else { &mut counts.follower_syncs }) += 1;
         counts.last_sync_ms = now_ms.saturating_sub(self.began_ms);
         info!("Up to date with leader {} in epoch {:x} at {}", self.upstream.sid.0, self.epoch, self.committed);
+        self.take_terms(now_ms, shared, terms);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
         if let Some(link) = self.link.filter(|_| shared.options.observer_masters && !self.is_observer) {
             self.feeding = Some(Feeding::begin(now_ms, shared, self.epoch, link));

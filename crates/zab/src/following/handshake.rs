@@ -60,6 +60,7 @@ impl Following {
             config_version: Some(shared.config.version.cast_signed()),
             is_ours: true,
             past: Some(past),
+            takes_leases: shared.takes_leases(),
         };
         shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
     }

@@ -174,7 +174,8 @@ impl Leading {
         self.learners[at].stage = Stage::Synchronised;
         self.learners[at].unacknowledged.restart(now_ms);
         if self.is_established() {
-            self.learners.up_to_date(shared, at);
+            self.update_leases(now_ms, shared);
+            self.up_to_date(now_ms, shared, at);
         } else {
             self.establish(now_ms, shared);
         }
@@ -194,10 +195,13 @@ impl Leading {
         info!("Leading in epoch {:x} from {}", self.epoch, self.initial);
         // A configuration that an earlier leader proposed is committed with the initial history.
         self.is_deposed = !self.activate(shared, shared.last_seen().clone(), self.initial);
+        shared.share_quorums();
+        shared.vitals.lock().lead(self.epoch, self.elected_ms);
+        self.update_leases(now_ms, shared);
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
         for at in 0..self.learners.len() {
             if self.learners[at].stage == Stage::Synchronised {
-                self.learners.up_to_date(shared, at);
+                self.up_to_date(now_ms, shared, at);
             }
         }
     }

@@ -1,39 +1,62 @@
-//! Frequent PINGs, by which followers soon notice that their leader is silent, and the leader that no quorum answers.
+//! The leader's side of the beats: whether leases are granted, and whether a quorum still answers.
 //!
-//! They are sent only while every voter that is connected understands them: a follower on Java's server keeps a silent leader for
-//! syncLimit, and an election without it may lack a quorum.
+//! Leases and the short time of silence go together, and are used only while every voter that is connected takes part. A follower
+//! on ZooKeeper keeps a silent leader for syncLimit and serves its clients meanwhile. A faster election could end their sessions
+//! before they know, and may lack a quorum without it.
 
 use super::Leading;
+use crate::beat::Beat;
 use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
-use crate::quorum::Sid;
-use crate::shared::{NO_ANSWER, Reason, Shared};
+use crate::rules;
+use crate::shared::{NO_ANSWER, NOT_FOLLOWED, Reason, Shared};
 use crate::silence::HEARTBEAT_MS;
-use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
-    /// When the next ones are due, milliseconds.
+    /// When the learners are looked at again, milliseconds.
     next_ms: u64,
-    /// The followers know that they are frequent.
-    are_frequent: bool,
-    /// When each voter was heard last, also on a link that has ended since.
-    heard: BTreeMap<Sid, u64>,
+    /// Since when the learners are told to hold leases, milliseconds.
+    leased_since_ms: Option<u64>,
 }
 
 impl Leading {
     /// When [`Self::beat`] is due.
     pub(super) fn next_heartbeat_ms(&self, shared: &Shared) -> u64 {
-        if self.heartbeats.are_frequent || self.may_beat(shared) { self.heartbeats.next_ms } else { u64::MAX }
+        if self.is_leased() || self.may_lease(shared) { self.heartbeats.next_ms } else { u64::MAX }
     }
 
-    /// Returns whether every connected voter understands heartbeats. The oracle of two voters decides by the link, not by silence.
-    fn may_beat(&self, shared: &Shared) -> bool {
-        let mut voters = self.learners.iter().filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid)).peekable();
-        self.is_established() && shared.oracle.is_none() && voters.peek().is_some() && voters.all(|l| l.past.is_some())
+    pub fn is_leased(&self) -> bool {
+        self.heartbeats.leased_since_ms.is_some()
     }
 
-    /// Sends the heartbeats that are due.
+    fn all_voters(&self, shared: &Shared, is_so: impl Fn(&Learner) -> bool) -> bool {
+        self.learners.iter().filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid)).all(is_so)
+    }
+
+    /// Returns whether leases can be used. The oracle of two voters decides by the link, not by silence, so there are none with it.
+    fn may_lease(&self, shared: &Shared) -> bool {
+        self.is_established() && shared.takes_leases() && shared.oracle.is_none() && self.all_voters(shared, |l| l.takes_leases)
+    }
+
+    /// Returns whether the role is about to end as planned, so that followers are expected to hang up.
+    fn is_departing(&self) -> bool {
+        self.is_deposed || self.is_handing_over()
+    }
+
+    /// Decides whether leases are used, and tells the vitals who may have one.
+    pub(super) fn update_leases(&mut self, now_ms: u64, shared: &Shared) {
+        let is_leased = self.may_lease(shared);
+        let since_ms = &mut self.heartbeats.leased_since_ms;
+        *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
+        let mut vitals = shared.vitals.lock();
+        vitals.set_learners(self.learners.iter().filter(|l| l.stage >= Stage::Synchronised).map(|l| l.sid));
+        vitals.set_unleased(now_ms, is_leased && self.learners.has_unleased());
+        vitals.set_limited(now_ms, is_leased);
+        vitals.confirm(now_ms);
+    }
+
+    /// Looks at the learners, ten times a second.
     ///
     /// # Errors
     /// No quorum answers.
@@ -42,32 +65,68 @@ impl Leading {
             return Ok(());
         }
         self.heartbeats.next_ms = now_ms + HEARTBEAT_MS;
-        // When they are to end, the last ones say so.
-        self.heartbeats.are_frequent = self.may_beat(shared);
-        for learner in self.learners.iter().filter(|l| l.stage > Stage::Connected) {
-            self.heartbeats.heard.insert(learner.sid, learner.heard_ms());
+        let was_leased = self.is_leased();
+        self.update_leases(now_ms, shared);
+        if was_leased != self.is_leased() {
+            self.ping(now_ms, shared, false);
         }
-        if self.heartbeats.are_frequent && !self.is_answered(now_ms, shared) {
-            return Err(NO_ANSWER);
+        match self.heartbeats.leased_since_ms {
+            Some(since_ms) if !self.is_departing() && !self.is_answered(now_ms, shared, since_ms) => Err(NO_ANSWER),
+            _ => Ok(()),
         }
-        self.ping(now_ms, shared, false);
-        Ok(())
     }
 
     /// Returns whether a quorum has been heard within the patience. A learner that is being synchronised may be silent for longer.
-    fn is_answered(&self, now_ms: u64, shared: &Shared) -> bool {
+    fn is_answered(&self, now_ms: u64, shared: &Shared, since_ms: u64) -> bool {
         let patience_ms = shared.patience_ms(now_ms);
-        let was_heard = |sid| self.heartbeats.heard.get(&sid).is_some_and(|at_ms| shared.awake.silence_ms(*at_ms, now_ms) < patience_ms);
-        let is_busy = |l: &Learner| l.gets_broadcasts() && l.stage < Stage::Serving;
-        shared.is_quorum(|sid| sid == shared.me() || was_heard(sid) || self.learners.iter().any(|l| l.sid == sid && is_busy(l)))
+        self.is_quorum(shared, |learner| {
+            let heard_ms = rules::heard_ms(learner.heard_ms(), shared.vitals.lock().heard_ms(learner.sid)).max(since_ms);
+            learner.gets_broadcasts() && (learner.stage < Stage::Serving || shared.awake.silence_ms(heard_ms, now_ms) < patience_ms)
+        })
+    }
+
+    /// Ends the role at once if the link that has ended was needed for the quorum. Its followers have stopped, or have elected
+    /// another leader while this one was paused. With an oracle the leader may go on alone, which the next round of PINGs decides.
+    pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
+        let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
+        let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
+        if rules::resigns_at_once(is_left) { Err(NOT_FOLLOWED) } else { Ok(()) }
+    }
+
+    /// Answers a beat that has come over a link.
+    pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
+        let answer = Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
+        if let Some(answer) = answer {
+            shared.send(self.learners[at].link, answer.to_packet());
+        }
+    }
+
+    /// Sends UPTODATE. A learner with a lease is asked for its sessions at once, since none can expire before it has named them.
+    pub(super) fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+        let heartbeat = self.heartbeat_for(shared, &self.learners[at], false);
+        self.learners[at].heard(now_ms);
+        self.learners.up_to_date(shared, at, heartbeat);
+        if heartbeat.grants_leases {
+            self.ping_one(now_ms, shared, at, true);
+        }
+    }
+
+    fn heartbeat_for(&self, shared: &Shared, learner: &Learner, asks_for_sessions: bool) -> Heartbeat {
+        Heartbeat {
+            grants_leases: self.is_leased() && learner.takes_leases,
+            hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
+            asks_for_sessions,
+            ..Heartbeat::default()
+        }
     }
 
     /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that Java's leaders send, too.
-    pub(super) fn ping_for(&self, learner: &Learner, asks_for_sessions: bool) -> Packet {
-        if learner.past.is_none() {
-            return Packet::new(PacketKind::PING, self.last_proposed);
+    pub(super) fn ping_for(&self, shared: &Shared, learner: &Learner, asks_for_sessions: bool) -> Packet {
+        match learner.past {
+            None => Packet::new(PacketKind::PING, self.last_proposed),
+            Some(_) => {
+                Packet::with_data(PacketKind::PING, self.last_proposed, self.heartbeat_for(shared, learner, asks_for_sessions).encode())
+            }
         }
-        let heartbeat = Heartbeat { is_frequent: self.heartbeats.are_frequent, asks_for_sessions, successor: None };
-        Packet::with_data(PacketKind::PING, self.last_proposed, heartbeat.encode())
     }
 }

@@ -110,24 +110,28 @@ impl Leading {
         }
     }
 
-    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise they are heartbeats, for followers
-    /// that understand them.
+    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise they only tell the learners that
+    /// take leases whether there are any.
     pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
         for at in 0..self.learners.len() {
             let learner = &self.learners[at];
-            let gets_heartbeats = learner.stage == Stage::Serving && !learner.is_observer && learner.past.is_some();
-            if !(gets_heartbeats || (asks_for_sessions && learner.gets_broadcasts())) {
-                continue;
+            let is_wanted =
+                if asks_for_sessions { learner.gets_broadcasts() } else { learner.stage == Stage::Serving && learner.takes_leases };
+            if is_wanted {
+                self.ping_one(now_ms, shared, at, asks_for_sessions);
             }
-            shared.send(learner.link, self.ping_for(learner, asks_for_sessions));
-            let learner = &mut self.learners[at];
-            if learner.stage == Stage::Serving {
-                learner.pings.sent();
-                learner.pings.time_last(now_ms);
-                if self.syncs.is_round_on && shared.quorum.is_voter(learner.sid) {
-                    // The learners that the round began with may have gone.
-                    learner.pings.confirm_by_last();
-                }
+        }
+    }
+
+    pub(super) fn ping_one(&mut self, now_ms: u64, shared: &mut Shared, at: usize, asks_for_sessions: bool) {
+        shared.send(self.learners[at].link, self.ping_for(shared, &self.learners[at], asks_for_sessions));
+        let learner = &mut self.learners[at];
+        if learner.stage == Stage::Serving {
+            learner.pings.sent();
+            learner.pings.time_last(now_ms);
+            if self.syncs.is_round_on && shared.quorum.is_voter(learner.sid) {
+                // The learners that the round began with may have gone.
+                learner.pings.confirm_by_last();
             }
         }
     }
@@ -144,7 +148,7 @@ impl Leading {
         }
         let sessions = packet::decode_touched(packet.data.as_ref());
         if !sessions.is_empty() {
-            shared.outputs.push_back(Output::Client(ClientEvent::Touched { sessions }));
+            shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: self.learners[at].sid, sessions }));
         }
         self.end_round(shared);
         Ok(())

@@ -4,6 +4,7 @@
 //! wakes the reactor, which would have to wait.
 
 use super::{Outputs, Phase, Reactor, ReactorHandle, ReactorTask};
+use crate::runtime::clock;
 use crate::runtime::deadlines::ConnectionId;
 use crate::runtime::locks::unpoisoned;
 use oxkeeper_net::{FlushOutcome, Socket, WriteBuffer};
@@ -100,6 +101,9 @@ impl Reactor {
         let connection = self.connections[slot as usize].as_deref_mut()?;
         let is_simple = connection.phase == Phase::Requests && !connection.is_blocked && !connection.is_readable && closes.is_empty();
         if !is_simple || front.has_backlog(slot) || front.audit.is_some() || self.services.is_leaving() {
+            return None;
+        }
+        if front.is_held(slot) || front.is_lease_due(clock::now_ms) {
             return None;
         }
         let socket = connection.stream.plain_socket()?;

@@ -1,0 +1,43 @@
+//! The numbers by which a member recognises the transactions of its clients (`own-answer`, `done-once`).
+//!
+//! A transaction names a session and a cxid, and no connection. ZooKeeper takes the client's xid for the cxid. But a session that moves
+//! has two connections for a while, at two members, and many clients count from 1 on each. Each member could then take the other's
+//! transaction for the answer to its own request. So only the first connection of a session uses its xids. Later ones, and requests
+//! that are handed on to another leader, get negative numbers that contain the member's own.
+
+use super::Core;
+use crate::request::ConnId;
+use crate::rules;
+use oxkeeper_proto::collections::HashSet;
+
+/// Bits of the counter in a cxid of our own.
+const COUNTER_BITS: u32 = 23;
+
+#[derive(Default)]
+pub(super) struct Cxids {
+    /// The open connections of a member that have resumed their sessions.
+    pub resumed: HashSet<ConnId>,
+    /// The present request is handed on.
+    pub is_handed_on: bool,
+    counter: u32,
+}
+
+impl Core {
+    /// Notes that a connection has resumed its session. A standalone server has no other member to be confused with.
+    pub(super) fn note_resumed(&mut self, connection: ConnId) {
+        if !self.zab.is_standalone() {
+            self.cxids.resumed.insert(connection);
+        }
+    }
+
+    /// Returns the cxid with which a request goes to the leader.
+    #[inline]
+    pub(super) fn cxid_of(&mut self, connection: ConnId, xid: i32) -> i32 {
+        let cxids = &mut self.cxids;
+        if !rules::needs_own_cxid(cxids.is_handed_on, !cxids.resumed.is_empty() && cxids.resumed.contains(&connection)) {
+            return xid;
+        }
+        cxids.counter = (cxids.counter + 1) % (1 << COUNTER_BITS);
+        i32::MIN + (i32::from(self.options.sid) << COUNTER_BITS) + cxids.counter.cast_signed()
+    }
+}

@@ -1,0 +1,154 @@
+//! What a front does as the member's lease runs out (`told-before-expiry`): it first sends a client nothing more, and then closes
+//! its connection. [`oxkeeper_zab::lease`] has the deadlines.
+//!
+//! While the lease is fresh this costs one comparison for each turn. Otherwise all connections are looked at every few milliseconds.
+
+use super::{Front, Outlets, Stage};
+use crate::inbox::Service;
+use crate::request::Now;
+use crate::rules;
+use log::warn;
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, UNLIMITED};
+use std::sync::Arc;
+
+/// How often a lease that is not fresh is read, milliseconds.
+const STALE_INTERVAL_MS: u64 = 10;
+/// How often any other one is read at least, milliseconds. One that is switched on meanwhile is still fresh then.
+const FRESH_INTERVAL_MS: u64 = 1000;
+/// How long new clients wait for the first lease of a role, milliseconds.
+const FIRST_LEASE_MS: u64 = 1000;
+
+/// The lease as a front has read it last. Times are milliseconds of the monotonic clock.
+pub(super) struct LeaseView {
+    /// `None` on a standalone server.
+    lease: Option<Arc<Lease>>,
+    base_ms: u64,
+    /// When it is read again.
+    due_ms: u64,
+    /// It was not fresh, so connections may be held.
+    was_stale: bool,
+    /// Until then a client that the lease does not cover waits for it. Later it is refused.
+    first_until_ms: u64,
+}
+
+impl Default for LeaseView {
+    fn default() -> Self {
+        Self { lease: None, base_ms: UNLIMITED, due_ms: u64::MAX, was_stale: false, first_until_ms: 0 }
+    }
+}
+
+impl LeaseView {
+    pub fn next_timer_ms(&self) -> Option<u64> {
+        self.lease.as_ref().map(|_| self.due_ms)
+    }
+
+    /// Notes that the role has changed, and the lease perhaps with it.
+    pub fn begin_service(&mut self, now: Now) {
+        if self.lease.is_some() {
+            (self.due_ms, self.first_until_ms) = (0, now.mono_ms + FIRST_LEASE_MS);
+        }
+    }
+
+    /// Returns whether a client with this timeout may be answered until the lease is read again.
+    fn covers(&self, now: Now, timeout_ms: i32) -> bool {
+        self.age_ms(now) < lease::answer_ms(timeout_ms.unsigned_abs().into())
+    }
+
+    /// The age of the base when it is read next, so that no deadline is overstepped.
+    fn age_ms(&self, now: Now) -> u64 {
+        (now.mono_ms + STALE_INTERVAL_MS).saturating_sub(self.base_ms)
+    }
+}
+
+/// What becomes of a connect request, as far as the lease decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Admitted,
+    /// The role has just begun, and its first lease is on the way.
+    Waits,
+    /// The member is out of touch, so the client is better off at another one.
+    Refused,
+}
+
+impl Front {
+    /// Makes the front of a member obey its lease.
+    pub fn obey(&mut self, lease: Arc<Lease>) {
+        self.lease = LeaseView { lease: Some(lease), due_ms: 0, ..LeaseView::default() };
+    }
+
+    /// Returns whether [`Front::drain`] has to be called before anything is sent. The time is asked for only on a member. It must be
+    /// that of this moment: the turn may have begun long ago.
+    #[inline]
+    pub fn is_lease_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
+        self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
+    }
+
+    /// Returns whether the output of a connection must not be sent. [`Outlets::out`] is called when it may be again. If the
+    /// connection is closed before, the output is dropped.
+    #[inline]
+    pub fn is_held(&self, slot: u32) -> bool {
+        self.lease.was_stale && self.connections[slot as usize].is_held
+    }
+
+    pub(super) fn admission(&self, now: Now, timeout_ms: i32) -> Admission {
+        if self.service != Service::Full || self.lease.covers(now, timeout_ms) {
+            Admission::Admitted
+        } else if now.mono_ms < self.lease.first_until_ms {
+            Admission::Waits
+        } else {
+            Admission::Refused
+        }
+    }
+
+    /// Reads the lease if that is due, and holds, releases or closes connections.
+    #[inline]
+    pub(super) fn watch_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        if now.mono_ms >= self.lease.due_ms {
+            self.read_lease(now, tree, outlets);
+        }
+    }
+
+    #[inline(never)]
+    fn read_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        let view = &mut self.lease;
+        let Some((base_ms, lapse_ms)) = view.lease.as_deref().map(Lease::read) else { return };
+        // Without these services there are no connections of global sessions.
+        view.base_ms = if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
+        let age_ms = view.age_ms(now);
+        let is_stale = age_ms >= LEAST_ANSWER_MS;
+        view.due_ms = now.mono_ms + if is_stale { STALE_INTERVAL_MS } else { FRESH_INTERVAL_MS.min(LEAST_ANSWER_MS - age_ms) };
+        if !std::mem::replace(&mut view.was_stale, is_stale) && !is_stale && lapse_ms < LEAST_ANSWER_MS {
+            return;
+        }
+        let mut closed = 0;
+        for (connection, slot) in self.connections.iter_mut().zip(0..) {
+            let logged_ms = tree.session_timeout_ms(connection.session);
+            let is_leased = match connection.stage {
+                Stage::Opening => true,
+                Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
+                Stage::Closing if connection.is_held => true,
+                Stage::Closing | Stage::Free | Stage::Connect | Stage::Waiting => false,
+            };
+            if !is_leased || connection.is_ended {
+                continue;
+            }
+            // A client may have resumed its session with a longer timeout, but a new leader knows only the one in the log.
+            let timeout_ms = connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
+            if rules::has_run_out(age_ms.max(lapse_ms), timeout_ms) {
+                (connection.stage, connection.is_ended, connection.is_held) = (Stage::Closing, true, true);
+                outlets.close(slot);
+                closed += 1;
+            } else if rules::holds_output(age_ms, timeout_ms) {
+                connection.is_held = true;
+            } else if std::mem::take(&mut connection.is_held) {
+                outlets.out(slot);
+            }
+        }
+        if closed > 0 {
+            // They stay held until the reactor has closed them.
+            self.lease.was_stale = true;
+            warn!("No leader has confirmed this server in time: {closed} connections are closed before their sessions can expire");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A member's lease on the sessions of its clients (`told-before-expiry`).
+//!
+//! The lease has a *base*: a moment on the member's own clock, before which no leader, present or future, begins to count the
+//! timeout of a session whose client is active here. Three deadlines follow from the base and a session's timeout T:
+//!
+//! | from the base | what happens | why |
+//! |---|---|---|
+//! | T/3 | the member sends the client nothing more | a client gives up 2T/3 after the last byte, even if no close reaches it |
+//! | 2T/3 | the member closes the connection | some clients have no deadline while they send |
+//! | T | the session may expire | |
+//!
+//! A healthy base is up to two round trips and two beats old. For timeouts whose third is shorter than that can be, all three
+//! deadlines are later by the same time. That time is a constant, so that members need not agree on it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The base of a member that needs no lease, and serves as ZooKeeper does.
+pub const UNLIMITED: u64 = u64::MAX;
+/// Every client is answered for at least so long from the base, milliseconds. It covers round trips of 400 ms.
+pub const LEAST_ANSWER_MS: u64 = 1200;
+
+/// Returns for how long from the base a client with this timeout is answered, milliseconds.
+pub fn answer_ms(timeout_ms: u64) -> u64 {
+    (timeout_ms / 3).max(LEAST_ANSWER_MS)
+}
+
+/// Returns how long after the base its connection is closed, milliseconds.
+pub fn close_ms(timeout_ms: u64) -> u64 {
+    answer_ms(timeout_ms) + timeout_ms / 3
+}
+
+/// Returns how long after the base its session expires at the earliest, milliseconds.
+pub fn expiry_ms(timeout_ms: u64) -> u64 {
+    answer_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
+}
+
+/// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`] makes one.
+#[derive(Debug)]
+pub struct Lease {
+    base_ms: AtomicU64,
+    /// The greatest age that a base had when it was replaced, since the last [`Self::read`].
+    lapse_ms: AtomicU64,
+}
+
+impl Lease {
+    pub(crate) fn new(base_ms: u64) -> Self {
+        Self { base_ms: AtomicU64::new(base_ms), lapse_ms: AtomicU64::new(0) }
+    }
+
+    /// Replaces a base that has become `age_ms` old.
+    pub(crate) fn renew(&self, base_ms: u64, age_ms: u64) {
+        self.lapse_ms.fetch_max(age_ms, Ordering::SeqCst);
+        self.base_ms.store(base_ms, Ordering::SeqCst);
+    }
+
+    /// Returns the base, and the greatest age that an earlier one has reached since the last call.
+    ///
+    /// A reader that was held up may find a fresh base although the lease had run out in between. The leader may have ended
+    /// sessions then, and their transactions may still be on the way, so these connections have to be closed all the same.
+    pub fn read(&self) -> (u64, u64) {
+        (self.base_ms.load(Ordering::SeqCst), self.lapse_ms.swap(0, Ordering::SeqCst))
+    }
+}
+
+/// What a leader knows of the members at which the client of one session may be active.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Whereabouts {
+    /// One bit for each member that has spoken for the session in this term. Members may share a bit, which only delays an expiry.
+    pub(crate) members: u64,
+    /// A member that has reported through this time without naming the session again has not heard its client for 2T/3. That
+    /// client has given up its connection.
+    pub(crate) silent_ms: u64,
+    /// The longest timeout that a connection of the session has had in this term.
+    pub(crate) timeout_ms: u64,
+}
+
+impl Whereabouts {
+    /// Notes a sign of life of the session, through the link with a learner or at the leader itself.
+    #[inline]
+    pub fn heard(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
+        self.members |= through.map_or(0, member_bit);
+        self.silent_ms = self.silent_ms.max(now_ms + timeout_ms - timeout_ms / 3);
+        self.timeout_ms = self.timeout_ms.max(timeout_ms);
+    }
+}
+
+pub(crate) fn member_bit(sid: crate::Sid) -> u64 {
+    1 << sid.0.rem_euclid(64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_deadlines_keep_their_distances_for_every_timeout() {
+        for timeout_ms in (12..50_000).step_by(7) {
+            assert!(expiry_ms(timeout_ms) - close_ms(timeout_ms) >= timeout_ms / 3);
+            assert!(expiry_ms(timeout_ms) - answer_ms(timeout_ms) >= timeout_ms * 2 / 3);
+            assert_eq!(expiry_ms(timeout_ms) == timeout_ms, timeout_ms >= 3600, "{timeout_ms}");
+        }
+    }
+
+    #[test]
+    fn a_lapse_is_read_once_although_the_lease_was_renewed() {
+        let lease = Lease::new(1000);
+        lease.renew(6000, 5000);
+        lease.renew(6100, 100);
+        assert_eq!([lease.read(), lease.read()], [(6100, 5000), (6100, 0)]);
+    }
+}

@@ -1,0 +1,131 @@
+//! What takes time between and within members: the delay and bandwidth of links, and the cost of transactions. Beats pass both
+//! the data that waits on a link and the work that a member is busy with, as they do in the server.
+
+use super::*;
+
+/// A link carries bytes in pieces of this size, so that a long packet arrives bit by bit.
+const SEGMENT_BYTES: usize = 1460;
+
+/// The same for all links and members.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Physics {
+    /// Half a round trip.
+    pub delay_ms: u64,
+    /// 0 for no limit.
+    pub bytes_per_ms: u64,
+    /// For how long a member is busy with a transaction of a kilobyte. Shorter ones cost nothing.
+    pub kilobyte_ms: u64,
+}
+
+impl Physics {
+    /// Draws what holds while faults occur: in one run of four, everything takes a little time.
+    pub fn draw(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x0f15_1c50);
+        match random.one_in(4) {
+            true => Self { delay_ms: random.below(20), bytes_per_ms: 100 + random.below(2000), kilobyte_ms: random.below(20) },
+            false => Self::default(),
+        }
+    }
+}
+
+/// Messages on their way, each with the time of its arrival.
+pub(super) struct InTransit<T> {
+    queue: VecDeque<(u64, T)>,
+    /// When the last one has left its sender.
+    sent_ms: u64,
+}
+
+impl<T> Default for InTransit<T> {
+    fn default() -> Self {
+        Self { queue: VecDeque::new(), sent_ms: 0 }
+    }
+}
+
+impl<T> InTransit<T> {
+    /// Sends a message whose length does not matter.
+    pub fn send(&mut self, now_ms: u64, physics: Physics, message: T) {
+        self.queue.push_back((now_ms + physics.delay_ms, message));
+    }
+
+    /// When the next one arrives.
+    pub fn next_ms(&self) -> Option<u64> {
+        self.queue.front().map(|(at_ms, _)| *at_ms)
+    }
+
+    pub fn has_arrived(&self, now_ms: u64) -> bool {
+        self.next_ms().is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
+    /// Takes the next one that has arrived.
+    pub fn take(&mut self, now_ms: u64) -> Option<T> {
+        self.has_arrived(now_ms).then(|| self.queue.pop_front()).flatten().map(|(_, message)| message)
+    }
+
+    /// Puts back what is left of a message.
+    pub fn put_back(&mut self, message: T) {
+        self.queue.push_front((0, message));
+    }
+
+    /// Drops the oldest ones beyond a number.
+    pub fn limit(&mut self, most: usize) {
+        self.queue.drain(..self.queue.len().saturating_sub(most));
+    }
+
+    pub fn into_last(mut self) -> Option<T> {
+        self.queue.pop_back().map(|(_, message)| message)
+    }
+}
+
+impl InTransit<Vec<u8>> {
+    /// Sends bytes behind those that wait.
+    pub fn send_bytes(&mut self, now_ms: u64, physics: Physics, bytes: Vec<u8>) {
+        if physics.bytes_per_ms == 0 {
+            return self.send(now_ms, physics, bytes);
+        }
+        for segment in bytes.chunks(SEGMENT_BYTES) {
+            self.sent_ms = self.sent_ms.max(now_ms) + segment.len() as u64 / physics.bytes_per_ms;
+            self.send(self.sent_ms, physics, segment.to_vec());
+        }
+    }
+}
+
+impl Cluster {
+    /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but for its beats.
+    pub(super) fn charge(&mut self, host: usize, bytes: usize) {
+        self.keep_busy(host, self.physics.kilobyte_ms * (bytes as u64 >> 10));
+    }
+
+    /// Keeps a member busy for a time, unless its whole process is paused.
+    pub(super) fn keep_busy(&mut self, host: usize, cost_ms: u64) {
+        let (now_ms, host) = (self.now.mono_ms, &mut self.hosts[host]);
+        if cost_ms > 0 && host.paused_until_ms <= now_ms.max(host.busy_until_ms) {
+            host.busy_until_ms = host.busy_until_ms.max(now_ms) + cost_ms;
+            host.paused_until_ms = host.busy_until_ms;
+            host.paused_since_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// Lets a member answer the beats that have come in, and send those that are due, unless its whole process is paused.
+    pub(super) fn beat(&mut self, host: usize) {
+        let (now_ms, local_ms) = (self.now.mono_ms, self.local_now(host).mono_ms);
+        let Host { member: Some(member), paused_until_ms, busy_until_ms, .. } = &self.hosts[host] else { return };
+        if *paused_until_ms > now_ms.max(*busy_until_ms) {
+            return;
+        }
+        let vitals = member.peer().vitals();
+        let mut beats = Vec::new();
+        for ((_, from), queue) in self.beats.range_mut((host, 0)..(host + 1, 0)) {
+            while let Some(beat) = queue.take(now_ms) {
+                beats.extend(vitals.hear(local_ms, sid_of(*from), beat));
+            }
+        }
+        beats.extend(vitals.tick(local_ms));
+        for beat in beats {
+            let to = beat.to().0 as usize - 1;
+            let is_heard = |other: &Host| other.member.is_some() && other.javas_life.is_none();
+            if self.hosts.get(to).is_some_and(is_heard) && !self.is_cut(host, to) && !self.are_beats_lost {
+                self.beats.entry((to, host)).or_default().send(now_ms, self.physics, beat);
+            }
+        }
+    }
+}
