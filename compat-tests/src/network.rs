@@ -1,15 +1,17 @@
 //! A network whose links can be cut. Each member runs in a network namespace behind one router, which drops packets
 //! from one member to another, each direction separately. Clients use a link that is never cut. Needs root.
 //!
-//! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random, since not every kernel has
-//! netem.
+//! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random and rejects them with resets.
+//! `delay.py` makes links long. Neither needs netem, which not every kernel has.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::ensemble::Site;
+use crate::subject::workspace;
 
 /// The namespaces and links; dropping the value removes them.
 pub struct Network {
@@ -19,16 +21,20 @@ pub struct Network {
     members: usize,
     cut: BTreeSet<(usize, usize)>,
     slow: BTreeSet<usize>,
-    loses_packets: bool,
+    /// Whether the router has rules of `iptables`.
+    is_filtering: bool,
+    /// The process that delays packets.
+    delay: Option<Child>,
 }
 
-/// Runs a command to its end.
+/// Runs a command to its end and returns its output.
 ///
 /// # Panics
 /// If it fails.
-fn run(arguments: &[&str]) {
+fn run(arguments: &[&str]) -> String {
     let output = Command::new(arguments[0]).args(&arguments[1..]).output().unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
     assert!(output.status.success(), "{arguments:?}: {} (root is needed)", String::from_utf8_lossy(&output.stderr).trim());
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 fn ip(line: &str) {
@@ -52,7 +58,8 @@ impl Network {
             members,
             cut: BTreeSet::new(),
             slow: BTreeSet::new(),
-            loses_packets: false,
+            is_filtering: false,
+            delay: None,
         };
         let router = network.router();
         ip(&format!("netns add {router}"));
@@ -123,14 +130,62 @@ impl Network {
     /// # Panics
     /// If it drops packets already.
     pub fn lose_packets(&mut self, percent: u32) {
-        assert!(!self.loses_packets, "it drops packets");
+        assert!(!self.is_filtering, "it drops packets");
         let clients = format!("10.{}.0.0/24", self.net);
         let chance = format!("-m statistic --mode random --probability 0.{percent:02}");
         self.filter(&format!("-A FORWARD ! -s {clients} ! -d {clients} {chance} -j DROP"));
-        self.loses_packets = true;
     }
 
-    fn filter(&self, line: &str) {
+    /// Answers every packet on these links with a reset, as a firewall that rejects does. A member learns of it when it next sends.
+    pub fn reset(&mut self, links: &BTreeSet<(usize, usize)>) {
+        for &(from, to) in links {
+            self.filter(&format!("-A FORWARD -s {} -d {} -p tcp -j REJECT --reject-with tcp-reset", self.host(from), self.host(to)));
+        }
+    }
+
+    /// Drops the packets of the connections that are now open to a port of this member, as a firewall does that has forgotten them.
+    /// Other connections and later ones work. Returns the number of stalled connections.
+    pub fn stall_connections(&mut self, index: usize, port: u16) -> usize {
+        let open = run(&["ss", "-N", &self.namespace(index), "-Htn", "state", "established", "sport", "=", &format!(":{port}")]);
+        for line in open.lines() {
+            let (_, peer_port) = line.trim_end().rsplit_once(':').expect("the peer's address ends the line");
+            self.filter(&format!("-A FORWARD -p tcp --sport {port} --dport {peer_port} -j DROP"));
+            self.filter(&format!("-A FORWARD -p tcp --sport {peer_port} --dport {port} -j DROP"));
+        }
+        open.lines().count()
+    }
+
+    /// Gives all links between members this round trip, for the life of the network.
+    ///
+    /// # Panics
+    /// If they have one already, or the kernel has no tun devices.
+    pub fn set_round_trip(&mut self, round_trip_ms: u32) {
+        let router = self.router();
+        ip(&format!("-n {router} tuntap add far mode tun"));
+        ip(&format!("-n {router} link set far txqueuelen 10000 up"));
+        // Delayed packets come in through another device than the one that leads to their source.
+        run(&["ip", "netns", "exec", &router, "sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter"]);
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &router, "python3"]).arg(workspace().join("compat-tests/src/delay.py"));
+        command.args(["far", &(round_trip_ms / 2).to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let output = self.delay.insert(command.spawn().expect("python3 runs")).stdout.take().expect("piped");
+        assert!(BufReader::new(output).lines().next().is_some(), "delay.py cannot open its device");
+        ip(&format!("-n {router} route add default dev far table 100"));
+        for (from, to) in Network::links(self.members) {
+            ip(&format!("-n {router} rule add iif to{} to {} lookup 100", from + 1, self.host(to)));
+        }
+    }
+
+    /// Limits the rate at which each member sends, for the life of the network.
+    pub fn set_bandwidth(&self, megabits_per_second: u32) {
+        for space in (0..self.members).map(|index| self.namespace(index)) {
+            let line = format!("tc -n {space} qdisc add dev eth0 root tbf rate {megabits_per_second}mbit burst 32kb latency 100ms");
+            run(&line.split(' ').collect::<Vec<_>>());
+        }
+    }
+
+    fn filter(&mut self, line: &str) {
+        self.is_filtering = true;
         let router = self.router();
         run(&["ip", "netns", "exec", &router, "iptables"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
     }
@@ -138,8 +193,9 @@ impl Network {
     /// Restores all links, their speed and all packets.
     pub fn heal(&mut self) {
         self.cut_only(&BTreeSet::new());
-        if std::mem::take(&mut self.loses_packets) {
+        if self.is_filtering {
             self.filter("-F FORWARD");
+            self.is_filtering = false;
         }
         for index in std::mem::take(&mut self.slow) {
             run(&["tc", "-n", &self.router(), "qdisc", "del", "dev", &format!("to{}", index + 1), "root"]);
@@ -179,6 +235,10 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        if let Some(mut delay) = self.delay.take() {
+            let _ = delay.kill();
+            let _ = delay.wait();
+        }
         // Deleting the namespaces deletes the devices. Errors are ignored, since a panic here would hide the first
         // failure.
         for name in (0..self.members).map(|index| self.namespace(index)).chain([self.router()]) {
