@@ -1,8 +1,9 @@
 //! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which write, read and watch
 //! while the servers change, and print each reply, error and loss of the connection. Their programs are
 //! `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`, `clients/java/src/Events.java` and `c/events.c`.
+//! `clients/kazoo/locks.py` and `clients/curator/src/Latches.java` hold locks instead, and print who has them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -59,6 +60,27 @@ impl BackgroundClient {
         BackgroundClient::run("curator", command)
     }
 
+    /// Holds a kazoo `Lock` through each of `holders`, for which a client of `contenders` waits.
+    ///
+    /// # Panics
+    /// If `cargo xtask prerequisites` has not been run.
+    pub fn kazoo_locks(timeout_ms: i32, holders: &[SocketAddr], contenders: &[SocketAddr]) -> BackgroundClient {
+        let mut command = Command::new(prepared("venv/bin/python"));
+        command.arg("-B").arg(sources().join("kazoo/locks.py"));
+        command.arg(timeout_ms.to_string()).arg(hosts(contenders)).args(holders.iter().map(ToString::to_string));
+        BackgroundClient::run("kazoo", command)
+    }
+
+    /// As [`BackgroundClient::kazoo_locks`], with Curator's `LeaderLatch`.
+    ///
+    /// # Panics
+    /// If `cargo xtask prerequisites` has not been run.
+    pub fn curator_latches(timeout_ms: i32, holders: &[SocketAddr], contenders: &[SocketAddr]) -> BackgroundClient {
+        let mut command = java("curator", "curator/src/Latches.java");
+        command.arg("Latches").arg(timeout_ms.to_string()).arg(hosts(contenders)).args(holders.iter().map(ToString::to_string));
+        BackgroundClient::run("curator", command)
+    }
+
     /// The official client, of the version whose jars are in this directory: `java-3.8` or `java-3.9`.
     ///
     /// # Panics
@@ -108,12 +130,16 @@ impl BackgroundClient {
         background
     }
 
-    fn wait_until(&mut self, what: &str, holds: impl Fn(&[String]) -> bool) {
+    /// Waits until a condition holds for the lines that the program has printed, and returns them.
+    ///
+    /// # Panics
+    /// If that takes too long or the program ends.
+    pub fn wait_until(&mut self, what: &str, holds: impl Fn(&[String]) -> bool) -> Vec<String> {
         let begun = Instant::now();
         loop {
             let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
             if holds(&lines) {
-                return;
+                return lines;
             }
             let ended = self.child.try_wait().expect("waitable");
             let late = begun.elapsed() > TIMEOUT;
@@ -199,15 +225,21 @@ impl Report {
     }
 }
 
-/// Compiles a program of `clients` with the jars of an installed client. Returns the command without the class's name.
+/// Compiles a program of `clients` with the jars of an installed client, once in each process. Returns the command without
+/// the class's name.
 fn java(jars: &str, source: &str) -> Command {
+    static COMPILED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let directory = prepared(jars);
     let classes = target_directory().join("clients").join(format!("classes-background-{jars}"));
-    fs::create_dir_all(&classes).expect("directory of classes");
-    let mut compile = Command::new("javac");
-    compile.arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(format!("{}/*", directory.display()));
-    let output = compile.arg(sources().join(source)).output().expect("javac runs");
-    assert!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
+    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    if !compiled.contains(&classes.join(source)) {
+        fs::create_dir_all(&classes).expect("directory of classes");
+        let mut compile = Command::new("javac");
+        compile.arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(format!("{}/*", directory.display()));
+        let output = compile.arg(sources().join(source)).output().expect("javac runs");
+        assert!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
+        compiled.insert(classes.join(source));
+    }
     let mut command = Command::new("java");
     command.args(["-Xms32m", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp"]);
     command.arg(format!("{}:{}/*", classes.display(), directory.display()));

@@ -81,6 +81,11 @@ impl Plan {
         }
     }
 
+    /// Uses the times of ZooKeeper's sample configuration, which most ensembles run with.
+    pub fn with_sample_times(self) -> Plan {
+        Plan { tick_ms: 2000, init_limit: 10, sync_limit: 5, ..self }
+    }
+
     pub fn line(mut self, key: &str, value: &str) -> Plan {
         self.options = self.options.line(key, value);
         self
@@ -604,6 +609,18 @@ pub fn run_cases<T>(what: &str, cases: Vec<(String, T)>, least: usize, budget: D
     }
     println!("{what}: {done} of {all} cases, seed {seed}");
     assert!(done > 0, "no {what} has a matching name");
+}
+
+/// As [`run_cases`], but without `OXKEEPER_CASES` it runs exactly the cases named in `usual`.
+///
+/// # Panics
+/// As [`run_cases`], or if one of these names has no case.
+pub fn run_fixed_cases<T>(what: &str, mut cases: Vec<(String, T)>, usual: &[&str], run: impl FnMut(&str, T)) {
+    if std::env::var_os("OXKEEPER_CASES").is_none() {
+        cases.retain(|(name, _)| usual.contains(&name.as_str()));
+        assert_eq!(cases.len(), usual.len(), "each of {usual:?} names one case");
+    }
+    run_cases(what, cases, usual.len(), Duration::ZERO, run);
 }
 
 /// Returns `OXKEEPER_SEED`, or a number derived from the commit's hash.
