@@ -1,19 +1,21 @@
 //! Sessions survive a leader's death: thousands of clients with a watch each are spread over three servers of ours,
 //! and the leader is killed. All clients must resume their session at another server, and each watch must fire. Other
-//! tests check which connections and sessions stay open while nothing can be committed or nothing is sent.
+//! tests check which connections and sessions stay open while nothing can be committed or nothing is sent, and after
+//! a session has moved.
 //!
 //! One thread drives all clients as raw connections, so that the servers get the load. `OXKEEPER_CASES=all` uses
 //! 10,000 clients.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours};
-use oxkeeper_compat_tests::load::{Session, connect};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours, tree_of};
+use oxkeeper_compat_tests::load::{Session, connect, header};
+use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{Reader, Request, op, reply_header, request};
 use oxkeeper_compat_tests::writer::SequentialWriter;
@@ -316,5 +318,51 @@ fn a_silent_connection_is_closed_after_its_timeout() {
         assert!(begun.elapsed() < TIMEOUT, "the member keeps the old connection");
         kept.send(&request::ping().frame(-2));
         kept.receive(TIMEOUT).expect("the session is open");
+    }
+}
+
+/// A write on the connection that a session has left closes that connection without a reply, and changes nothing.
+///
+/// Both connections count their xids, so the new one may have used the same. ZooKeeper then sometimes answers the old connection
+/// with the result of the new one's request, so these moves are only counted there.
+#[test]
+fn a_write_closes_the_connection_that_its_session_has_left() {
+    let writes = [
+        ("multi", request::multi(op::MULTI, &[request::create("/forbidden", "")])),
+        ("create", request::create("/forbidden", "")),
+        ("setData", request::set_data("/kept", Some(b"forbidden"), -1)),
+        ("delete", request::delete("/kept", -1)),
+    ];
+    // Whether the wrong result arrives depends on a race, so each move is repeated.
+    let moves = Network::links(3).repeat(4);
+    for subject in [Subject::Java39, ours()] {
+        let mut ensemble = Ensemble::new("moved", &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"));
+        ensemble.start_led_by(2);
+        let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
+        let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
+            let (mut connection, session) = connect(ensemble.address(index), session, TIMEOUT_MS).expect("a session");
+            connection.send(&write.frame(xid));
+            assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0, "{subject}: a write through server {}", index + 1);
+            (connection, session)
+        };
+        open(0, None, &request::create("/kept", ""), 1);
+        let kept = tree_of(ensemble.address(2)).remove("/kept");
+        let mut answered = BTreeMap::new();
+        for ((name, write), is_same_xid) in writes.iter().flat_map(|write| [(write, false), (write, true)]) {
+            for &(from, to) in &moves {
+                let (mut old, session) = open(from, None, &allowed, 1);
+                let _new = open(to, Some(&session), &allowed, if is_same_xid { 2 } else { 100 });
+                old.send(&write.frame(2));
+                match old.receive(TIMEOUT) {
+                    Ok(reply) => *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1,
+                    Err(error) => assert_eq!(error, ReceiveError::Closed, "{subject}: {name} at server {}", from + 1),
+                }
+            }
+        }
+        println!("  {subject}: replies in {} moves, by request, equality of xids and error: {answered:?}", moves.len());
+        answered.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
+        assert!(answered.is_empty(), "{subject} answers on the old connection: {answered:?}");
+        let mut tree = tree_of(ensemble.address(2));
+        assert!(!tree.contains_key("/forbidden") && tree.remove("/kept") == kept, "{subject}: a write on the old connection took effect");
     }
 }
