@@ -58,8 +58,21 @@ const BACKGROUND_STEPS: &[(&str, &[&str])] = &[
 ];
 
 /// Tests that depend on the machine's speed or start whole ensembles: their cases run one at a time.
-const SEQUENTIAL: &[&str] =
-    &["chaos", "links", "local_sessions", "members", "mixed", "read_only", "reconfig", "secure_quorum", "sessions", "storm", "swap"];
+const SEQUENTIAL: &[&str] = &[
+    "chaos",
+    "healthy_leader",
+    "links",
+    "local_sessions",
+    "locks",
+    "members",
+    "mixed",
+    "read_only",
+    "reconfig",
+    "secure_quorum",
+    "sessions",
+    "storm",
+    "swap",
+];
 
 /// Tests that mostly wait for servers or disks: they run in the background, after `BACKGROUND_STEPS`.
 const PATIENT: &[&str] = &["secure_quorum", "directories", "packages", "secure_tools"];
@@ -137,6 +150,10 @@ const LONG_STEPS: &[(&str, &[&str])] = &[
             "sessions",
             "--test",
             "reconfig",
+            "--test",
+            "locks",
+            "--test",
+            "healthy_leader",
             "--",
             "--include-ignored",
             "--test-threads=1",
