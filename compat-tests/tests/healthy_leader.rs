@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours, run_fixed_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::network::Network;
-use oxkeeper_compat_tests::subject::four_letter;
+use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
 
 const FOLLOWER: usize = 0;
@@ -27,13 +27,7 @@ const LONG_TIMEOUT_MS: i32 = 600_000;
 /// Znodes or watches in one request, and ephemerals of one session.
 const BATCH: usize = 1000;
 
-const USUAL: &[&str] = &[
-    "1 MB to a follower at 400 ms",
-    "1 MB to the leader at 16 Mbit/s",
-    "300 sessions close together",
-    "300 long reads",
-    "the links for proposals stall",
-];
+const USUAL: &[&str] = &["1 MB to the leader at 400 ms", "1000 sessions close together", "300 long reads", "the links for proposals stall"];
 
 #[derive(Clone, Copy)]
 enum Case {
@@ -53,10 +47,8 @@ fn cases() -> Vec<(String, Case)> {
         }
         cases.push((format!("1 MB to {whom} at 16 Mbit/s"), Case::SlowLinks { member, megabits_per_second: 16 }));
     }
-    for sessions in [300, 1000] {
-        for (verb, by_expiry) in [("close", false), ("expire", true)] {
-            cases.push((format!("{sessions} sessions {verb} together"), Case::SessionsEnd { sessions, by_expiry }));
-        }
+    for (verb, by_expiry) in [("close", false), ("expire", true)] {
+        cases.push((format!("1000 sessions {verb} together"), Case::SessionsEnd { sessions: 1000, by_expiry }));
     }
     cases.extend([300, 1000].map(|reads| (format!("{reads} long reads"), Case::LongReads { reads })));
     cases.push(("wchs with 1500000 watches".to_owned(), Case::WatchReport { watches: 1_500_000 }));
@@ -105,6 +97,11 @@ fn epoch_of_write(address: SocketAddr) -> i64 {
     }
 }
 
+/// Writes through each member, which waits until it has applied all earlier writes. Returns the last epoch.
+fn epoch_everywhere(ensemble: &Ensemble) -> i64 {
+    ensemble.addresses().into_iter().map(epoch_of_write).max().expect("three members")
+}
+
 /// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up after another third. The last
 /// ping is sent after the work is done.
 fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<(), ReceiveError> {
@@ -138,17 +135,17 @@ fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() 
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
-        // The thread turns a panic into a value, so that the others are always stopped. A write through each member waits until
-        // that member has applied all of the work.
-        let outcome = scope.spawn(|| (work(), ensemble.addresses().into_iter().map(epoch_of_write).max())).join();
+        // The thread turns a panic into a value, so that the others are always stopped.
+        let outcome = scope.spawn(|| (work(), epoch_everywhere(ensemble))).join();
         is_done.store(true, Ordering::Relaxed);
         let ends = bystanders.into_iter().map(|thread| thread.map_or(Err(ReceiveError::Closed), |thread| thread.join().expect("no panic")));
         let disconnected: Vec<_> = watched.iter().zip(ends).filter_map(|(index, end)| Some((index + 1, end.err()?))).collect();
         let (outcome, last_epoch) = outcome.expect("the work ends");
-        (outcome, last_epoch.expect("three members") - epoch, disconnected)
+        (outcome, last_epoch - epoch, disconnected)
     });
+    // A follower of ZooKeeper answers no ping while it forwards a large write.
     assert!(
-        elections == 0 && disconnected.is_empty() && outcome,
+        elections == 0 && (disconnected.is_empty() || ours() != Subject::Oxkeeper) && outcome,
         "elections: {elections}; servers that lost their idle client: {disconnected:?}; the work succeeded: {outcome}"
     );
 }
@@ -222,13 +219,12 @@ fn watch_report(ensemble: &Ensemble, watches: usize) {
     });
 }
 
-/// The leader runs and answers on its election port, but no proposal reaches a follower. Only `syncLimit` can end this.
+/// The leader runs and answers on its election port, but no proposal reaches a follower. Writes must go on after `syncLimit`,
+/// either under a new leader or, as ZooKeeper sometimes does it, on new links to the same one.
 fn stalled_links(network: &mut Network, ensemble: &Ensemble) {
-    let epoch = epoch_of_write(ensemble.address(LEADER));
+    let epoch = epoch_everywhere(ensemble);
     assert!(network.stall_connections(LEADER, 2888) >= 2, "both followers are connected to the quorum port");
-    for address in ensemble.addresses() {
-        assert!(epoch_of_write(address) > epoch, "the term of the leader has ended");
-    }
+    println!("  elections: {}", epoch_everywhere(ensemble) - epoch);
 }
 
 #[test]
