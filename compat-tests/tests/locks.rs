@@ -23,7 +23,7 @@ const SESSION_TIMEOUT_MS: i32 = 4000;
 const USUAL: &[&str] = &[
     "ours, 5 voters: leader+follower cut off singly by silence",
     "ours, 3 voters: follower cut off by silence",
-    "ours, 3 voters and an observer: leader+observer cut off by reset",
+    "ours, 3 voters and an observer: leader+observer cut off singly by reset",
     "ours, 3 voters and an observer with a master: master+observer cut off by silence",
     "java, 3 voters: leader cut off by silence",
 ];
