@@ -35,6 +35,7 @@ enum Servers {
     Java,
     OursWithJavaFollower,
     OursWithJavaLeader,
+    OursWithJavaObserver,
     OursWithoutLeases,
 }
 
@@ -167,17 +168,20 @@ impl Cut {
 
 fn cases() -> Vec<(String, (Servers, Layout, Cut))> {
     let few = ["3 voters: leader cut off", "3 voters: follower cut off", "5 voters: leader+follower cut off singly"];
+    let with_observer = ["3 voters and an observer: leader+observer cut off singly"];
     let mut cases = Vec::new();
     for (label, servers) in [
         ("ours", Servers::Ours),
         ("java", Servers::Java),
         ("one Java follower", Servers::OursWithJavaFollower),
         ("one Java leader", Servers::OursWithJavaLeader),
+        ("one Java observer", Servers::OursWithJavaObserver),
         ("leaderSilenceMs=0", Servers::OursWithoutLeases),
     ] {
         for (members, layout) in Layout::all() {
             for (fault, cut) in Cut::all(&layout) {
                 let name = format!("{members}: {fault}");
+                let few = if servers == Servers::OursWithJavaObserver { &with_observer[..] } else { &few };
                 let is_among_few = name.split_once(" by ").is_some_and(|(what, way)| few.contains(&what) && !way.contains("bound"));
                 if matches!(servers, Servers::Ours | Servers::Java) || is_among_few {
                     cases.push((format!("{label}, {name}"), (servers, layout.clone(), cut)));
@@ -196,6 +200,7 @@ fn plan(servers: Servers, layout: &Layout) -> Plan {
         // Cuts take the first followers, so the last one stays with the quorum.
         Servers::OursWithJavaFollower => subjects[leader - 1] = Subject::Java39,
         Servers::OursWithJavaLeader => subjects[leader] = Subject::Java39,
+        Servers::OursWithJavaObserver => subjects[leader + 1] = Subject::Java39,
         Servers::Ours | Servers::OursWithoutLeases => {}
     }
     let mut plan = Plan::new(&subjects[..=leader], &subjects[leader + 1..]).with_sample_times().line("forceSync", "no");
