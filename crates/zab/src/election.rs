@@ -510,11 +510,9 @@ impl Election {
         while let Some((from, notification)) = self.next_waiting() {
             if matches!(self.phase, Phase::Finalizing { .. }) {
                 if !self.is_better(&vote_of(&notification, 0)) && !self.is_later(&notification) {
+                    // Java begins the wait anew here. A voter that has missed a vote repeats its own as often as the wait is
+                    // long while its clients wait, and would keep the others from ever deciding.
                     self.confirm(from, &notification);
-                    if matches!(self.phase, Phase::Settled { .. }) {
-                        return;
-                    }
-                    self.phase = Phase::Finalizing { until_ms: now_ms.saturating_add(self.options.finalize_wait_ms) };
                     continue;
                 }
                 self.phase = Phase::Voting;

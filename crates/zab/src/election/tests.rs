@@ -55,10 +55,10 @@ fn a_better_vote_is_adopted_and_stands_after_a_wait() {
     assert_eq!(election.next_timer_ms(), Some(1210));
     election.tick(1209);
     assert_eq!(sent(&mut election), []);
-    // A vote that is no better restarts the wait and is not counted.
+    // A vote that is no better is not counted. Nor does it restart the wait, since its sender may repeat it for ever.
     election.notification(1209, Sid(2), notification(Looking, 2, SOUND.zxid, 1, 1));
-    assert_eq!(election.next_timer_ms(), Some(1409));
-    election.tick(1409);
+    assert_eq!(election.next_timer_ms(), Some(1210));
+    election.tick(1210);
     assert_eq!(elected(&mut election), Some((Following, 3)));
     assert_eq!(election.next_timer_ms(), None);
     assert_eq!((election.state(), election.round()), (Following, 1));
