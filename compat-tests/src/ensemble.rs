@@ -311,9 +311,15 @@ impl Ensemble {
         self.terminate(index)
     }
 
-    /// Pauses a member with SIGSTOP.
+    /// Pauses a member with SIGSTOP, and waits until that has taken effect.
     pub fn pause(&self, index: usize) {
         self.signal(index, "-STOP");
+        let status = format!("/proc/{}/status", self.members[index].server.process_id());
+        let begun = Instant::now();
+        while !std::fs::read_to_string(&status).expect("the state of the process").contains("\nState:\tT") {
+            assert!(begun.elapsed() < TIMEOUT, "server {} does not stop", index + 1);
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Resumes a paused member with SIGCONT.

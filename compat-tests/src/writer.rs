@@ -139,26 +139,19 @@ pub struct Deposed {
 
 /// Has the last one of three voters lead, log writes that nobody else gets, and die. The second one leads afterwards.
 ///
-/// Choose long ticks, since a leader notices the loss of its followers at the next one.
+/// Choose long ticks, so that a leader on ZooKeeper outlasts the silence of its followers.
 pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     ensemble.start_led_by(2);
     let mut writer = SequentialWriter::open(ensemble, 2, "before");
     writer.write(20);
     // Part of its log precedes the point of truncation.
     ensemble.assert_same_everywhere();
-    let lost = loop {
-        ensemble.kill(0);
-        ensemble.kill(1);
-        let lost = writer.send(5);
-        if ensemble.logs_within(2, lost[4].as_bytes(), Duration::from_secs(5)) {
-            break lost;
-        }
-        // The tick came too early: tries again.
-        ensemble.start_all();
-        assert_eq!(ensemble.wait_for_leader(), 2);
-        writer = writer.again(ensemble, 2);
-    };
-    ensemble.kill(2);
+    // A leader of ours resigns as soon as its links are closed, so the followers are only paused until it has logged the writes.
+    ensemble.pause(0);
+    ensemble.pause(1);
+    let lost = writer.send(5);
+    assert!(ensemble.logs_within(2, lost[4].as_bytes(), Duration::from_secs(5)), "the leader logs nothing: {}", ensemble.modes());
+    [2, 0, 1].into_iter().for_each(|index| ensemble.kill(index));
     let marker = lost[4].as_bytes();
     assert!(!ensemble.has_logged(0, marker) && !ensemble.has_logged(1, marker), "no other member may have logged it");
     ensemble.spawn(0);
