@@ -787,6 +787,7 @@ impl Cluster {
                 Event::Resumed(session, timeout_ms) => {
                     let awake_ms = self.awake_ms(host);
                     self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
+                    self.hosts[host].lifetimes.resumed(session.0, timeout_ms as u64);
                     self.told.resumed(session.0, timeout_ms as u64);
                 }
                 _ => {}

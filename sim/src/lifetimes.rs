@@ -46,6 +46,13 @@ impl Lifetimes {
         self.heard.0.insert(session, Sign { at_ms, timeout_ms });
     }
 
+    /// Notes that a client has asked for its session again. A shorter timeout counts even if the client does not wait for the answer.
+    pub fn resumed(&mut self, session: i64, timeout_ms: u64) {
+        if let Some(sign) = self.heard.0.get_mut(&session) {
+            sign.timeout_ms = sign.timeout_ms.min(timeout_ms);
+        }
+    }
+
     /// Takes what a learner reports to its leader about these sessions.
     pub fn report(&self, is_known: impl Fn(i64) -> bool) -> Signs {
         Signs(self.heard.0.iter().filter(|(session, _)| is_known(**session)).map(|(session, sign)| (*session, *sign)).collect())
