@@ -562,12 +562,13 @@ impl Member {
         Ok(())
     }
 
-    /// Writes a whole snapshot for a learner that the files cannot serve.
+    /// Writes a whole snapshot for a learner that the files cannot serve. As in the server, a leader does so before it is
+    /// established, too, since this learner may be the one that completes its quorum.
     ///
     /// # Errors
-    /// When a snapshot is in progress, the tree may hold uncommitted transactions, or the disk fails.
+    /// When a snapshot is in progress, the member neither serves nor leads, or the disk fails.
     pub fn snapshot_now(&mut self) -> std::io::Result<()> {
-        if !self.is_serving || self.snapshot.is_some() {
+        if !(self.is_serving || self.core.peer().role() == Role::Leading) || self.snapshot.is_some() {
             return Err(std::io::ErrorKind::ResourceBusy.into());
         }
         self.snapshots += 1;
