@@ -33,12 +33,6 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
-/// The first seed: `OXKEEPER_BLOCK` is the number of another block, and `OXKEEPER_MORE_BLOCKS` goes on from there.
-fn first_seed() -> u64 {
-    let block = number("OXKEEPER_BLOCK").unwrap_or(0) + number("OXKEEPER_MORE_BLOCKS").unwrap_or(0);
-    block * SEEDS + 1
-}
-
 fn seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport {
     let (next, sum) = (AtomicU64::new(from), Mutex::new(ClusterReport::default()));
     std::thread::scope(|scope| {
@@ -71,10 +65,9 @@ fn without_faults_everything_is_answered() {
 #[test]
 fn whatever_goes_wrong() {
     let count = number("OXKEEPER_SEEDS").unwrap_or(SEEDS);
-    let first = number("OXKEEPER_SEED").unwrap_or_else(first_seed);
+    let first = number("OXKEEPER_SEED").unwrap_or(1);
     let sum = seeds(first, count, None);
-    // Further blocks only look for lines that the first one has not reached.
-    if count < SEEDS || number("OXKEEPER_MORE_BLOCKS").is_some() {
+    if count < SEEDS {
         return;
     }
     for (moment, floor) in FLOORS {

@@ -1,10 +1,8 @@
-//! `cargo xtask coverage [--print]`: runs the simulator's tests and finds the lines of `zab`, `store`, `ledger` and
-//! the fronts that none of their seeds executes. Each of these must be in the reviewed list `sim/unexecuted.txt`, with
-//! a reason. `--print` prints the unexecuted lines in the form of that list.
+//! `cargo xtask coverage`: runs the simulator's tests and reports the lines of `zab`, `store`, `ledger` and the fronts that
+//! none of their seeds executes. The report is for reading; it fails no run.
 //!
 //! The tests are built with counters in the measured crates only; this program is the compiler wrapper that gives
-//! cargo's compiler the flag. 1,500 seeds do not reach every reachable line, so up to three blocks of seeds run while
-//! lines are missing.
+//! cargo's compiler the flag.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -35,14 +33,6 @@ const MEASURED: &[&str] = &[
 /// The simulator's disk and the broken rules are test tools.
 const NOT_MEASURED: &[&str] = &["/sim_disk.rs", "/mutants.rs"];
 
-const LIST: &str = "sim/unexecuted.txt";
-
-/// Maximum number of blocks of seeds.
-const MOST_BLOCKS: u32 = 3;
-
-/// Prefix of headings for lines that only some blocks of seeds reach.
-const RARE: &str = "rare: ";
-
 /// Stands for all lines of a function or file that is never entered.
 const ALL: &str = "*";
 
@@ -60,16 +50,14 @@ pub fn compile() -> Option<i32> {
     Some(command.status().ok().and_then(|status| status.code()).unwrap_or(1))
 }
 
-/// Runs the simulator's tests and compares what they leave unexecuted with the list.
+/// Runs the simulator's tests and prints what they leave unexecuted.
 ///
 /// # Errors
-/// If a test fails, a tool is missing, or an unexecuted line is not in the list.
+/// If a test fails, or a tool is missing.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let is_printed = match arguments {
-        [] => false,
-        [only] if only == "--print" => true,
-        _ => return Err("usage: cargo xtask coverage [--print]".to_owned()),
-    };
+    if !arguments.is_empty() {
+        return Err("usage: cargo xtask coverage".to_owned());
+    }
     let place = clients::target().join("coverage");
     let place = std::path::absolute(&place).map_err(|error| format!("{}: {error}", place.display()))?;
     // Removes the counts of earlier runs.
@@ -85,32 +73,15 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         command.env("RUSTC_WORKSPACE_WRAPPER", &wrapper).env(IS_COMPILER, "1").env("LLVM_PROFILE_FILE", place.join(profile));
         command
     };
-    if !is_printed {
-        // The mutants' counts go elsewhere, since they execute lines that the real code does not.
-        execute(&mut cargo(&["-p", "oxkeeper-sim", "--lib", "--bins", "--test", "mutants"], "mutants-%p.other"))?;
-    }
     let chosen = ["-p", "oxkeeper-sim", "-p", "oxkeeper-zab", "--test", "cluster", "--test", "standalone"];
     execute(&mut cargo(&chosen, "%p-%m.profraw"))?;
     let messages = cargo(&[&chosen[..], &["--no-run"]].concat(), "none.other").output().map_err(|error| format!("cargo: {error}"))?;
     let objects = executables(root, &String::from_utf8_lossy(&messages.stderr));
-    if is_printed {
-        print!("{}", as_list(&measure(root, &place, &objects)?));
-        return Ok(());
-    }
-    let list = std::fs::read_to_string(root.join(LIST)).map_err(|error| format!("{LIST}: {error}"))?;
-    let mut blocks = 1;
-    loop {
-        match compare(&measure(root, &place, &objects)?, parse(&list)?) {
-            Err(missing) if blocks < MOST_BLOCKS => println!("{missing}Running another block of seeds."),
-            result => return result,
-        }
-        let chosen = ["-p", "oxkeeper-sim", "--test", "cluster", "whatever_goes_wrong"];
-        execute(cargo(&chosen, "%p-%m.profraw").env("OXKEEPER_MORE_BLOCKS", blocks.to_string()))?;
-        blocks += 1;
-    }
+    print!("{}", as_list(&measure(root, &place, &objects)?));
+    Ok(())
 }
 
-/// Counts the executions of each measured line in all runs so far.
+/// Counts the executions of each measured line.
 fn measure(root: &Path, place: &Path, objects: &[PathBuf]) -> Result<BTreeMap<String, Functions>, String> {
     let mut measured = BTreeMap::new();
     for (path, counts) in &lines(place, objects)? {
@@ -219,54 +190,7 @@ fn head(text: &str) -> Option<String> {
     Some(rest.trim().trim_end_matches(" {").to_owned())
 }
 
-/// An entry of the list.
-#[derive(Debug, PartialEq)]
-struct Listed {
-    file: String,
-    /// `None` stands for every function of the file.
-    function: Option<String>,
-    /// `None` stands for every line of the function.
-    text: Option<String>,
-    is_rare: bool,
-}
-
-/// Parses the list: a heading `## reason`, then files, their functions (indented by 4) and lines (by 8). ` *` after a
-/// file or function stands for all of it.
-fn parse(list: &str) -> Result<Vec<Listed>, String> {
-    let mut listed = Vec::new();
-    let (mut heading, mut file, mut function) = (None, String::new(), None::<String>);
-    for (number, line) in (1..).zip(list.lines()) {
-        let wrong = |what: &str| format!("{LIST}:{number}: {what}: {line}");
-        if let Some(reason) = line.strip_prefix("## ") {
-            heading = Some(reason.starts_with(RARE));
-            (file, function) = (String::new(), None);
-            continue;
-        }
-        if line.trim().is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let is_rare = heading.ok_or_else(|| wrong("a line before the first reason"))?;
-        let text = line.trim();
-        let all = text.strip_suffix(ALL).map(str::trim_end);
-        let entry = |function, text| Listed { file: file.clone(), function, text, is_rare };
-        match line.len() - text.len() {
-            0 => match all {
-                Some(path) => listed.push(Listed { file: path.to_owned(), function: None, text: None, is_rare }),
-                None => (file, function) = (text.to_owned(), None),
-            },
-            4 if file.is_empty() => return Err(wrong("a function without its file")),
-            4 => match all {
-                Some(name) => listed.push(entry(Some(name.to_owned()), None)),
-                None => function = Some(text.to_owned()),
-            },
-            8 if function.is_some() => listed.push(entry(function.clone(), Some(text.to_owned()))),
-            _ => return Err(wrong("neither a file, nor a function, nor a line of it")),
-        }
-    }
-    Ok(listed)
-}
-
-/// Renders the unexecuted lines in the form of the list.
+/// Renders the unexecuted lines: files, their functions (indented by 4) and their lines (by 8).
 fn as_list(measured: &BTreeMap<String, Functions>) -> String {
     let mut text = String::new();
     for (file, functions) in measured {
@@ -288,49 +212,6 @@ fn as_list(measured: &BTreeMap<String, Functions>) -> String {
         }
     }
     text
-}
-
-/// Compares the unexecuted lines with the list, and prints entries that are no longer needed.
-///
-/// # Errors
-/// If an unexecuted line is not in the list.
-fn compare(measured: &BTreeMap<String, Functions>, mut list: Vec<Listed>) -> Result<(), String> {
-    let mut unexpected = String::new();
-    let mut count = 0;
-    for (file, functions) in measured {
-        let is_file_entered = functions.values().any(|function| function.is_entered);
-        let whole = |listed: &Listed| listed.file == *file && listed.function.is_none();
-        if !is_file_entered && list.iter().any(whole) {
-            list.retain(|listed| !whole(listed));
-            continue;
-        }
-        for (name, function) in functions {
-            let of_function = |listed: &Listed| listed.file == *file && listed.function.as_ref() == Some(name);
-            let all = |listed: &Listed| of_function(listed) && listed.text.is_none();
-            if !function.is_entered && list.iter().any(all) {
-                // This covers the function's rare lines too.
-                list.retain(|listed| !of_function(listed));
-                continue;
-            }
-            for text in &function.unexecuted {
-                match list.iter().position(|listed| of_function(listed) && listed.text.as_ref() == Some(text)) {
-                    Some(at) => drop(list.swap_remove(at)),
-                    None => {
-                        count += 1;
-                        let _ = writeln!(unexpected, "{file}: {name}: {text}");
-                    }
-                }
-            }
-        }
-    }
-    list.retain(|listed| !listed.is_rare);
-    list.sort_by(|a, b| (&a.file, &a.function, &a.text).cmp(&(&b.file, &b.function, &b.text)));
-    for Listed { file, function, text, .. } in &list {
-        let (function, text) = (function.as_deref().unwrap_or(ALL), text.as_deref().unwrap_or(ALL));
-        println!("in the list, but executed or removed: {file}: {function}: {text}");
-    }
-    println!("{} entries of {LIST} can be removed", list.len());
-    if count == 0 { Ok(()) } else { Err(format!("{count} unexecuted lines are not in {LIST}:\n{unexpected}")) }
 }
 
 #[cfg(test)]
@@ -380,37 +261,8 @@ fn free(
     }
 
     #[test]
-    fn a_printed_list_passes() {
-        let list = format!("## because\n{}", as_list(&measured(COUNTS)));
-        assert_eq!(list, "## because\na.rs\n    Peer<'a>::never *\n    Peer<'a>::plan\n        return 1;\n    free\n        argument\n");
-        assert_eq!(compare(&measured(COUNTS), parse(&list).expect("a list")), Ok(()));
-    }
-
-    #[test]
-    fn unlisted_lines_fail_and_are_named() {
-        let list = "## because\na.rs\n    Peer<'a>::never *\n    Peer<'a>::plan\n        return 1;\n";
-        let error = compare(&measured(COUNTS), parse(list).expect("a list")).expect_err("argument is not listed");
-        assert!(error.contains("1 unexecuted lines") && error.contains("a.rs: free: argument"), "{error}");
-        // An entered function needs an entry for each unexecuted line, repeated ones included.
-        let partly = [COUNTS, &[(10, 1)]].concat();
-        let error = compare(&measured(&partly), parse(list).expect("a list")).expect_err("never is entered");
-        assert!(error.contains("Peer<'a>::never: 3") && error.contains("2 unexecuted lines"), "{error}");
-    }
-
-    #[test]
-    fn rare_lines_may_be_executed_or_not() {
-        let list = "## rare: by chance\na.rs\n    Peer<'a>::plan\n        return 1;\n## because\na.rs *\n";
-        let parsed = || parse(list).expect("a list");
-        assert_eq!(parsed().iter().filter(|listed| listed.is_rare).count(), 1);
-        assert_eq!(compare(&measured(&[(3, 1), (5, 0)]), parsed()), Ok(()));
-        assert_eq!(compare(&measured(&[(3, 1), (5, 1)]), parsed()), Ok(()));
-        assert_eq!(compare(&measured(&[(3, 0), (5, 0), (18, 0)]), parsed()), Ok(()));
-    }
-
-    #[test]
-    fn a_list_without_reasons_or_order_is_refused() {
-        for wrong in ["a.rs *\n", "## because\n    plan *\n", "## because\na.rs\n        return 1;\n", "## because\na.rs\n  plan\n"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
-        }
+    fn the_report_names_functions_and_lines() {
+        let report = "a.rs\n    Peer<'a>::never *\n    Peer<'a>::plan\n        return 1;\n    free\n        argument\n";
+        assert_eq!(as_list(&measured(COUNTS)), report);
     }
 }

@@ -41,7 +41,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ("real", "hbase | hbase-kerberos | kafka | spark | flink | clickhouse: runs a real system on our servers", |_, arguments| {
         clients::real(arguments)
     }),
-    ("coverage", "[--print]: runs the simulator's tests and lists the lines that they do not execute", coverage::run),
+    ("coverage", "runs the simulator's tests and lists the lines that they do not execute", coverage::run),
     ("fuzz", "[--seconds N] [--seed N] [target...]: fuzzes the decoders", fuzz::run),
     ("install-capi", "--prefix DIR [--debug]: installs the C libraries with headers, pkg-config files and programs", capi::install),
     ("jute", "generates code from zookeeper.jute", |root, _| jute::run(root)),

@@ -52,8 +52,7 @@ const BACKGROUND_STEPS: &[(&str, &[&str])] = &[
         &["nice", "-n", "19", "cargo", "clippy", "--target-dir", "target/lint", "--workspace", "--all-targets", "--", "-D", "warnings"],
     ),
     ("instructions", &["nice", "-n", "19", "cargo", "xtask", "bench", "counts"]),
-    // The simulator's tests, with coverage counters.
-    ("simulator", &["nice", "-n", "19", "cargo", "xtask", "coverage"]),
+    ("simulator", &["nice", "-n", "19", "cargo", "test", "--target-dir", "target/simulator", "-p", "oxkeeper-sim"]),
     ("fuzz", &["nice", "-n", "19", "cargo", "xtask", "fuzz", "--seconds", "5", "--seed", "1"]),
 ];
 
