@@ -1,8 +1,8 @@
 //! Times in the time zone of the user: printed as Java prints them, and read as users write them.
 
+use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{Civil, JavaDate, Zone};
-use oxkeeper_tools::Calendar;
 
 /// The zone of the user.
 pub struct Local(Zone);

@@ -5,13 +5,13 @@
 use crate::calendar::{Local, parse_time_ms};
 use crate::{ended, java, load, manual, preflight, security, words};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use oxkeeper_datadir::txnlog::{self, Recovery};
+use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_java_text::properties;
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::config::table;
 use oxkeeper_server::version;
 use oxkeeper_store::Directories;
-use oxkeeper_tools::txnlog::{self, Recovery};
-use oxkeeper_tools::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -131,7 +131,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
                 Err(error) => {
                     let _ = error.print();
                     // The exit code for a wrong option is the same in Java and in clap.
-                    ExitCode::from(if error.use_stderr() { oxkeeper_tools::EXIT_INVALID_INVOCATION } else { 0 })
+                    ExitCode::from(if error.use_stderr() { oxkeeper_datadir::EXIT_INVALID_INVOCATION } else { 0 })
                 }
             }
         }
@@ -423,7 +423,7 @@ fn bench(arguments: &[String]) -> ExitCode {
         }
         Err(error) => {
             let _ = error.print();
-            ExitCode::from(if error.use_stderr() { oxkeeper_tools::EXIT_INVALID_INVOCATION } else { 0 })
+            ExitCode::from(if error.use_stderr() { oxkeeper_datadir::EXIT_INVALID_INVOCATION } else { 0 })
         }
     }
 }
@@ -464,7 +464,8 @@ fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
             })
         } else if matches.get_flag("chop") {
             let zxid = zxid(text(matches, "zxid").expect("required by --chop"))?;
-            txnlog::chop(path, zxid, &mut out, &mut io::stderr()).map(|done| if done { 0 } else { oxkeeper_tools::EXIT_INVALID_INVOCATION })
+            txnlog::chop(path, zxid, &mut out, &mut io::stderr())
+                .map(|done| if done { 0 } else { oxkeeper_datadir::EXIT_INVALID_INVOCATION })
         } else if matches.get_flag("recover") {
             let recovery = Recovery { yes: matches.get_flag("yes"), verbose: matches.get_flag("verbose") };
             txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out).map(|()| 0)

@@ -4,11 +4,11 @@
 use crate::calendar::Local;
 use crate::{ended, words};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
+use oxkeeper_datadir::commons_cli::{self, CliOption};
+use oxkeeper_datadir::txnlog::{self, Recovery};
+use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot, summary};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::version;
-use oxkeeper_tools::commons_cli::{self, CliOption};
-use oxkeeper_tools::txnlog::{self, Recovery};
-use oxkeeper_tools::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot, summary};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::process::ExitCode;

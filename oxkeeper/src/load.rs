@@ -3,9 +3,9 @@
 //! All znodes are ephemeral ones below a container, so that the servers remove them even if this process is killed.
 
 use oxkeeper_bench::histogram::Histogram;
+use oxkeeper_datadir::Failure;
 use oxkeeper_driver::client::{AclRef, CreateMode, Operation};
 use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, ZooKeeper};
-use oxkeeper_tools::Failure;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

@@ -26,7 +26,7 @@ mod preflight;
 mod security;
 mod words;
 
-use oxkeeper_tools::Failure;
+use oxkeeper_datadir::Failure;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

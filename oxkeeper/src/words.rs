@@ -2,8 +2,8 @@
 
 use crate::security;
 use oxkeeper_cli::health::{self, Finding, Health};
+use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_tools::Failure;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;

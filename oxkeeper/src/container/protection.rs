@@ -4,7 +4,7 @@
 
 use super::Variable;
 use super::variables::is_yes;
-use oxkeeper_tools::Failure;
+use oxkeeper_datadir::Failure;
 
 /// Where passwords for SASL are, beside zoo.cfg.
 pub const JAAS_FILE: &str = "zoo_jaas.conf";

@@ -512,7 +512,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_black_box_is_a_step_and_clients_come_last() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev");
         let names: Vec<String> = black_box(root).expect("readable").into_iter().map(|step| step.name).collect();
         for wanted in ["scripts", "random", "directories", "hazards"] {
             assert!(names.contains(&format!("black box: {wanted}")), "{names:?}");

@@ -229,7 +229,7 @@ fn cargo(root: &Path) -> Command {
 /// Number of alternating measurements of each library. The median is reported.
 const BENCH_ROUNDS: usize = 5;
 
-/// Runs `bench capi [seconds]`: measures Debian's library and ours with `bench/capi/bench.c` against the same server.
+/// Runs `bench capi [seconds]`: measures Debian's library and ours with `dev/bench/capi/bench.c` against the same server.
 ///
 /// # Errors
 /// If a build or a run fails.
@@ -244,7 +244,7 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     let program = directory.join("bench");
     let mut compile = Command::new("cc");
     compile.args(["-O2", "-DTHREADED", "-I"]).arg(clients::target().join(DEBIAN).join("libzookeeper-mt-dev/usr/include/zookeeper"));
-    execute(compile.arg(root.join("bench/capi/bench.c")).arg("-o").arg(&program).arg(&original).arg("-lpthread"))?;
+    execute(compile.arg(root.join("dev/bench/capi/bench.c")).arg("-o").arg(&program).arg(&original).arg("-lpthread"))?;
 
     let server = BenchServer::start(&directory)?;
     let mut figures: [Vec<(String, Vec<f64>)>; 2] = [Vec::new(), Vec::new()];

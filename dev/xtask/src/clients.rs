@@ -122,7 +122,7 @@ fn installed(package: &str) -> bool {
 }
 
 pub(crate) fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev").to_path_buf()
 }
 
 pub(crate) fn target() -> PathBuf {

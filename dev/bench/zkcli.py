@@ -1,7 +1,7 @@
 """Measures the elapsed and CPU time of one zkCli command, Java's and ours in turn on one Oxkeeper server. Prints the medians
 of several rounds. `cargo xtask prerequisites` downloads Java's.
 
-    python3 bench/zkcli.py [--oxkeeper PROGRAM] [--rounds N]
+    python3 dev/bench/zkcli.py [--oxkeeper PROGRAM] [--rounds N]
 """
 
 import argparse
@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 def free_port():

@@ -1,9 +1,9 @@
 //! `cargo xtask fuzz [--seconds N] [--seed N] [target...]`: runs the decoders under libFuzzer, as many targets at once as there
-//! are processors. Without a seed libFuzzer draws one. `fuzz/src/lib.rs` describes the targets and their invariants.
+//! are processors. Without a seed libFuzzer draws one. `dev/fuzz/src/lib.rs` describes the targets and their invariants.
 //!
 //! Stable Rust accepts LLVM's coverage flags, so neither nightly nor cargo-fuzz is needed, only a C++ compiler for
-//! libFuzzer. New inputs go to `fuzz/target/found`, failing ones to `fuzz/artifacts/<target>-...`; copy those to
-//! `fuzz/corpus/<target>` with the fix.
+//! libFuzzer. New inputs go to `dev/fuzz/target/found`, failing ones to `dev/fuzz/artifacts/<target>-...`; copy those to
+//! `dev/fuzz/corpus/<target>` with the fix.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -45,7 +45,7 @@ const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer
 /// If an argument is wrong, the build fails, or a target fails; the message names the targets.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (options, chosen) = parse(arguments)?;
-    let fuzz = root.join("fuzz");
+    let fuzz = root.join("dev/fuzz");
     let host = host()?;
     // With an explicit target triple, the flags do not apply to build scripts and macros.
     let built = Command::new("cargo")
@@ -138,7 +138,7 @@ fn log_of(fuzz: &Path, name: &str) -> PathBuf {
 }
 
 fn start(root: &Path, host: &str, (name, most_bytes, seeds): &Target, Options { seconds, seed }: Options) -> Result<Child, String> {
-    let fuzz = root.join("fuzz");
+    let fuzz = root.join("dev/fuzz");
     let found = fuzz.join("target/found").join(name);
     std::fs::create_dir_all(&found).map_err(|error| format!("{}: {error}", found.display()))?;
     let mut command = Command::new(fuzz.join("target").join(host).join("release").join(name));

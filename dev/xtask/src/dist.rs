@@ -740,7 +740,7 @@ mod tests {
 
     #[test]
     fn links_of_the_manual_work_in_packages() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev");
         let pages = manual_pages(root).expect("the pages").into_iter();
         let pages: BTreeMap<String, String> =
             pages.map(|page| (page.clone(), fs::read_to_string(root.join(&page)).expect("a page"))).collect();

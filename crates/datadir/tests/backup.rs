@@ -1,15 +1,15 @@
 //! Backups and restores of a server that is restored, truncated or purged, whose clock is wrong, or whose logs are on another disk.
 //! The server is a tree with its files, without sockets.
 
+use oxkeeper_datadir::backup::{Backup, Pass};
+use oxkeeper_datadir::restore::{self, Found, Point, Restored};
+use oxkeeper_datadir::{Calendar, Failure};
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
 use oxkeeper_store::{Directories, LogOptions, OpenOptions, RealDisk, Store, TxnLog};
-use oxkeeper_tools::backup::{Backup, Pass};
-use oxkeeper_tools::restore::{self, Found, Point, Restored};
-use oxkeeper_tools::{Calendar, Failure};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
@@ -37,7 +37,7 @@ struct Scratch(PathBuf);
 impl Scratch {
     fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        let path = std::env::temp_dir().join(format!("oxkeeper-tools-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
+        let path = std::env::temp_dir().join(format!("oxkeeper-datadir-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
         fs::create_dir_all(&path).unwrap();
         Self(path)
     }

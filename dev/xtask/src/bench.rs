@@ -17,7 +17,7 @@ use std::process::Command;
 const ETCD: &str = "v3.7.3";
 
 /// The instructions for each operation, as they were when this file was last written.
-const COUNTS: &str = "bench/instructions.txt";
+const COUNTS: &str = "dev/bench/instructions.txt";
 
 /// Runs the measurement that the first argument after `bench` names, or the comparison of single servers.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {

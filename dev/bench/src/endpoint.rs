@@ -44,10 +44,10 @@ pub struct Certificates {
     directory: Scratch,
 }
 
-const SERVER: &str = include_str!("../../crates/keystore/tests/stores/server.pem");
-const SERVER_CERTIFICATE: &str = include_str!("../../crates/keystore/tests/stores/server.crt");
-const CLIENT: &str = include_str!("../../crates/keystore/tests/stores/client.pem");
-const AUTHORITY: &str = include_str!("../../crates/keystore/tests/stores/ca.pem");
+const SERVER: &str = include_str!("../../../crates/keystore/tests/stores/server.pem");
+const SERVER_CERTIFICATE: &str = include_str!("../../../crates/keystore/tests/stores/server.crt");
+const CLIENT: &str = include_str!("../../../crates/keystore/tests/stores/client.pem");
+const AUTHORITY: &str = include_str!("../../../crates/keystore/tests/stores/ca.pem");
 
 impl Certificates {
     /// # Errors
