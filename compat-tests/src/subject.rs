@@ -148,9 +148,9 @@ pub fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
-/// Reserves a free loopback port, see [`oxkeeper_bench::ports`].
+/// Reserves a free loopback port, see [`oxkeeper_testkit::ports`].
 pub fn free_port() -> u16 {
-    oxkeeper_bench::ports::free_port().expect("a free port")
+    oxkeeper_testkit::ports::free_port().expect("a free port")
 }
 
 /// Debian's package of ZooKeeper has no logger.

@@ -2,9 +2,9 @@
 //! and wins with the highest number or the best history. No server of ours runs.
 
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, EnsembleConfig};
 use oxkeeper_server::peers::election_links::ElectionLinks;
 use oxkeeper_zab::{Candidate, Election, ElectionOutput, PeerState, Sid};
 use std::fs;

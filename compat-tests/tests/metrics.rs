@@ -165,7 +165,7 @@ fn the_table_has_what_the_roles_show() {
 
 /// Gauges of ensemble members, which the server's table contains.
 fn oxkeeper_role_gauges() -> BTreeSet<&'static str> {
-    use oxkeeper_server::metrics::{Gauge, GaugeKind};
+    use oxkeeper_monitor::metrics::{Gauge, GaugeKind};
     Gauge::ALL.iter().filter(|gauge| gauge.detail() == GaugeKind::RoleInteger).map(|gauge| gauge.name()).collect()
 }
 

@@ -5,12 +5,12 @@
 use crate::calendar::{Local, parse_time_ms};
 use crate::{ended, java, load, manual, preflight, security, words};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use oxkeeper_config::table;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_java_text::properties;
+use oxkeeper_monitor::version;
 use oxkeeper_proto::Zxid;
-use oxkeeper_server::config::table;
-use oxkeeper_server::version;
 use oxkeeper_store::Directories;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};

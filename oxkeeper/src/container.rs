@@ -9,10 +9,10 @@ mod protection;
 mod variables;
 
 use crate::{ended, security, words};
+use oxkeeper_config::environment;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties;
-use oxkeeper_server::config::environment;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -6,10 +6,10 @@
 
 use crate::preflight::Report;
 use crate::words;
+use oxkeeper_config::table::{self, Status};
+use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_driver::{Security, ZooKeeper};
-use oxkeeper_server::config::table::{self, Status};
-use oxkeeper_server::config::{EnsembleConfig, ServerConfig};
 use oxkeeper_zab::{Config, Member, MemberRole, Sid};
 use std::collections::BTreeMap;
 use std::net::{TcpStream, ToSocketAddrs as _};

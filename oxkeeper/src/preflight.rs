@@ -3,9 +3,9 @@
 
 use crate::commands::directories_of;
 use crate::{members, security};
+use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
+use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
-use oxkeeper_server::config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
-use oxkeeper_server::config::{self, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use std::fs;

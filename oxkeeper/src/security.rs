@@ -1,9 +1,9 @@
 //! TLS and SASL of the subcommands that talk to servers: the properties of Java's client, from where its tools take them.
 
+use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::properties::{self, trim};
-use oxkeeper_server::config::{EnsembleConfig, ServerConfig};
 
 /// What a server whose only port is secured asks for.
 pub const HINT: &str = "-Dzookeeper.client.secure=true with -Dzookeeper.ssl.trustStore.location=FILE and, if it asks for a certificate, \

@@ -1,23 +1,17 @@
-//! The server: configuration, threads, ports, four-letter words, AdminServer and metrics.
+//! The server: the threads and ports that run the state machines.
 
 #![forbid(unsafe_code)]
 
-pub mod admin;
-pub mod audit;
-pub mod config;
-pub mod four_letter;
-pub mod health;
-pub mod logging;
-pub mod metrics;
 pub mod peers;
 pub mod preflight;
 pub mod runtime;
 pub mod sasl;
 pub mod tls;
-pub mod version;
 
-use config::args::{self, Invocation};
+use oxkeeper_config as config;
+use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
+use oxkeeper_monitor::{logging, version};
 use std::process::ExitCode;
 
 /// Runs the program: reads the command line and the environment, and serves until a signal. Returns the exit code.

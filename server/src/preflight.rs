@@ -1,14 +1,14 @@
 //! The parts of a start that `oxkeeper preflight` makes, too: it reads the files for TLS, SASL and Kerberos, and binds the ports for a moment.
 
-use crate::admin::http;
-use crate::config::args::Request;
-use crate::config::{EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, MetricsProvider, ServerConfig};
-use crate::metrics::Metrics;
 use crate::peers::security::LinkSecurity;
 use crate::runtime::Failure;
 use crate::tls::{self, ClientAuth, Family, Side};
 use crate::{sasl, use_kerberos_configuration};
 use oxkeeper_auth::Schemes;
+use oxkeeper_config::args::Request;
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, MetricsProvider, ServerConfig};
+use oxkeeper_monitor::admin::http;
+use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
 use std::any::Any;
 use std::io;

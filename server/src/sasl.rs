@@ -1,11 +1,11 @@
 //! How clients authenticate: the options of all schemes, the SASL mechanism that the JAAS file asks for, and who its users are.
 
-use crate::config::{EXIT_INVALID_INVOCATION, SaslOptions, ServerConfig};
-use crate::metrics::{Counter, Metrics, Recorder};
 use crate::runtime::Failure;
 use log::{info, warn};
 use oxkeeper_auth::{Ensemble, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, SessionSecret};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, SaslOptions, ServerConfig};
 use oxkeeper_kerberos::Kerberos;
+use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
 use oxkeeper_sasl::{
     ClientLogin, DigestAcceptor, GssAcceptor, JaasFile, Login, PrincipalRules, SaslScheme, Service, Unmapped, Users, X509Scheme,
 };

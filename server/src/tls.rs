@@ -1,8 +1,8 @@
 //! TLS for all ports of the server: certificates from the files that the configuration names, followed while the server runs.
 
-use crate::config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use crate::runtime::Failure;
 use log::{error, info, warn};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload, Session, SessionError, Side,
     first_bytes,
@@ -13,10 +13,6 @@ use std::time::Duration;
 
 /// Time between two looks at the files. Java's client port reads them for each connection.
 const RELOAD_PAUSE: Duration = Duration::from_secs(3);
-
-/// What to do about a member's certificate that does not name its host.
-pub const MISFIT_REMEDY: &str = "issue it again with this host in its subjectAltName, then set ssl.quorum.hostnameVerification=true: \
-    ZooKeeper 3.9.6 refuses it. ssl.quorum.hostnameVerification=false accepts every certificate that the trust store trusts";
 
 /// The contexts whose files are followed.
 static FOLLOWED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
@@ -52,12 +48,6 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
         followed.has_thread = true;
     }
     Ok(context)
-}
-
-/// Says what is wrong with a member's certificate.
-#[must_use]
-pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
-    format!("the certificate {subject:?} of the member at {host} does not name that host")
 }
 
 /// Returns the contexts that are in use, each with the end of its certificate.

@@ -2,9 +2,9 @@
 //! not. Time is an argument: nothing here waits for a timeout.
 
 use bytes::Bytes;
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, EnsembleConfig};
 use oxkeeper_server::peers::election_links::ElectionLinks;
 use oxkeeper_zab::{HostPort, Opening, Sid};
 use std::io::{ErrorKind, Read, Write};
@@ -35,7 +35,7 @@ fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
 
 /// Ports that are free and stay so.
 fn ports<const N: usize>() -> [u16; N] {
-    [(); N].map(|()| oxkeeper_bench::ports::free_port().unwrap())
+    [(); N].map(|()| oxkeeper_testkit::ports::free_port().unwrap())
 }
 
 fn lines(ports: &[u16]) -> String {

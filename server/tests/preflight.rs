@@ -1,7 +1,7 @@
 //! `oxkeeper preflight` finds what keeps a server from starting, with the exit code of the start.
 
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, ServerConfig};
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, ServerConfig};
 use oxkeeper_server::preflight::{Finding, check_ports, check_security};
 use std::net::TcpListener;
 use std::path::PathBuf;

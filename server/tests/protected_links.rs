@@ -1,10 +1,10 @@
 //! Connections of the election port that are protected with TLS and logins, between ours and with peers that break the rules.
 
 use bytes::Bytes;
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, ServerConfig};
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Token};
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, ServerConfig};
 use oxkeeper_server::peers::election_links::ElectionLinks;
 use oxkeeper_server::peers::security::LinkSecurity;
 use oxkeeper_zab::{HostPort, Opening, Sid};
@@ -55,7 +55,7 @@ fn load(my_id: i64, lines: &str, password: &str) -> ServerConfig {
 
 /// The lines of two members on ports that are free and stay so.
 fn two_members() -> String {
-    let ports = [(); 2].map(|()| oxkeeper_bench::ports::free_port().unwrap());
+    let ports = [(); 2].map(|()| oxkeeper_testkit::ports::free_port().unwrap());
     format!("server.1=127.0.0.1:1:{}\nserver.2=127.0.0.1:1:{}\n", ports[0], ports[1])
 }
 

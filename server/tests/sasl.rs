@@ -1,9 +1,9 @@
 //! What the options for clients' logins make of files.
 
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, ServerConfig};
+use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_proto::SessionId;
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, ServerConfig};
-use oxkeeper_server::metrics::Metrics;
 use oxkeeper_server::sasl::scheme_options;
 use std::fs;
 use std::path::Path;

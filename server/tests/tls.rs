@@ -1,7 +1,7 @@
 //! Certificates of the server's ports: from lines of zoo.cfg to a context, and what a start that fails says.
 
-use oxkeeper_server::config::args::{self, Invocation};
-use oxkeeper_server::config::{self, ServerConfig};
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{self as config, ServerConfig};
 use oxkeeper_server::tls::{self, ClientAuth, Family, PortMode, Side};
 use std::path::PathBuf;
 

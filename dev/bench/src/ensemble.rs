@@ -1,7 +1,7 @@
 //! Starts and controls an ensemble of three servers of one kind on this machine. `trio` runs the workloads on it.
 
-use crate::ports::free_port;
 use crate::server::{self, Kind, Scratch};
+use oxkeeper_testkit::ports::free_port;
 use rustix::process::{Pid, Signal};
 use std::fs;
 use std::io::{self, Read, Write};

@@ -5,8 +5,7 @@
 //! machine's limits. [`workload`] lists the workloads and the expected results; [`compare`] (single servers) and
 //! [`trio`] (ensembles of three) run them on all servers in turn, and [`report`] writes the results. [`counts`] counts
 //! instructions, [`elections`] measures what clients notice when a leader goes, [`secured`] compares clients over TLS, and
-//! [`endpoint`] is how they connect. [`standstill`] detects pauses of the machine, and [`ports`] reserves ports, also for the
-//! black box.
+//! [`endpoint`] is how they connect. [`standstill`] detects pauses of the machine.
 //!
 //! Frames are encoded before the measurement starts: the generator must be much cheaper than any server, and each
 //! report states its cost.
@@ -28,7 +27,6 @@ pub mod histogram;
 pub mod pacing;
 mod peers;
 pub mod pool;
-pub mod ports;
 pub mod report;
 pub mod secured;
 pub mod server;

@@ -2,7 +2,7 @@
 
 use crate::frame;
 use crate::histogram::Histogram;
-use crate::ports;
+use oxkeeper_testkit::ports;
 use rustix::process::{Pid, Signal};
 use std::fs;
 use std::io::{self, Read, Write};

@@ -9,6 +9,7 @@ mod security;
 pub use security::{certificate, digest_login, jaas, kerberos_token, key_store, quorum_login, tls};
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
+use oxkeeper_config as config;
 use oxkeeper_java_text::properties;
 use oxkeeper_proto::records::{
     AuthPacket, CheckVersionRequest, ConnectRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GetDataRequest, ReconfigRequest,
@@ -22,7 +23,6 @@ use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
-use oxkeeper_server::config;
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use oxkeeper_zab::{Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid};
@@ -423,7 +423,14 @@ impl Machine {
                 self.core.handle(self.now, &self.tree, Input::LogSynced { through });
             }
             if !self.commits.is_empty() {
-                apply(&mut self.tree, std::slice::from_ref(&self.shared), &mut std::mem::take(&mut self.commits), &self.schemes, MAX_LENGTH, &mut ());
+                apply(
+                    &mut self.tree,
+                    std::slice::from_ref(&self.shared),
+                    &mut std::mem::take(&mut self.commits),
+                    &self.schemes,
+                    MAX_LENGTH,
+                    &mut (),
+                );
                 self.core.handle(self.now, &self.tree, Input::Applied { through: self.tree.last_zxid() });
             }
             self.front.drain(self.now, &self.tree, &mut self.sockets);

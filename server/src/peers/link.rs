@@ -4,10 +4,10 @@
 
 use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
 use super::transport::Transport;
-use crate::metrics::Metrics;
 use crate::runtime::locks::unpoisoned;
 use bytes::Bytes;
 use log::warn;
+use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};

@@ -4,9 +4,9 @@
 //! socket does not take at once is sent by the thread of the peers when the socket is writable.
 
 use super::link::Link;
-use crate::metrics::{Counter, Metrics};
 use log::{info, warn};
 use oxkeeper_ledger::{Means, Received, Served, SyncError, synchronise_within};
+use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::Store;

@@ -1,10 +1,10 @@
 //! Logins between servers (`quorum.auth.*`): what the JAAS file says about them.
 
-use crate::config::ensemble::LoginOptions;
-use crate::config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use crate::runtime::Failure;
 use crate::sasl::{check_kerberos_file, read_jaas};
 use log::info;
+use oxkeeper_config::ensemble::LoginOptions;
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_kerberos::Kerberos;
 use oxkeeper_sasl::{
     DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, KerberosLogin, Login, Members, QuorumAcceptor, QuorumInitiator,

@@ -23,8 +23,6 @@ mod stages;
 pub mod traffic;
 mod transport;
 
-use crate::config::EnsembleConfig;
-use crate::metrics::Metrics;
 use crate::runtime::pulse::Pulse;
 use beats::{Beats, SharedElection};
 use connection::{Connection, SocketOptions, Tokens};
@@ -35,6 +33,8 @@ use link::Link;
 use links::{Links, Task};
 use listen::{ListenEvent, ListenOptions, Listeners};
 use log::{debug, error, info, warn};
+use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Events, Poll, Token};

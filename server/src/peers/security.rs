@@ -1,10 +1,11 @@
 //! What protects the links between servers: TLS, and logins by SASL.
 
 use super::logins::Logins;
-use crate::config::ServerConfig;
-use crate::config::ensemble::LinkTlsOptions;
 use crate::runtime::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_config::ensemble::LinkTlsOptions;
+use oxkeeper_monitor::health::{MISFIT_REMEDY, misfit_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +62,7 @@ impl LinkTls {
             let addresses = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip().to_string());
             context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context.misfits().iter().for_each(|misfit| log::warn!("{}: {}", tls::misfit_text(misfit), tls::MISFIT_REMEDY));
+        context.misfits().iter().for_each(|misfit| log::warn!("{}: {}", misfit_text(misfit), MISFIT_REMEDY));
         let detection_limit = Duration::from_millis(context.options().detection_ms());
         let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))

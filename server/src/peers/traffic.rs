@@ -1,30 +1,14 @@
 //! Statistics about the packets of one link, for the AdminServer, the metrics and the log.
 
-use crate::logging::Timestamp;
-use crate::metrics::{Metrics, Recorder, SummarySet};
 use oxkeeper_java_text::Zone;
+pub use oxkeeper_monitor::admin::commands::Traffic;
+use oxkeeper_monitor::logging::Timestamp;
+use oxkeeper_monitor::metrics::{Metrics, Recorder, SummarySet};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{Packet, PacketKind, Sid};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Instant, SystemTime};
-
-/// What the AdminServer shows about the link of a learner.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
-    /// Since 1970.
-    pub established_ms: i64,
-    /// Packets that have not been sent yet.
-    pub queued_packets: u64,
-    pub queued_bytes: u64,
-    /// Packets from the learner since it was synchronised.
-    pub received: u64,
-    pub sent: u64,
-    /// Requests of its clients.
-    pub requests: u64,
-    /// The zxid in the last packet that was sent or queued.
-    pub last_zxid: Zxid,
-}
 
 /// Counts packets as Java does: received ones from the first ACK on, sent ones from behind LEADERINFO on.
 #[derive(Default)]

@@ -14,16 +14,16 @@ use super::services::Services;
 use super::snapshots::SnapshotRequests;
 use super::words::Words;
 use super::{console, https, metrics_page, restore};
-use crate::admin::commands::{self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView};
-use crate::admin::http::{self, Body, Handler, Request, Response};
-use crate::admin::json::Json;
-use crate::admin::page::Page;
-use crate::config::{AdminConfig, MetricsProvider, ServerConfig};
-use crate::four_letter::{Mode, environment};
-use crate::health::{Health, Serving, ShownRole};
-use crate::metrics::{Counter, Summary, prometheus};
 use guard::{Action, Refusal};
 use log::{info, warn};
+use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
+use oxkeeper_monitor::admin::commands::{self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView};
+use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
+use oxkeeper_monitor::admin::page::Page;
+use oxkeeper_monitor::four_letter::{Mode, environment};
+use oxkeeper_monitor::health::{Health, Serving, ShownRole};
+use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
@@ -404,9 +404,9 @@ impl AdminServer {
             if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
                 return Err((429, "the level has been changed too often: try again in 10 s"));
             }
-            crate::logging::set_level(level);
+            oxkeeper_monitor::logging::set_level(level);
             let text = format!("The level of the log is {} now, as {} asked", log::max_level(), request.peer);
-            crate::logging::always(log::Level::Info, module_path!(), &text);
+            oxkeeper_monitor::logging::always(log::Level::Info, module_path!(), &text);
             Ok(())
         };
         let outcome = match request.method.as_str() {
@@ -471,12 +471,12 @@ fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
 
 /// Answers commands that need no server before one is attached.
 fn without_server(command: AdminCommand) -> String {
-    let version = crate::version::full();
+    let version = oxkeeper_monitor::version::full();
     let environment = environment::gather(&version);
-    let server = crate::four_letter::ServerView {
+    let server = oxkeeper_monitor::four_letter::ServerView {
         version: &version,
         environment,
-        trace_mask: crate::four_letter::TRACE_MASK_DEFAULT,
+        trace_mask: oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT,
         ..Default::default()
     };
     let view = AdminView {
@@ -590,7 +590,7 @@ impl Attached {
 
     /// Returns the properties that Java lists: those that were set, and those of the system that have a meaning here.
     fn properties(&self) -> Vec<(String, String)> {
-        let environment = environment::gather(&crate::version::full());
+        let environment = environment::gather(&oxkeeper_monitor::version::full());
         let of_system =
             environment.into_iter().filter(|(key, _)| key.starts_with("os.") || key.starts_with("user.") || key.starts_with("java.io."));
         let mut properties: std::collections::BTreeMap<String, String> =

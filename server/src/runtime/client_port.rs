@@ -3,10 +3,10 @@
 use super::connection::Accepted;
 use super::deadlines::earlier;
 use super::services::Services;
-use crate::config::ServerConfig;
-use crate::four_letter::JavaAddress;
-use crate::metrics::{Counter, Recorder};
 use log::{debug, error, info, warn};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::four_letter::JavaAddress;
+use oxkeeper_monitor::metrics::{Counter, Recorder};
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_net::{ConnectionLimits, Listener, Refusal};

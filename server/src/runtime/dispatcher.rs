@@ -12,10 +12,10 @@ use super::recording::{ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorde
 use super::services::Services;
 use super::status::Status;
 use super::synced::Synced;
-use crate::metrics::{Counter, Summary, SummarySet};
 use crate::peers::Host;
 use crate::peers::links::Links;
 use log::{error, warn};
+use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{OpCode, Zxid, path};
 use oxkeeper_replica::apply::{Commit, apply};
@@ -497,10 +497,10 @@ pub fn prepare_tree(members: Option<(Sid, &Config)>, reconfig_enabled: bool, tre
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::args::{self, Invocation};
-    use crate::metrics::Metrics;
     use crate::runtime::recovery::{Recovered, recover};
     use oxkeeper_auth::{SchemeOptions, Schemes};
+    use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_monitor::metrics::Metrics;
     use oxkeeper_net::Wakeup;
     use oxkeeper_net::mio::Poll;
     use oxkeeper_replica::request::ConnId;
@@ -510,7 +510,7 @@ mod tests {
     fn standalone(directory: &Path) -> Arc<Dispatcher> {
         let arguments = ["0".to_owned(), directory.display().to_string()];
         let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!("a port and a directory start a server") };
-        let config = crate::config::load(&request).expect("valid").config;
+        let config = oxkeeper_config::load(&request).expect("valid").config;
         let (metrics, now) = (Metrics::new(), clock::now());
         let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else { panic!("an empty directory opens") };
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the usual ones"));

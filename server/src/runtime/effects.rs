@@ -6,10 +6,10 @@
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
 use super::recording::being_synchronised;
-use crate::metrics::Summary;
 use crate::peers::link::Link;
 use crate::peers::links::Task;
 use bytes::Bytes;
+use oxkeeper_monitor::metrics::Summary;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::apply::Commit;
 use oxkeeper_replica::core::Core;

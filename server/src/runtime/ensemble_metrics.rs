@@ -2,7 +2,7 @@
 
 use super::effects::LogEntry;
 use super::locks::unpoisoned;
-use crate::metrics::{Counter, Recorder, Summary, SummarySet};
+use oxkeeper_monitor::metrics::{Counter, Recorder, Summary, SummarySet};
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome};
@@ -151,7 +151,7 @@ impl AckClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Metrics;
+    use oxkeeper_monitor::metrics::Metrics;
 
     fn payload(time: i64) -> Vec<u8> {
         let mut payload = Vec::new();

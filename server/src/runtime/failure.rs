@@ -1,6 +1,6 @@
 //! The reason why a server does not start or has to end.
 
-use crate::config::{EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNEXPECTED_ERROR};
+use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNEXPECTED_ERROR};
 use oxkeeper_store::OpenError;
 use std::fmt::Display;
 

@@ -1,17 +1,17 @@
-//! Gathers the facts from which [`crate::health`] judges the server, and reports changes to the log and to the service manager.
+//! Gathers the facts from which [`oxkeeper_monitor::health`] judges the server, and reports changes to the log and to the service manager.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
 use super::reactor::ReactorHandle;
 use super::status::Status;
 use super::{clock, notify};
-use crate::config::EnsembleConfig;
-use crate::health::{
+use crate::tls;
+use log::{info, warn};
+use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::health::{
     Certificate, ClockFacts, Contact, EnsembleFacts, Facts, Finding, Health, Kind, Past, ServiceFacts, Severity, SyncFacts, assess,
     shown_time,
 };
-use crate::tls;
-use log::{info, warn};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PeerCounts, Role, Sid};

@@ -1,11 +1,11 @@
 //! TLS on the ports for HTTP, from their options: the AdminServer and `/metrics`.
 
 use super::failure::Failure;
-use crate::admin::http::TlsPort;
-use crate::config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
 use crate::tls::{self, Certificate, ClientAuth, Family, PortMode, Side};
 use log::warn;
 use oxkeeper_auth::Identity;
+use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
+use oxkeeper_monitor::admin::http::TlsPort;
 use oxkeeper_sasl::X509Scheme;
 
 /// Returns what the AdminServer's port takes besides plain connections. Its stores are those of the links between servers, as in Java.

@@ -17,7 +17,7 @@
 //! | `snapshots`, `milestones`, `maintenance`, `huge_pages` | threads for work beside the requests |
 //! | `words` | the thread that answers four-letter words |
 //! | `admin`, `console`, `https`, `loopback`, `metrics_page`, `metrics_server`, `restore` | HTTP for operators |
-//! | `health` | the facts of `crate::health`, and reports of its changes |
+//! | `health` | the facts of `oxkeeper_monitor::health`, and reports of its changes |
 //! | `notify`, `signals`, `thread_dump`, `pulse` | the system around the process |
 
 mod admin;

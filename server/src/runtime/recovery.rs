@@ -3,9 +3,9 @@
 use super::dispatcher::prepare_tree;
 use super::failure::Failure;
 use super::logger::Replayed;
-use crate::config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
-use crate::metrics::{Metrics, Recorder, Summary};
 use log::{error, info, warn};
+use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
+use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{Opened, RealDisk, Store};

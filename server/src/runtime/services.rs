@@ -3,11 +3,11 @@
 use super::clock;
 use super::health::HealthMonitor;
 use super::status::{SharedStatus, Status};
-use crate::audit::AuditLog;
-use crate::config::ServerConfig;
-use crate::four_letter::TRACE_MASK_DEFAULT;
-use crate::metrics::{BusyPaths, Exporter, Metrics};
 use oxkeeper_auth::Schemes;
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::audit::AuditLog;
+use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
+use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
 use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;

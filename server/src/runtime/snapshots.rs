@@ -4,9 +4,9 @@
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
 use super::services::Services;
-use crate::metrics::{Recorder, Summary};
 use log::{error, info, warn};
 use oxkeeper_java_text::{JavaDateTime, Zone};
+use oxkeeper_monitor::metrics::{Recorder, Summary};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::RealDisk;
 use oxkeeper_store::snapshot::{SnapshotFile, verify_resting};

@@ -5,9 +5,9 @@
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
-use crate::logging::Timestamp;
-use crate::version;
 use oxkeeper_java_text::Zone;
+use oxkeeper_monitor::logging::Timestamp;
+use oxkeeper_monitor::version;
 use signal_hook::consts::SIGQUIT;
 use signal_hook::iterator::Signals;
 use std::fmt::Write as _;

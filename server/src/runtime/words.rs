@@ -9,15 +9,15 @@ use super::locks::unpoisoned;
 use super::reactor::ReactorTask;
 use super::services::Services;
 use super::status::Status;
-use crate::config::MetricsProvider;
-use crate::four_letter::environment;
-use crate::four_letter::{
+use log::warn;
+use oxkeeper_config::MetricsProvider;
+use oxkeeper_java_text::Zone;
+use oxkeeper_monitor::four_letter::environment;
+use oxkeeper_monitor::four_letter::{
     Chunks, Command, ConfigurationView, ConnectionBucket, ConnectionSession, ConnectionView, DigestView, MetricsView, Mode, Needs,
     ServerView, SessionBucket, SessionsView, Statistics, Whitelist, render,
 };
-use crate::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
-use log::warn;
-use oxkeeper_java_text::Zone;
+use oxkeeper_monitor::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
 use oxkeeper_proto::{OpCode, SessionId, Zxid, path};
 use oxkeeper_replica::front::ConnectionInfo;
 use oxkeeper_replica::sessions::{SessionTracker, deadline};
@@ -63,7 +63,7 @@ impl Words {
     pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
         let services = dispatcher.services.clone();
         let whitelist = services.config.four_letter_whitelist;
-        Self { whitelist, version: crate::version::full(), zone: Zone::local(), services, dispatcher }
+        Self { whitelist, version: oxkeeper_monitor::version::full(), zone: Zone::local(), services, dispatcher }
     }
 
     /// Runs until all reactors have ended.

@@ -4,11 +4,11 @@
 //! rules. Neither serves a page of another site ([`check_site`]).
 
 use super::Attached;
-use crate::admin::http::Request;
-use crate::config::AdminConfig;
 use crate::runtime::https;
 use crate::tls::{self, ClientAuth, Family};
 use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
+use oxkeeper_config::AdminConfig;
+use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_proto::perms;
 use std::net::IpAddr;
 

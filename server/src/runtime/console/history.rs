@@ -5,9 +5,9 @@
 use super::super::dispatcher::Dispatcher;
 use super::super::health::story_of_election;
 use super::super::locks::unpoisoned;
-use crate::admin::json::Json;
-use crate::health::Finding;
-use crate::metrics::{Distribution, Lasting, Metrics, Stage, Summary};
+use oxkeeper_monitor::health::Finding;
+use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::metrics::{Distribution, Lasting, Metrics, Stage, Summary};
 use oxkeeper_zab::{PeerCounts, Sid};
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};

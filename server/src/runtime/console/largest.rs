@@ -2,9 +2,9 @@
 
 use super::super::admin::{Attached, guard};
 use super::super::locks::unpoisoned;
-use crate::admin::http::Response;
-use crate::admin::json::Json;
 use oxkeeper_auth::Identity;
+use oxkeeper_monitor::admin::http::Response;
+use oxkeeper_monitor::json::Json;
 use oxkeeper_proto::perms;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,0 +1,227 @@
+//! The table of four-letter words, and the whitelist that allows them. `oxkeeper-monitor` renders their answers.
+
+macro_rules! words {
+    ($($variant:ident $name:literal [$($need:ident),*] $answer:literal;)*) => {
+        /// A four-letter word: the first four bytes of a connection. Only `stmk` has an argument.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Command {
+            $(#[doc = $answer] $variant,)*
+        }
+
+        impl Command {
+            /// All words.
+            pub const ALL: [Command; [$($name),*].len()] = [$(Command::$variant,)*];
+
+            /// Returns the name in the whitelist and in messages.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Command::$variant => $name,)*
+                }
+            }
+
+            /// Returns what the word answers, for the manual.
+            pub const fn answer(self) -> &'static str {
+                match self {
+                    $(Command::$variant => $answer,)*
+                }
+            }
+
+            /// Returns the parts of a `ServerView` that the word prints.
+            pub const fn needs(self) -> Needs {
+                match self {
+                    $(Command::$variant => Needs { $($need: true,)* ..Needs::NOTHING },)*
+                }
+            }
+        }
+    };
+}
+
+#[rustfmt::skip]
+words! {
+    // variant  name           parts of the view                 answer
+    Busy        "busy"         [busy_paths]                      "The busiest paths: reads a second, writes a second, path. (Not of ZooKeeper.)";
+    Conf        "conf"         [configuration, directory_sizes]  "The configuration in force.";
+    Cons        "cons"         [connections]                     "Connections with their statistics.";
+    Crst        "crst"         []                                "Resets the statistics of all connections.";
+    Dirs        "dirs"         [directory_sizes]                 "Sizes of the data directories, bytes.";
+    Dump        "dump"         [sessions]                        "Sessions, ephemeral nodes, and connections by expiry.";
+    Envi        "envi"         [environment]                     "The environment of the process.";
+    Gtmk        "gtmk"         []                                "The trace mask.";
+    Hash        "hash"         [digests]                         "Digests of the tree by zxid, one for every 128th transaction.";
+    Hlth        "hlth"         [health]                          "Whether the server and its ensemble are well, and if not, what is wrong, since when and what to do, as JSON. Always allowed. (Not of ZooKeeper.)";
+    Isro        "isro"         []                                "`ro` if the server serves reads only, otherwise `rw`.";
+    Mntr        "mntr"         [metrics, health]                 "All metrics.";
+    Rqld        "rqld"         []                                "Asks the leader to hand over to this server. Only if the whitelist names it; `*` is not enough. (Of ClickHouse Keeper.)";
+    Ruok        "ruok"         []                                "`imok`, as long as the process lives.";
+    Srst        "srst"         []                                "Resets the statistics of the server.";
+    Srvr        "srvr"         [statistics]                      "Version, mode and statistics of the server.";
+    Stat        "stat"         [connections, statistics]         "What `srvr` answers, with the connections.";
+    Stmk        "stmk"         []                                "Sets the trace mask to the eight bytes that follow, big-endian.";
+    Wchc        "wchc"         [watches_by_session]              "Watches by session.";
+    Wchp        "wchp"         [watches_by_path]                 "Watches by path.";
+    Wchs        "wchs"         [watch_summary]                   "Numbers of watches.";
+    Ydld        "ydld"         []                                "Lets another server lead if this one does. Only if the whitelist names it; `*` is not enough. (Of ClickHouse Keeper.)";
+    TelnetClose "telnet close" []                                "Nothing: telnet sends it when it is closed.";
+}
+
+impl Command {
+    /// What telnet sends when it is closed (`IAC IP IAC DO`). It would otherwise count as the length of a request.
+    const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
+
+    /// Returns the word in the first four bytes of a connection. Only lower case counts.
+    pub fn parse(bytes: &[u8; 4]) -> Option<Command> {
+        if *bytes == Self::TELNET_CLOSE {
+            return Some(Command::TelnetClose);
+        }
+        Self::ALL.into_iter().find(|command| command.name().as_bytes() == bytes)
+    }
+
+    /// Returns the word with this name in the whitelist.
+    pub fn find(name: &str) -> Option<Command> {
+        Self::ALL.into_iter().find(|command| command.name() == name)
+    }
+
+    /// Whether the word changes the ensemble, so that the whitelist has to name it.
+    pub const fn moves_leader(self) -> bool {
+        matches!(self, Command::Rqld | Command::Ydld)
+    }
+
+    /// Returns the answer to a word that the whitelist does not allow.
+    pub fn refusal(self) -> String {
+        format!("{} is not executed because it is not in the whitelist.\n", self.name())
+    }
+}
+
+/// Parts of a `ServerView`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// `connections`.
+    pub connections: bool,
+    /// `statistics`.
+    pub statistics: bool,
+    /// `configuration`.
+    pub configuration: bool,
+    /// `data_dir_size_bytes`, `log_dir_size_bytes`.
+    pub directory_sizes: bool,
+    /// `sessions`, `ephemerals`, `connection_buckets`.
+    pub sessions: bool,
+    /// `digests`.
+    pub digests: bool,
+    /// `watch_summary`.
+    pub watch_summary: bool,
+    /// `watches_by_path`.
+    pub watches_by_path: bool,
+    /// `watches_by_session`.
+    pub watches_by_session: bool,
+    /// `environment`.
+    pub environment: bool,
+    /// `metrics`.
+    pub metrics: bool,
+    /// `busy_paths`.
+    pub busy_paths: bool,
+    /// `health`.
+    pub health: bool,
+}
+
+impl Needs {
+    const NOTHING: Needs = Needs {
+        connections: false,
+        statistics: false,
+        configuration: false,
+        directory_sizes: false,
+        sessions: false,
+        digests: false,
+        watch_summary: false,
+        watches_by_path: false,
+        watches_by_session: false,
+        environment: false,
+        metrics: false,
+        busy_paths: false,
+        health: false,
+    };
+}
+
+/// The allowed words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Whitelist {
+    allowed: [bool; Command::ALL.len()],
+}
+
+impl Whitelist {
+    /// Reads `zookeeper.4lw.commands.whitelist`: names separated by commas, or `*` for all that
+    /// change nothing. `srvr` is always allowed, since zkServer.sh
+    /// needs it, `hlth`, since `oxkeeper status` does, and `isro` if `readonlymode.enabled` is set, since clients need it.
+    pub fn new(property: Option<&str>, read_only_mode: bool) -> Self {
+        let mut allowed = [false; Command::ALL.len()];
+        let mut allow = |name: &str| {
+            for (command, allowed) in Command::ALL.iter().zip(&mut allowed) {
+                *allowed |= (name == "*" && !command.moves_leader()) || name == command.name();
+            }
+        };
+        allow("srvr");
+        allow("hlth");
+        if read_only_mode {
+            allow("isro");
+        }
+        for name in property.unwrap_or_default().split(',') {
+            // Java's `trim` removes all characters up to the blank.
+            allow(name.trim_matches(|character| character <= ' '));
+        }
+        Self { allowed }
+    }
+
+    /// Whether a word is executed.
+    pub fn allows(&self, command: Command) -> bool {
+        self.allowed[command as usize]
+    }
+
+    /// Returns the allowed words, for the log.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + '_ {
+        Command::ALL.iter().filter(|command| self.allows(**command)).map(|command| command.name())
+    }
+}
+
+impl Default for Whitelist {
+    fn default() -> Self {
+        Self::new(None, false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_known_by_their_bytes() {
+        for (index, command) in Command::ALL.into_iter().enumerate() {
+            assert_eq!(command as usize, index);
+            let bytes = if command == Command::TelnetClose { b"\xff\xf4\xff\xfd" } else { command.name().as_bytes().try_into().unwrap() };
+            assert_eq!(Command::parse(bytes), Some(command));
+        }
+        for unknown in [b"RUOK", b"ruoK", b"\0\0\0\x2d", b"kill", b"reqs", b"orst", b"lead", b"\xff\xff\xff\xff"] {
+            assert_eq!(Command::parse(unknown), None);
+        }
+    }
+
+    #[test]
+    fn the_white_list_is_read_as_java_reads_it() {
+        for (property, read_only, names) in [
+            (None, false, "hlth srvr"),
+            (None, true, "hlth isro srvr"),
+            (Some(""), false, "hlth srvr"),
+            (Some("ruok"), false, "hlth ruok srvr"),
+            (Some(" stat\t, ruok ,,mntr"), false, "hlth mntr ruok srvr stat"),
+            (Some("RUOK,nope,st at"), false, "hlth srvr"),
+            (Some("telnet close"), false, "hlth srvr telnet close"),
+            (Some("ydld,rqld"), false, "hlth rqld srvr ydld"),
+        ] {
+            let list = Whitelist::new(property, read_only);
+            assert_eq!(list.names().collect::<Vec<_>>().join(" "), names, "{property:?}");
+        }
+        for all in ["*", " * ", "ruok,*", "nope,*,x"] {
+            let list = Whitelist::new(Some(all), false);
+            assert!(Command::ALL.into_iter().all(|command| list.allows(command) != command.moves_leader()), "{all}");
+        }
+        assert_eq!(Whitelist::default(), Whitelist::new(None, false));
+    }
+}

@@ -1,0 +1,533 @@
+//! The configuration of the server: zoo.cfg, properties and the command line become one typed [`ServerConfig`].
+//!
+//! | module | content |
+//! |---|---|
+//! | [`args`] | the command line |
+//! | [`table`], [`value`] | all options, and the kinds of their values |
+//! | `build` | reads and checks the values: [`load`] |
+//! | `components` | the options of other crates, made from the configuration |
+//! | [`ensemble`], `operator` | the options of members, and those for operators |
+//! | `secrets` | what is shown as `***` |
+//! | [`dynamic`] | members that may change while the server runs |
+//! | [`four_letter`] | the four-letter words and their whitelist |
+//! | [`environment`] | files of variables that scripts source |
+//!
+//! As in Java, a key of zoo.cfg that is no option there becomes the property `zookeeper.<key>` and overrides `-D`. Errors have
+//! Java's exit codes. Warnings are returned as [`Notice`]s, since the log starts later.
+
+#![forbid(unsafe_code)]
+
+pub mod args;
+mod build;
+mod components;
+pub mod dynamic;
+pub mod ensemble;
+pub mod environment;
+pub mod four_letter;
+mod operator;
+mod rows;
+mod secrets;
+pub mod table;
+pub mod value;
+pub mod wishes;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+pub use build::load;
+pub use ensemble::{EnsembleConfig, MemberOptions};
+pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
+pub use secrets::{is_secret, shown, shown_key};
+
+use crate::four_letter::Whitelist;
+use rustix::fs::Access;
+
+/// Exit code for errors without a code of their own (Java's `UNEXPECTED_ERROR`).
+pub const EXIT_UNEXPECTED_ERROR: i32 = 1;
+/// Exit code for a wrong invocation or configuration (Java's `INVALID_INVOCATION`).
+pub const EXIT_INVALID_INVOCATION: i32 = 2;
+/// Exit code for a data directory that cannot be used (Java's `UNABLE_TO_ACCESS_DATADIR`).
+pub const EXIT_UNABLE_TO_ACCESS_DATADIR: i32 = 3;
+/// Exit code for an election port that cannot be bound (Java's `UNABLE_TO_BIND_QUORUM_PORT`).
+pub const EXIT_UNABLE_TO_BIND_QUORUM_PORT: i32 = 14;
+
+/// The reason why the server does not start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigError {
+    /// The exit code of the process.
+    pub exit_code: i32,
+    /// One line for each problem, without secrets.
+    pub message: String,
+}
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for ConfigError {}
+
+/// A message about the configuration, to be logged when the log has started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// How loud.
+    pub level: log::Level,
+    /// One line, without secrets.
+    pub message: String,
+}
+
+impl Notice {
+    /// Logs it.
+    pub fn log(&self) {
+        log::log!(self.level, "{}", self.message);
+    }
+}
+
+/// A configuration and the messages about it.
+#[derive(Debug)]
+pub struct Loaded {
+    /// The configuration.
+    pub config: ServerConfig,
+    /// To be logged as soon as the log is there.
+    pub notices: Vec<Notice>,
+}
+
+/// A text that `Debug` masks.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    /// The text itself.
+    #[must_use]
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("***")
+    }
+}
+
+/// The properties that are set, by their names for `-D`. `Debug` and [`Self::shown`] mask secrets.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct EffectiveProperties(pub BTreeMap<String, String>);
+
+impl EffectiveProperties {
+    /// Returns names and values, secrets as `***`.
+    pub fn shown(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (shown_key(key, value), shown(key, value)))
+    }
+}
+
+impl fmt::Debug for EffectiveProperties {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_map().entries(self.shown()).finish()
+    }
+}
+
+/// The throttle of new connections (Java's `BlueThrottle`).
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ConnectionThrottle {
+    /// Size of the token bucket; `None`: off.
+    pub tokens: Option<u32>,
+    /// Time between refills.
+    pub fill_time_ms: u32,
+    /// Tokens of one refill.
+    pub fill_count: u32,
+    /// Time between changes of the drop probability; `None`: off.
+    pub freeze_time_ms: Option<u32>,
+    /// Step upwards of that probability.
+    pub drop_increase: f64,
+    /// Step downwards.
+    pub drop_decrease: f64,
+    /// Share of free tokens above which it goes downwards.
+    pub decrease_ratio: f64,
+    /// Connections cost tokens by their kind.
+    pub weight_enabled: bool,
+    /// Tokens for a new session.
+    pub global_session_weight: u32,
+    /// Tokens for a new local session.
+    pub local_session_weight: u32,
+    /// Tokens for a session that comes back.
+    pub renew_session_weight: u32,
+}
+
+/// The limits for large requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LargeRequests {
+    /// Size above which a request is large; `None`: off.
+    pub threshold_bytes: Option<u32>,
+    /// Bound on the bytes of large requests that are being processed.
+    pub max_bytes: u32,
+}
+
+/// The deletion of empty containers and expired TTL nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ContainerReaping {
+    /// Interval between searches.
+    pub check_interval_ms: u32,
+    /// Bound on deletions.
+    pub max_per_minute: u32,
+    /// Age at which a container that never had a child is deleted; `None`: never.
+    pub max_never_used_interval_ms: Option<u64>,
+}
+
+/// The compression of new snapshots.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SnapshotCompression {
+    /// `snapshot.<zxid>`.
+    #[default]
+    None,
+    /// `snapshot.<zxid>.gz`.
+    Gzip,
+    /// `snapshot.<zxid>.snappy`.
+    Snappy,
+}
+
+impl SnapshotCompression {
+    /// Returns the method with this name in snapshot.compression.method.
+    fn named(name: &str) -> Self {
+        match name {
+            "gz" => SnapshotCompression::Gzip,
+            "snappy" => SnapshotCompression::Snappy,
+            _ => SnapshotCompression::None,
+        }
+    }
+}
+
+/// The port for clients, their sessions, and the limits for them. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ClientOptions {
+    /// clientPort; 0 means any free one.
+    pub client_port: u16,
+    /// clientPortAddress; `None` means all addresses.
+    pub client_port_address: Option<IpAddr>,
+    /// The number of the zone in clientPortAddress (`fe80::1%eth0`); 0 without one.
+    pub client_port_zone: u32,
+    /// clientPortListenBacklog; -1 if not set.
+    pub client_port_listen_backlog: i32,
+    /// clientTcpKeepAlive.
+    pub client_tcp_keep_alive: bool,
+    /// minSessionTimeout, or its default.
+    pub min_session_timeout_ms: u32,
+    /// maxSessionTimeout, or its default; at least the minimum.
+    pub max_session_timeout_ms: u32,
+    /// maxClientCnxns as written, for `conf`; 0 or less: no limit.
+    pub max_client_cnxns: i32,
+    /// maxCnxns; `None` means no limit.
+    pub max_cnxns: Option<u32>,
+    /// nio.sessionlessCnxnTimeout.
+    pub sessionless_cnxn_timeout_ms: u32,
+    /// globalOutstandingLimit.
+    pub global_outstanding_limit: i32,
+    /// request_throttle_max_requests: outstanding requests beyond which waiting connections are not read; `None`: off.
+    pub request_throttle_max_requests: Option<u32>,
+    /// connection_throttle_*.
+    pub connection_throttle: ConnectionThrottle,
+    /// largeRequest*.
+    pub large_requests: LargeRequests,
+    /// oxkeeper.reactors; `None`: one for each processor.
+    pub reactors: Option<usize>,
+}
+
+/// How transaction logs and snapshots are written, read and deleted. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct StorageOptions {
+    /// snapCount, at least 2.
+    pub snap_count: u32,
+    /// snapSizeLimitInKb in bytes; `None`: off.
+    pub snap_size_limit_bytes: Option<u64>,
+    /// autopurge.snapRetainCount, at least 3.
+    pub autopurge_snap_retain_count: u32,
+    /// autopurge.purgeInterval; `None`: never.
+    pub autopurge_interval_ms: Option<u64>,
+    /// preAllocSize in bytes; 0: off.
+    pub pre_alloc_bytes: u64,
+    /// txnLogSizeLimitInKb in bytes; `None`: off.
+    pub txn_log_size_limit_bytes: Option<u64>,
+    /// forceSync.
+    pub force_sync: bool,
+    /// fsync.warningthresholdms.
+    pub fsync_warning_threshold_ms: i64,
+    /// snapshot.compression.method.
+    pub snapshot_compression: SnapshotCompression,
+    /// snapshot.trust.empty.
+    pub trust_empty_snapshot: bool,
+    /// serializeLastProcessedZxid.enabled.
+    pub serialize_last_processed_zxid: bool,
+    /// datadir.autocreate.
+    pub data_dir_autocreate: bool,
+    /// db.autocreate.
+    pub db_autocreate: bool,
+    /// db.autocreate was set to true explicitly: a new member votes even if another one is missing.
+    pub new_member_votes: bool,
+}
+
+/// Features of znodes, and how they are logged. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct NodeOptions {
+    /// digest.enabled.
+    pub digest_enabled: bool,
+    /// closeSessionTxn.enabled.
+    pub close_session_txn_enabled: bool,
+    /// extendedTypesEnabled.
+    pub extended_types_enabled: bool,
+    /// emulate353TTLNodes.
+    pub emulate_353_ttl_nodes: bool,
+    /// enforceQuota.
+    pub enforce_quota: bool,
+    /// znode.container.*.
+    pub container_reaping: ContainerReaping,
+}
+
+/// Authentication and ACLs. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct AccessOptions {
+    /// skipACL.
+    pub skip_acl: bool,
+    /// DigestAuthenticationProvider.enabled.
+    pub digest_auth_enabled: bool,
+    /// DigestAuthenticationProvider.digestAlg, in the spelling of the table.
+    pub digest_algorithm: String,
+    /// DigestAuthenticationProvider.superDigest.
+    pub super_digest: Option<Secret>,
+}
+
+/// The classes in authProvider.*, apart from those that are always there.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct AuthProviders {
+    /// SASLAuthenticationProvider: ACLs may have the scheme `sasl`.
+    pub sasl: bool,
+    /// X509AuthenticationProvider: ACLs may have the scheme `x509`. A port for TLS brings it along.
+    pub x509: bool,
+    /// EnsembleAuthenticationProvider.
+    pub ensemble: bool,
+}
+
+/// SASL for clients. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SaslOptions {
+    /// java.security.auth.login.config.
+    pub jaas_file: Option<PathBuf>,
+    /// sasl.serverconfig.
+    pub section: String,
+    /// SASLAuthenticationProvider.superPassword.
+    pub super_password: Option<Secret>,
+    /// superUser and superUser.*.
+    pub super_users: Vec<String>,
+    /// letAnySaslUserDoX.
+    pub anybody: Option<String>,
+    /// allowSaslFailedClients.
+    pub keeps_failed: bool,
+    /// security.auth_to_local.
+    pub rules: String,
+    /// kerberos.removeHostFromPrincipal.
+    pub removes_host: bool,
+    /// kerberos.removeRealmFromPrincipal.
+    pub removes_realm: bool,
+    /// requireKerberosConfig.
+    pub requires_realm: bool,
+}
+
+/// TLS on all ports, and how clients authenticate by TLS and SASL. Each field is an option of [`table::rows`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SecurityOptions {
+    /// secureClientPort with secureClientPortAddress: the port for clients that takes TLS alone.
+    pub secure_client_address: Option<SocketAddr>,
+    /// clientPort is not set, and clients have only the port for TLS.
+    pub is_secure_only: bool,
+    /// client.portUnification: clientPort takes TLS, too.
+    pub client_port_unification: bool,
+    /// netty.server.outstandingHandshake.limit; `None`: our own.
+    pub most_handshakes: Option<u32>,
+    /// X509AuthenticationProvider.superUser.
+    pub x509_super_user: Option<String>,
+    /// authProvider.*.
+    pub providers: AuthProviders,
+    /// ensembleAuthName.
+    pub ensemble_names: Option<String>,
+    /// enforce.auth.schemes, if enforce.auth.enabled or sessionRequireClientSASLAuth is set.
+    pub enforced_schemes: Option<Vec<String>>,
+    /// oxkeeper.session.secretFile.
+    pub session_secret_file: Option<PathBuf>,
+    /// SASL for clients.
+    pub sasl: SaslOptions,
+    /// fips-mode.
+    pub fips_mode: bool,
+    /// ssl.*, ssl.quorum.* and metricsProvider.ssl.*, by their names in zoo.cfg. `oxkeeper_tls::Options` reads them.
+    pub tls: EffectiveProperties,
+    /// The protection that was asked for and is not in force.
+    pub dropped: Vec<wishes::Wish>,
+}
+
+impl SecurityOptions {
+    /// Whether a port for clients takes TLS.
+    #[must_use]
+    pub fn takes_tls_clients(&self) -> bool {
+        self.secure_client_address.is_some() || self.client_port_unification
+    }
+}
+
+/// The options of a server, most of them set by the rows of [`table::rows`]. `Default` has nothing set, not even defaults.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ServerConfig {
+    /// The zoo.cfg that was read.
+    pub config_file: Option<PathBuf>,
+    /// Its text, for the AdminServer. Secrets are masked.
+    pub initial_config: Option<Secret>,
+    /// The number in `<dataDir>/myid`, if there is one.
+    pub my_id: Option<i64>,
+    /// dataDir: the directory that holds `version-2` with snapshots.
+    pub data_dir: PathBuf,
+    /// dataLogDir: the directory that holds `version-2` with transaction logs.
+    pub data_log_dir: PathBuf,
+    /// java.net.preferIPv4Stack: all addresses are those of IPv4.
+    pub ipv4_only: bool,
+    /// user.timezone.
+    pub time_zone: Option<String>,
+    /// tickTime, at least 1.
+    pub tick_time_ms: u32,
+    /// 4lw.commands.whitelist.
+    pub four_letter_whitelist: Whitelist,
+    /// readonlymode.enabled.
+    pub read_only_mode_enabled: bool,
+    /// reconfigEnabled.
+    pub reconfig_enabled: bool,
+    /// jute.maxbuffer.
+    pub jute_max_buffer_bytes: u32,
+    /// jute.maxbuffer.extrasize, at least 1024.
+    pub jute_max_buffer_extra_bytes: u32,
+    /// The port for clients, and the limits for them.
+    pub clients: ClientOptions,
+    /// Logs and snapshots.
+    pub storage: StorageOptions,
+    /// Features of znodes.
+    pub nodes: NodeOptions,
+    /// Authentication and ACLs.
+    pub access: AccessOptions,
+    /// TLS and SASL.
+    pub security: SecurityOptions,
+    /// AdminServer, metrics and logs.
+    pub operator: OperatorConfig,
+    /// The configuration of a member; `None` on a standalone server.
+    pub ensemble: Option<EnsembleConfig>,
+    /// All properties that were set.
+    pub raw: EffectiveProperties,
+}
+
+impl ServerConfig {
+    /// Returns the address for clients; by default the IPv6 wildcard, which includes IPv4.
+    #[must_use]
+    pub fn client_address(&self) -> SocketAddr {
+        let mut address =
+            SocketAddr::new(self.clients.client_port_address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED)), self.clients.client_port);
+        if let SocketAddr::V6(address) = &mut address {
+            address.set_scope_id(self.clients.client_port_zone);
+        }
+        address
+    }
+
+    /// Returns `<dataDir>/version-2`, the directory of the snapshots.
+    #[must_use]
+    pub fn snap_dir(&self) -> PathBuf {
+        self.data_dir.join("version-2")
+    }
+
+    /// Returns `<dataLogDir>/version-2`, the directory of the transaction logs.
+    #[must_use]
+    pub fn log_dir(&self) -> PathBuf {
+        self.data_log_dir.join("version-2")
+    }
+
+    /// Returns the directories that [`Self::prepare_directories`] is going to make, children before their parents.
+    #[must_use]
+    pub fn missing_directories(&self) -> Vec<PathBuf> {
+        let (log, snap) = (self.log_dir(), self.snap_dir());
+        let missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
+        let mut found: Vec<PathBuf> =
+            [&log, &snap].into_iter().flat_map(|directory| directory.ancestors().take_while(missing)).map(Path::to_owned).collect();
+        found.sort_by_key(|directory| std::cmp::Reverse(directory.components().count()));
+        found.dedup();
+        found
+    }
+
+    /// Creates the directories if that is allowed, and checks them.
+    ///
+    /// # Errors
+    /// As [`Self::check_directories`].
+    pub fn prepare_directories(&self) -> Result<(), ConfigError> {
+        for (option, directory) in self.named_directories().into_iter().filter(|(_, directory)| !directory.exists()) {
+            if self.storage.data_dir_autocreate {
+                std::fs::create_dir_all(&directory)
+                    .map_err(|error| unusable(&format!("{} ({option}) cannot be made: {error}", directory.display())))?;
+            }
+        }
+        self.check_directories()
+    }
+
+    /// Makes Java's checks of the directories, and changes nothing. One that is missing is right if a start can make it.
+    ///
+    /// # Errors
+    /// Exit code 3: a directory is missing, cannot be created or written to, or contains files that belong to the other one.
+    pub fn check_directories(&self) -> Result<(), ConfigError> {
+        for (option, directory) in self.named_directories() {
+            let shown = directory.display();
+            if directory.is_dir() {
+                probe_writable(&directory).map_err(|error| unusable(&format!("{shown} ({option}) cannot be written to: {error}")))?;
+            } else if directory.exists() {
+                return Err(unusable(&format!("{shown} ({option}) is not a directory")));
+            } else if !self.storage.data_dir_autocreate {
+                return Err(unusable(&format!("{shown} ({option}) is missing, and zookeeper.datadir.autocreate is false")));
+            } else if let Some(parent) = directory.ancestors().find(|parent| parent.exists()) {
+                probe_writable(parent)
+                    .map_err(|error| unusable(&format!("{shown} ({option}) cannot be made in {}: {error}", parent.display())))?;
+            }
+        }
+        if self.data_dir != self.data_log_dir {
+            for (directory, beginning, kind, option) in
+                [(self.log_dir(), "snapshot.", "snapshots", "dataLogDir"), (self.snap_dir(), "log.", "transaction logs", "dataDir")]
+            {
+                let shown = directory.display();
+                if directory.exists()
+                    && holds(&directory, beginning).map_err(|error| unusable(&format!("{shown} cannot be read: {error}")))?
+                {
+                    return Err(unusable(&format!(
+                        "{shown} ({option}) holds {kind}; dataDir and dataLogDir may have been changed: move the files"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn named_directories(&self) -> [(&'static str, PathBuf); 2] {
+        [("dataLogDir", self.log_dir()), ("dataDir", self.snap_dir())]
+    }
+}
+
+fn unusable(message: &str) -> ConfigError {
+    ConfigError { exit_code: EXIT_UNABLE_TO_ACCESS_DATADIR, message: format!("Unable to access datadir: {message}") }
+}
+
+/// Checks that files can be created here. Only a missing permission counts: on a full disk the server starts and serves reads.
+fn probe_writable(directory: &Path) -> io::Result<()> {
+    if !directory.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    Ok(rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
+}
+
+fn holds(directory: &Path, beginning: &str) -> io::Result<bool> {
+    for file in std::fs::read_dir(directory)? {
+        if file?.file_name().to_string_lossy().starts_with(beginning) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

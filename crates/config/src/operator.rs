@@ -1,0 +1,121 @@
+//! The options for operators: AdminServer, metrics provider, log and audit log.
+
+use oxkeeper_tls::ClientAuth;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+/// Everything for operators. Each field is an option of [`super::table::rows`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct OperatorConfig {
+    /// admin.*; `None`: there is no AdminServer.
+    pub admin: Option<AdminConfig>,
+    /// metricsProvider.*.
+    pub metrics: MetricsProvider,
+    /// metricsProvider.httpsPort; `None`: no TLS.
+    pub metrics_tls: Option<MetricsTls>,
+    /// audit.enable.
+    pub audit: bool,
+    /// auditlog.file in log.dir; `None`: the audit log goes into the log.
+    pub audit_file: Option<PathBuf>,
+    /// log.file in log.dir.
+    pub log_file: PathBuf,
+    /// log.maxfilesize.
+    pub log_file_bytes: u64,
+    /// log.maxbackupindex.
+    pub log_files_kept: u32,
+    /// oxkeeper.log.format is json.
+    pub log_json: bool,
+    /// oxkeeper.slowRequestMs; `None`: off.
+    pub slow_request_ms: Option<u32>,
+    /// oxkeeper.busyPaths.enabled.
+    pub busy_paths: bool,
+}
+
+impl OperatorConfig {
+    /// Returns the options of the AdminServer for their setters, before it is known whether there is one.
+    pub(super) fn admin(&mut self) -> &mut AdminConfig {
+        self.admin.get_or_insert_default()
+    }
+}
+
+/// The AdminServer.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct AdminConfig {
+    /// admin.serverAddress; `None` means all addresses.
+    pub address: Option<IpAddr>,
+    /// admin.serverPort; 0 means any free one.
+    pub port: u16,
+    /// admin.idleTimeout, at least 1.
+    pub idle_timeout_ms: u32,
+    /// admin.portUnification.
+    pub port_unification: bool,
+    /// admin.forceHttps.
+    pub force_https: bool,
+    /// admin.needClientAuth.
+    pub need_client_auth: bool,
+    /// admin.commandURL: begins with a slash and does not end with one.
+    pub command_url: String,
+    /// admin.rateLimiterIntervalInMS, as it is written.
+    pub rate_limiter_interval: u64,
+    /// admin.snapshot.enabled.
+    pub snapshot_enabled: bool,
+    /// admin.restore.enabled.
+    pub restore_enabled: bool,
+    /// oxkeeper.console.enabled.
+    pub console_enabled: bool,
+    /// oxkeeper.console.edit.
+    pub console_edit: bool,
+    /// oxkeeper.admin.moveLeader.enabled.
+    pub move_leader_enabled: bool,
+    /// oxkeeper.admin.logLevel.enabled.
+    pub log_level_enabled: bool,
+    /// oxkeeper.admin.hostNames.
+    pub host_names: Vec<String>,
+}
+
+impl AdminConfig {
+    /// Returns whether clients must show a certificate; `None` if the port has no TLS.
+    ///
+    /// # Errors
+    /// They must, on a port without TLS.
+    pub fn tls(&self) -> Result<Option<ClientAuth>, &'static str> {
+        match (self.force_https || self.port_unification, self.need_client_auth) {
+            (true, true) => Ok(Some(ClientAuth::Need)),
+            (true, false) => Ok(Some(ClientAuth::None)),
+            (false, true) => {
+                Err("admin.needClientAuth=true: the port has no TLS, so that clients cannot show a certificate; add admin.forceHttps=true")
+            }
+            (false, false) => Ok(None),
+        }
+    }
+}
+
+/// The port for metrics with TLS.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MetricsTls {
+    /// metricsProvider.httpsPort; 0 means any free one.
+    pub port: u16,
+    /// Whether metricsProvider.httpPort is not set, so that this is the only port.
+    pub is_only_port: bool,
+    /// metricsProvider.ssl.need.client.auth and metricsProvider.ssl.want.client.auth.
+    pub client_auth: ClientAuth,
+}
+
+/// metricsProvider.className and the options of that provider.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum MetricsProvider {
+    /// Metrics are shown by `mntr` and the AdminServer.
+    #[default]
+    Default,
+    /// No metrics are shown.
+    Null,
+    /// Metrics are also served to Prometheus, and `mntr` uses the same names.
+    Prometheus {
+        /// metricsProvider.httpHost; `None` means all addresses.
+        address: Option<IpAddr>,
+        /// metricsProvider.httpPort; 0 means any free one.
+        port: u16,
+        /// metricsProvider.exportJvmInfo.
+        process_info: bool,
+    },
+}

@@ -1,0 +1,110 @@
+//! The audit log: a line for each change with its author and its outcome, in the format of ZooKeeper's `Slf4jAuditLogger`:
+//! `session=0x..<TAB>user=..<TAB>ip=..<TAB>operation=..<TAB>znode=..<TAB>result=success`.
+//!
+//! Lines go to `auditlog.file`, else to the log, whatever its level is. Values lose their control characters, as in ZooKeeper 3.9.6, so that no
+//! client can forge a field or a line.
+
+use std::fmt::Write as _;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
+
+use log::Level;
+use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_java_text::Zone;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::audit::AuditLine;
+
+use crate::logging::{self, RollingFile};
+use oxkeeper_config::OperatorConfig;
+
+/// The limits in ZooKeeper's logback.xml.
+const FILE_BYTES: u64 = 10 << 20;
+const FILES_KEPT: u32 = 10;
+
+/// Writes the lines.
+pub struct AuditLog {
+    file: Option<Mutex<RollingFile>>,
+    zone: Zone,
+    /// The system's user that runs the server.
+    server_user: String,
+}
+
+impl AuditLog {
+    /// Opens the audit log if the configuration asks for one.
+    ///
+    /// # Errors
+    /// The file cannot be opened.
+    pub fn open(config: &OperatorConfig) -> io::Result<Option<Self>> {
+        if !config.audit {
+            return Ok(None);
+        }
+        let open = |path| RollingFile::open(path, FILE_BYTES, FILES_KEPT).map(Mutex::new);
+        let file = config.audit_file.as_deref().map(open).transpose()?;
+        let environment = crate::four_letter::environment::gather("");
+        let user = environment.into_iter().find(|(key, _)| *key == "user.name").map_or_else(String::new, |(_, user)| user);
+        Ok(Some(Self { file, zone: Zone::local(), server_user: user }))
+    }
+
+    /// Records a client's change.
+    pub fn change(&self, line: &AuditLine) {
+        let mut text = format!("session={}", line.session);
+        let mut add = |key: &str, value: &str| {
+            let _ = write!(text, "\t{key}={}", cleaned(value));
+        };
+        if let Some(users) = &line.users {
+            add("user", users);
+        }
+        add("ip", &Identity::ip(line.peer).id);
+        add("operation", line.operation);
+        for (key, value) in [("znode", line.path.as_deref()), ("znode_type", line.mode), ("acl", line.acl.as_deref())] {
+            if let Some(value) = value {
+                add(key, value);
+            }
+        }
+        add("result", if line.success { "success" } else { "failure" });
+        self.write(if line.success { Level::Info } else { Level::Error }, &text);
+    }
+
+    /// Records an operator's request to the AdminServer, which has no session.
+    pub fn operation(&self, ids: &[Identity], peer: IpAddr, operation: &str, success: bool) {
+        let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
+        let (users, address) = (cleaned(&names.join(",")), Identity::ip(peer).id);
+        let (level, result) = if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        self.write(level, &format!("user={users}\tip={address}\toperation={operation}\tresult={result}"));
+    }
+
+    /// Records that an ephemeral node was deleted with its session.
+    pub fn ephemeral_gone(&self, session: SessionId, path: &str) {
+        let user = &self.server_user;
+        let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
+        self.write(Level::Info, &format!("session={session}\tuser={user}\toperation={operation}\tznode={path}\tresult=success"));
+    }
+
+    /// Records that the server has started, or has failed to.
+    pub fn started(&self, success: bool) {
+        let (level, result) = if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        self.write(level, &format!("user={}\toperation=serverStart\tresult={result}", self.server_user));
+    }
+
+    /// Records that the server is stopping.
+    pub fn stopping(&self) {
+        self.write(Level::Info, &format!("user={}\toperation=serverStop\tresult=invoked", self.server_user));
+    }
+
+    fn write(&self, level: Level, text: &str) {
+        match &self.file {
+            Some(file) => {
+                let mut line = Vec::with_capacity(text.len() + 64);
+                logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
+                file.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
+            }
+            None => logging::always(level, "Slf4jAuditLogger", text),
+        }
+    }
+}
+
+fn cleaned(value: &str) -> String {
+    value.replace(|character| character < ' ', "")
+}

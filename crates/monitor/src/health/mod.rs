@@ -1,0 +1,218 @@
+//! Whether the server is well: one value that all doors read, from `/readyz` to the log.
+//!
+//! The runtime gathers [`Facts`], and [`assess`] turns them into a [`Health`].
+//!
+//! | module | content |
+//! |---|---|
+//! | `facts` | what the runtime knows at one moment |
+//! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
+//! | `words` | the value as text and as JSON |
+
+mod assess;
+mod facts;
+mod words;
+
+pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
+pub use facts::{Certificate, ClockFacts, Contact, EnsembleFacts, Facts, ServiceFacts, SyncFacts};
+pub use words::shown_time;
+
+use oxkeeper_zab::Sid;
+
+macro_rules! kinds {
+    ($($variant:ident $name:literal $meaning:literal;)*) => {
+        /// What can be wrong. The order is that of the findings of one severity.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind { $(#[doc = $meaning] $variant,)* }
+
+        impl Kind {
+            /// Every one.
+            pub const ALL: &'static [Kind] = &[$(Kind::$variant,)*];
+
+            /// Returns the name in JSON and in labels of metrics.
+            pub const fn name(self) -> &'static str {
+                match self { $(Kind::$variant => $name,)* }
+            }
+        }
+    };
+}
+
+kinds! {
+    Stopping        "stopping"       "The server is being stopped.";
+    Starting        "starting"       "The server reads its files.";
+    DiskFull        "disk-full"      "There is no room for the transaction log.";
+    ReactorStalled  "reactor-stalled" "A thread that serves clients takes no turns.";
+    NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
+    Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
+    CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
+    ReadOnly        "read-only"      "Without a leader, only clients that accept old data are served.";
+    MemberMissing   "member-missing" "Another member is not heard of.";
+    MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
+    MemberDiffers   "member-differs" "The configuration of another member has other voters.";
+    MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
+    SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
+    Clock           "clock"          "The clock was set, or differs from the leader's.";
+    Certificate     "certificate"    "A certificate ends soon, or has ended.";
+    CertificateHost "certificate-host" "The certificate of a member does not name its host.";
+    Protection      "protection"     "Protection was asked for, and is not in force.";
+    Elections       "elections"      "Leaders do not last.";
+}
+
+/// How bad a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// It passes by itself.
+    Note,
+    /// Somebody should look at it: the next failure may stop the service.
+    Warning,
+    /// Clients are not served as they should be.
+    Critical,
+}
+
+/// What clients of this server get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Serving {
+    /// Nothing: connections are closed.
+    None,
+    /// Reads.
+    Reads,
+    /// Reads and writes.
+    All,
+}
+
+/// The role, as people call it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShownRole {
+    /// Alone.
+    Standalone,
+    /// Leads, or is about to.
+    Leader,
+    /// Follows, or is about to.
+    Follower,
+    /// Observes, or is about to.
+    Observer,
+    /// Has no leader, and serves reads.
+    ReadOnly,
+    /// Looks for a leader.
+    Looking,
+}
+
+/// Something that is wrong.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// What it is about.
+    pub kind: Kind,
+    /// How bad it is.
+    pub severity: Severity,
+    /// The other member that it is about.
+    pub member: Option<Sid>,
+    /// Since when, ms since 1970.
+    pub since_ms: i64,
+    /// What is wrong: begins in lower case, without a full stop.
+    pub what: String,
+    /// What to do, in the same form.
+    pub remedy: String,
+}
+
+/// Whether a member takes part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// It serves, as far as this server knows.
+    Up,
+    /// It is connected, and not synchronised yet.
+    Joining,
+    /// It is not connected, or does not answer.
+    Missing,
+    /// This server has no link with it; only the leader knows.
+    Unknown,
+}
+
+/// One member of the ensemble, as this server sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberHealth {
+    /// Its number.
+    pub sid: Sid,
+    /// Whether it is this server.
+    pub is_self: bool,
+    /// Whether it takes part.
+    pub presence: Presence,
+    /// Its role; what the configuration gives it if it is missing.
+    pub role: ShownRole,
+    /// Since when it is present or missing, ms since 1970.
+    pub since_ms: i64,
+    /// When it was last heard of, ms since 1970.
+    pub heard_ms: Option<i64>,
+    /// Transactions that it has not acknowledged. Only the leader knows them, and only of followers.
+    pub behind: Option<u64>,
+    /// Whether its configuration has the same voters; `None` if it has not said.
+    pub agrees: Option<bool>,
+    /// Where other members reach it.
+    pub address: String,
+    /// Where clients reach it; empty if the configuration does not say.
+    pub client: String,
+}
+
+/// The answer to "is it well?".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Health {
+    /// What clients get.
+    pub serving: Serving,
+    /// The role.
+    pub role: ShownRole,
+    /// The leader, unless there is none or the server is alone.
+    pub leader: Option<Sid>,
+    /// Since when the server serves, or does not, ms since 1970.
+    pub since_ms: i64,
+    /// When this was found, ms since 1970.
+    pub now_ms: i64,
+    /// What is wrong, the worst first.
+    pub findings: Vec<Finding>,
+    /// All members; empty on a standalone server.
+    pub members: Vec<MemberHealth>,
+}
+
+impl Health {
+    /// Returns the health of a server that has not read its files yet.
+    #[must_use]
+    pub fn starting(now_ms: i64) -> Self {
+        let finding = Finding {
+            kind: Kind::Starting,
+            severity: Severity::Note,
+            member: None,
+            since_ms: now_ms,
+            what: "the server is starting".to_owned(),
+            remedy: "wait; the log shows how far it is".to_owned(),
+        };
+        let findings = vec![finding];
+        Self { serving: Serving::None, role: ShownRole::Looking, leader: None, since_ms: now_ms, now_ms, findings, members: Vec::new() }
+    }
+
+    /// Returns a finding of this kind.
+    #[must_use]
+    pub fn finding(&self, kind: Kind) -> Option<&Finding> {
+        self.findings.iter().find(|finding| finding.kind == kind)
+    }
+
+    /// Returns the severity of the worst finding; `Note` if there is none.
+    #[must_use]
+    pub fn worst(&self) -> Severity {
+        let of_service = if self.serving == Serving::All { Severity::Note } else { Severity::Warning };
+        self.findings.iter().map(|finding| finding.severity).chain([of_service]).max().unwrap_or(Severity::Note)
+    }
+
+    /// Returns the number of members that are not heard of.
+    #[must_use]
+    pub fn missing(&self) -> usize {
+        self.members.iter().filter(|member| member.presence == Presence::Missing).count()
+    }
+
+    /// Whether a load balancer should send clients here.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.serving != Serving::None && self.finding(Kind::DiskFull).is_none() && !self.is_stalled()
+    }
+
+    /// Whether a reactor has left its clients without answers for long.
+    fn is_stalled(&self) -> bool {
+        self.finding(Kind::ReactorStalled).is_some_and(|finding| finding.severity == Severity::Critical)
+    }
+}

@@ -1,0 +1,15 @@
+//! What operators see of a server: metrics, health, logs, four-letter words and the AdminServer.
+//!
+//! The running server gathers plain views of its state, and this crate renders them. It knows
+//! neither the server's threads nor its locks, so every answer can be tested without a server.
+
+#![forbid(unsafe_code)]
+
+pub mod admin;
+pub mod audit;
+pub mod four_letter;
+pub mod health;
+pub mod json;
+pub mod logging;
+pub mod metrics;
+pub mod version;

@@ -1,0 +1,138 @@
+//! Reserves ports for servers that start later: free, given to no other caller, and not used by outgoing connections
+//! in the meantime.
+//!
+//! A port chosen by the kernel lies in the range of outgoing connections, so it may be taken before a server binds it.
+//! These ports lie below that range. They are reserved in blocks: a process owns a block while it holds a lock on the
+//! block's file in the temporary directory, and the kernel releases the lock when the process ends.
+
+use rustix::fs::{FlockOperation, flock};
+use std::fs::{self, File};
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+/// Lower ports belong to well-known programs or are named by tests.
+const FIRST: u16 = 24_000;
+
+/// Ports of a block. Each block costs one open file.
+const BLOCK: u16 = 40;
+
+/// Usual beginning of the range of outgoing connections.
+const USUAL_END: u16 = 32_768;
+
+struct Ports {
+    /// Blocks that this process owns, with their locked files.
+    blocks: Vec<(Range<u16>, File)>,
+    /// Unused ports of the newest block.
+    left: Range<u16>,
+    /// Number of own blocks used again because no other was free.
+    reused: usize,
+}
+
+static PORTS: Mutex<Ports> = Mutex::new(Ports { blocks: Vec::new(), left: 0..0, reused: 0 });
+
+/// Returns a free loopback port that no other call gets, in any process, before this process ends.
+///
+/// # Errors
+/// If the locks cannot be created, or no port is free.
+pub fn free_port() -> io::Result<u16> {
+    let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    ports.next(&std::env::temp_dir().join("oxkeeper-ports"), FIRST..end())
+}
+
+impl Ports {
+    fn next(&mut self, directory: &Path, all: Range<u16>) -> io::Result<u16> {
+        // Enough to try each port and block, and own blocks once more.
+        for _ in 0..=4 * all.len() {
+            let Some(port) = self.left.next() else {
+                self.left = self.block(directory, all.clone())?;
+                continue;
+            };
+            // A program that does not use these locks may listen there.
+            if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+                return Ok(port);
+            }
+        }
+        Err(io::Error::new(io::ErrorKind::AddrNotAvailable, format!("no port from {} to {} is free", all.start, all.end)))
+    }
+
+    /// Reserves a free block, or reuses an own one if there is none.
+    fn block(&mut self, directory: &Path, all: Range<u16>) -> io::Result<Range<u16>> {
+        fs::create_dir_all(directory)?;
+        for first in all.clone().step_by(usize::from(BLOCK)) {
+            if self.blocks.iter().any(|(block, _)| block.start == first) {
+                continue;
+            }
+            let file = File::options().create(true).truncate(false).write(true).open(directory.join(first.to_string()))?;
+            if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
+                let block = first..all.end.min(first + BLOCK);
+                self.blocks.push((block.clone(), file));
+                return Ok(block);
+            }
+        }
+        self.reused += 1;
+        let own = self.blocks.get((self.reused - 1) % self.blocks.len().max(1)).map(|(block, _)| block.clone());
+        own.ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "other processes own all blocks of ports"))
+    }
+}
+
+/// Returns the beginning of the range of outgoing connections.
+fn end() -> u16 {
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let first = range.split_whitespace().next().and_then(|first| first.parse().ok());
+    // Falls back to the usual value if there is no space below.
+    first.filter(|first| *first > FIRST + BLOCK).unwrap_or(USUAL_END)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn none() -> Ports {
+        Ports { blocks: Vec::new(), left: 0..0, reused: 0 }
+    }
+
+    #[test]
+    fn two_processes_get_different_blocks_and_each_port_once() {
+        let scratch = tempfile::tempdir().expect("a directory");
+        // Each value acts as a process, since a lock belongs to the open file.
+        let (mut one, mut other) = (none(), none());
+        let all = FIRST..FIRST + 2 * BLOCK;
+        let mut given = Vec::new();
+        for _ in 0..BLOCK / 4 {
+            given.extend([&mut one, &mut other].map(|ports| ports.next(scratch.path(), all.clone()).expect("free")));
+        }
+        let mut different = given.clone();
+        different.sort_unstable();
+        different.dedup();
+        assert_eq!(different.len(), given.len(), "{given:?}");
+        assert!(given.iter().all(|port| all.contains(port)));
+        // A third process gets ports only when another has ended.
+        let mut third = none();
+        assert_eq!(third.next(scratch.path(), all.clone()).map_err(|error| error.kind()), Err(io::ErrorKind::AddrNotAvailable));
+        drop(one);
+        assert!(third.next(scratch.path(), all).is_ok());
+    }
+
+    #[test]
+    fn used_ports_are_skipped_and_own_ports_are_reused() {
+        let scratch = tempfile::tempdir().expect("a directory");
+        let port = free_port().expect("a port");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("it is free");
+        let mut ports = none();
+        let mut next = || ports.next(scratch.path(), port..port + 1).map_err(|error| error.kind());
+        assert_eq!(next(), Err(io::ErrorKind::AddrNotAvailable));
+        drop(listener);
+        assert_eq!([next(), next()], [Ok(port), Ok(port)]);
+    }
+
+    #[test]
+    fn ports_lie_below_the_range_of_outgoing_connections() {
+        let port = free_port().expect("a port");
+        assert!((FIRST..end()).contains(&port), "{port}");
+        let chosen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr()).expect("bound").port();
+        assert!(chosen >= end(), "{chosen} is below {}", end());
+    }
+}
