@@ -2,5 +2,9 @@
 
 fn main() {
     println!("cargo::rerun-if-changed=src/log_message.c");
-    cc::Build::new().file("src/log_message.c").flag("-fvisibility=hidden").warnings_into_errors(true).compile("oxkeeper_log_message");
+    cc::Build::new()
+        .file("src/log_message.c")
+        .flag("-fvisibility=hidden")
+        .warnings_into_errors(true)
+        .compile("oxkeeper_log_message");
 }

@@ -24,7 +24,10 @@ pub struct BadArgument;
 ///
 /// # Safety
 /// `bytes` is null or holds `length` bytes that are valid for `'a`.
-pub unsafe fn data<'a>(bytes: *const c_char, length: c_int) -> Result<Option<&'a [u8]>, BadArgument> {
+pub unsafe fn data<'a>(
+    bytes: *const c_char,
+    length: c_int,
+) -> Result<Option<&'a [u8]>, BadArgument> {
     match usize::try_from(length) {
         Ok(0) => Ok(Some(&[])),
         Ok(_) if bytes.is_null() => Err(BadArgument),
@@ -51,7 +54,11 @@ pub unsafe fn acl<'a>(acl: *const ACL_vector) -> Option<Vec<AclRef<'a>>> {
         // SAFETY: within the count. A null scheme or id becomes an empty one, which servers refuse.
         entries.push(unsafe {
             let entry = &*acl.data.add(i);
-            AclRef { perms: entry.perms, scheme: string(entry.id.scheme).unwrap_or_default(), id: string(entry.id.id).unwrap_or_default() }
+            AclRef {
+                perms: entry.perms,
+                scheme: string(entry.id.scheme).unwrap_or_default(),
+                id: string(entry.id.id).unwrap_or_default(),
+            }
         });
     }
     Some(entries)

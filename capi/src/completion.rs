@@ -1,10 +1,12 @@
-//! Completions of asynchronous requests: the C function to call and the conversion of the reply to its arguments.
+//! Completions of asynchronous requests: the C function to call and the conversion of the reply to
+//! its arguments.
 
 use crate::errors::{ZMARSHALLINGERROR, ZOK};
 use crate::memory::Buffer;
 use crate::multi::Plan;
 use crate::records::{
-    ACL_vector, ClientInfo_vector, Stat, String_vector, deallocate_ACL_vector, deallocate_ClientInfo_vector, deallocate_String_vector,
+    ACL_vector, ClientInfo_vector, Stat, String_vector, deallocate_ACL_vector,
+    deallocate_ClientInfo_vector, deallocate_String_vector,
 };
 use crate::vectors::{put_acl, put_identities, put_strings};
 use oxkeeper_client::{Chroot, reply};
@@ -18,19 +20,41 @@ pub type VoidFn = Option<unsafe extern "C" fn(rc: c_int, data: *const c_void)>;
 /// `stat_completion_t`
 pub type StatFn = Option<unsafe extern "C" fn(rc: c_int, stat: *const Stat, data: *const c_void)>;
 /// `data_completion_t`
-pub type DataFn = Option<unsafe extern "C" fn(rc: c_int, value: *const c_char, length: c_int, stat: *const Stat, data: *const c_void)>;
+pub type DataFn = Option<
+    unsafe extern "C" fn(
+        rc: c_int,
+        value: *const c_char,
+        length: c_int,
+        stat: *const Stat,
+        data: *const c_void,
+    ),
+>;
 /// `strings_completion_t`
-pub type StringsFn = Option<unsafe extern "C" fn(rc: c_int, strings: *const String_vector, data: *const c_void)>;
+pub type StringsFn =
+    Option<unsafe extern "C" fn(rc: c_int, strings: *const String_vector, data: *const c_void)>;
 /// `strings_stat_completion_t`
-pub type StringsStatFn = Option<unsafe extern "C" fn(rc: c_int, strings: *const String_vector, stat: *const Stat, data: *const c_void)>;
+pub type StringsStatFn = Option<
+    unsafe extern "C" fn(
+        rc: c_int,
+        strings: *const String_vector,
+        stat: *const Stat,
+        data: *const c_void,
+    ),
+>;
 /// `string_completion_t`
-pub type StringFn = Option<unsafe extern "C" fn(rc: c_int, value: *const c_char, data: *const c_void)>;
+pub type StringFn =
+    Option<unsafe extern "C" fn(rc: c_int, value: *const c_char, data: *const c_void)>;
 /// `string_stat_completion_t`
-pub type StringStatFn = Option<unsafe extern "C" fn(rc: c_int, value: *const c_char, stat: *const Stat, data: *const c_void)>;
+pub type StringStatFn = Option<
+    unsafe extern "C" fn(rc: c_int, value: *const c_char, stat: *const Stat, data: *const c_void),
+>;
 /// `acl_completion_t`
-pub type AclFn = Option<unsafe extern "C" fn(rc: c_int, acl: *mut ACL_vector, stat: *mut Stat, data: *const c_void)>;
+pub type AclFn = Option<
+    unsafe extern "C" fn(rc: c_int, acl: *mut ACL_vector, stat: *mut Stat, data: *const c_void),
+>;
 /// `client_info_completion_t` of `zookeeper_ext.h`
-pub type ClientInfoFn = Option<unsafe extern "C" fn(rc: c_int, infos: *const ClientInfo_vector, data: *const c_void)>;
+pub type ClientInfoFn =
+    Option<unsafe extern "C" fn(rc: c_int, infos: *const ClientInfo_vector, data: *const c_void)>;
 /// `number_completion_t` of `zookeeper_ext.h`
 pub type NumberFn = Option<unsafe extern "C" fn(rc: c_int, number: c_int, data: *const c_void)>;
 
@@ -78,8 +102,8 @@ impl Pending {
     }
 }
 
-/// A reusable buffer for the strings that are passed to callbacks. Vectors are allocated with `malloc` instead, see
-/// [`lend`].
+/// A reusable buffer for the strings that are passed to callbacks. Vectors are allocated with
+/// `malloc` instead, see [`lend`].
 #[derive(Default)]
 pub struct Scratch {
     bytes: Vec<u8>,
@@ -119,11 +143,18 @@ pub fn stat(stat: &wire::Stat) -> Stat {
 
 /// Converts node data. Null data has length -1.
 pub fn buffer(data: Option<&[u8]>) -> Buffer {
-    data.map_or(Buffer { len: -1, buff: ptr::null_mut() }, |data| Buffer { len: count(data.len()), buff: data.as_ptr().cast_mut().cast() })
+    data.map_or(Buffer { len: -1, buff: ptr::null_mut() }, |data| Buffer {
+        len: count(data.len()),
+        buff: data.as_ptr().cast_mut().cast(),
+    })
 }
 
 /// Decodes the reply of a successful request. An error is the return code for the callback.
-fn read<'a, T>(rc: c_int, body: &'a [u8], read: impl FnOnce(&'a [u8]) -> Result<T, JuteError>) -> Result<T, c_int> {
+fn read<'a, T>(
+    rc: c_int,
+    body: &'a [u8],
+    read: impl FnOnce(&'a [u8]) -> Result<T, JuteError>,
+) -> Result<T, c_int> {
     if rc == ZOK { read(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) }
 }
 
@@ -132,8 +163,8 @@ fn with_stat<T>((value, stat): (T, Option<wire::Stat>)) -> Result<(T, wire::Stat
     Ok((value, stat.ok_or(JuteError::EndOfInput)?))
 }
 
-/// Passes a new vector to a completion function and then frees it. The function may free it too, as the Node.js client
-/// does: `deallocate` leaves an empty vector behind.
+/// Passes a new vector to a completion function and then frees it. The function may free it too, as
+/// the Node.js client does: `deallocate` leaves an empty vector behind.
 ///
 /// # Safety
 /// `deallocate` frees what `make` allocates and may be called twice.
@@ -163,9 +194,12 @@ unsafe fn call_with_strings(function: StringsFn, rc: c_int, body: &[u8], data: *
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, reply::strings) {
-            Ok((strings, _)) => {
-                lend(NO_STRINGS, |vector| put_strings(strings, vector), |rc, vector| function(rc, vector, data), deallocate_String_vector)
-            }
+            Ok((strings, _)) => lend(
+                NO_STRINGS,
+                |vector| put_strings(strings, vector),
+                |rc, vector| function(rc, vector, data),
+                deallocate_String_vector,
+            ),
             Err(rc) => function(rc, ptr::null(), data),
         }
     }
@@ -175,7 +209,12 @@ unsafe fn call_with_strings(function: StringsFn, rc: c_int, body: &[u8], data: *
 ///
 /// # Safety
 /// As [`Pending::call`].
-unsafe fn call_with_strings_and_stat(function: StringsStatFn, rc: c_int, body: &[u8], data: *const c_void) {
+unsafe fn call_with_strings_and_stat(
+    function: StringsStatFn,
+    rc: c_int,
+    body: &[u8],
+    data: *const c_void,
+) {
     let Some(function) = function else { return };
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
@@ -215,7 +254,12 @@ unsafe fn call_with_acl(function: AclFn, rc: c_int, body: &[u8], data: *const c_
 ///
 /// # Safety
 /// As [`Pending::call`].
-unsafe fn call_with_identities(function: ClientInfoFn, rc: c_int, body: &[u8], data: *const c_void) {
+unsafe fn call_with_identities(
+    function: ClientInfoFn,
+    rc: c_int,
+    body: &[u8],
+    data: *const c_void,
+) {
     let Some(function) = function else { return };
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
@@ -232,14 +276,15 @@ unsafe fn call_with_identities(function: ClientInfoFn, rc: c_int, body: &[u8], d
 }
 
 impl Pending {
-    /// Calls the completion function with the return code and the decoded reply. Null functions are skipped; Apache's
-    /// C client crashes on some of them.
+    /// Calls the completion function with the return code and the decoded reply. Null functions are
+    /// skipped; Apache's C client crashes on some of them.
     ///
     /// # Safety
     /// The function and `data` come from the application. No lock is held.
     pub unsafe fn call(self, chroot: &Chroot, rc: c_int, body: &[u8], scratch: &mut Scratch) {
         let data = self.data;
-        // SAFETY: the function has the type of its variant, and its arguments live until it returns.
+        // SAFETY: the function has the type of its variant, and its arguments live until it
+        // returns.
         unsafe {
             match self.callback {
                 Callback::Void(function) => {
@@ -265,13 +310,19 @@ impl Pending {
                     Err(rc) => function(rc, ptr::null(), 0, ptr::null(), data),
                 },
                 Callback::Strings(function) => call_with_strings(function, rc, body, data),
-                Callback::StringsStat(function) => call_with_strings_and_stat(function, rc, body, data),
+                Callback::StringsStat(function) => {
+                    call_with_strings_and_stat(function, rc, body, data)
+                }
                 Callback::String(Some(function)) => match read(rc, body, reply::path) {
                     Ok(path) => function(ZOK, scratch.string(chroot.cut_or_keep(path)), data),
                     Err(rc) => function(rc, ptr::null(), data),
                 },
-                Callback::StringStat(Some(function)) => match read(rc, body, |body| with_stat(reply::created(body)?)) {
-                    Ok((path, found)) => function(ZOK, scratch.string(chroot.cut_or_keep(path)), &stat(&found), data),
+                Callback::StringStat(Some(function)) => match read(rc, body, |body| {
+                    with_stat(reply::created(body)?)
+                }) {
+                    Ok((path, found)) => {
+                        function(ZOK, scratch.string(chroot.cut_or_keep(path)), &stat(&found), data)
+                    }
                     Err(rc) => function(rc, ptr::null(), ptr::null(), data),
                 },
                 Callback::Acl(function) => call_with_acl(function, rc, body, data),

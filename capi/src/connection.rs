@@ -1,5 +1,5 @@
-//! The client state machine with its socket. `single.rs` runs it in the application's event loop, `capi/mt` on a
-//! thread; both add locking and callbacks.
+//! The client state machine with its socket. `single.rs` runs it in the application's event loop,
+//! `capi/mt` on a thread; both add locking and callbacks.
 
 use crate::engine::Interest;
 use crate::handle::{StartOptions, now_ms};
@@ -7,7 +7,9 @@ use crate::log::{self, Log};
 use crate::sasl::{LoginStep, SaslClient};
 use crate::tls::{self, Certificates, TlsLayer};
 use crate::{lines, resolve};
-use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Operation, Output, RequestBatch, SubmitError};
+use oxkeeper_client::{
+    Batch, Client, HostPort, Input, Level, Operation, Output, RequestBatch, SubmitError,
+};
 use std::ffi::{CStr, c_int};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -23,7 +25,8 @@ pub const READ: c_int = 2;
 /// The initial size of a [`ReadBuffer`].
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// The maximum size of a [`ReadBuffer`], and so of one read. It keeps a fast server from delaying writes and timers.
+/// The maximum size of a [`ReadBuffer`], and so of one read. It keeps a fast server from delaying
+/// writes and timers.
 const MOST_READ_BYTES: usize = 64 << 10;
 
 /// The buffer for reads from the socket. It grows when a read fills it.
@@ -49,7 +52,8 @@ pub enum Protection {
     Sasl(Arc<SaslClient>),
 }
 
-/// A blocking task for the client. Run it without holding a lock and pass the result to [`Connection::finish_task`].
+/// A blocking task for the client. Run it without holding a lock and pass the result to
+/// [`Connection::finish_task`].
 pub enum BlockingTask {
     /// Resolves the hosts.
     Resolve(Vec<HostPort>),
@@ -76,11 +80,15 @@ impl BlockingTask {
     /// Runs the task, which may take seconds.
     pub fn run(&self) -> TaskResult {
         match self {
-            BlockingTask::Resolve(hosts) => {
-                TaskResult::Addresses(hosts.iter().map(|host| resolve::one(host).unwrap_or_default()).collect())
+            BlockingTask::Resolve(hosts) => TaskResult::Addresses(
+                hosts.iter().map(|host| resolve::one(host).unwrap_or_default()).collect(),
+            ),
+            BlockingTask::Probe(address, protection) => {
+                TaskResult::IsReadWrite(probe(*address, protection).unwrap_or(false))
             }
-            BlockingTask::Probe(address, protection) => TaskResult::IsReadWrite(probe(*address, protection).unwrap_or(false)),
-            BlockingTask::StartLogin(client, [local, remote]) => TaskResult::Login(client.start(*local, *remote)),
+            BlockingTask::StartLogin(client, [local, remote]) => {
+                TaskResult::Login(client.start(*local, *remote))
+            }
             BlockingTask::GoOnWithLogin(client, token) => TaskResult::Login(client.go_on(token)),
         }
     }
@@ -132,7 +140,8 @@ impl Link {
     }
 }
 
-/// Counts the messages in the received bytes, because `zookeeper_process` reports whether there was one.
+/// Counts the messages in the received bytes, because `zookeeper_process` reports whether there was
+/// one.
 #[derive(Default)]
 struct Frames {
     header: [u8; 4],
@@ -147,7 +156,8 @@ impl Frames {
         while !bytes.is_empty() {
             if self.header_bytes < 4 {
                 let taken = bytes.len().min(4 - self.header_bytes);
-                self.header[self.header_bytes..self.header_bytes + taken].copy_from_slice(&bytes[..taken]);
+                self.header[self.header_bytes..self.header_bytes + taken]
+                    .copy_from_slice(&bytes[..taken]);
                 self.header_bytes += taken;
                 bytes = &bytes[taken..];
                 if self.header_bytes == 4 {
@@ -228,48 +238,70 @@ impl Connection {
             TaskResult::Login(step) => {
                 self.handle(Input::Sasl(step.as_input()));
                 if let LoginStep::Failed(lines) = step {
-                    self.lines.extend(lines.into_iter().map(|(function, text)| (Level::Error, function, text)));
+                    self.lines.extend(
+                        lines.into_iter().map(|(function, text)| (Level::Error, function, text)),
+                    );
                 }
             }
         }
     }
 
-    /// Carries out the outputs of the client. The loop ends because the client waits once it has tried all servers.
+    /// Carries out the outputs of the client. The loop ends because the client waits once it has
+    /// tried all servers.
     pub fn drain(&mut self) {
         while let Some(output) = self.client.poll() {
             let Some(output) = self.deliveries.take_output(output) else { continue };
             match output {
-                Output::Resolve(hosts) => match self.initial_addresses.take_if(|addresses| addresses.len() == hosts.len()) {
-                    Some(addresses) => self.client.handle(now_ms(), Input::Resolved(addresses)),
-                    None => self.blocking_tasks.push(BlockingTask::Resolve(hosts.to_vec())),
-                },
+                Output::Resolve(hosts) => {
+                    match self.initial_addresses.take_if(|addresses| addresses.len() == hosts.len())
+                    {
+                        Some(addresses) => self.client.handle(now_ms(), Input::Resolved(addresses)),
+                        None => self.blocking_tasks.push(BlockingTask::Resolve(hosts.to_vec())),
+                    }
+                }
                 Output::Connect(address) => {
                     self.has_tls_failed = false;
                     match connect(address) {
-                        Ok(stream) => self.link = Some(Link { stream, is_connecting: true, frames: Frames::default(), tls: None }),
+                        Ok(stream) => {
+                            self.link = Some(Link {
+                                stream,
+                                is_connecting: true,
+                                frames: Frames::default(),
+                                tls: None,
+                            })
+                        }
                         Err(error) => self.report_link_down(&error),
                     }
                 }
                 Output::Disconnect => {
-                    // Not when a link is merely dropped: after a fork the parent goes on with the same connection.
+                    // Not when a link is merely dropped: after a fork the parent goes on with the
+                    // same connection.
                     if let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link {
                         tls.close(stream);
                     }
                     self.link = None;
                 }
-                Output::Probe(address) => self.blocking_tasks.push(BlockingTask::Probe(address, self.protection.clone())),
+                Output::Probe(address) => {
+                    self.blocking_tasks.push(BlockingTask::Probe(address, self.protection.clone()))
+                }
                 Output::Log(level, text) => self.lines.push((level, lines::function(&text), text)),
                 Output::Closed => self.is_closed = true,
                 Output::StartTls(_) => self.start_tls(),
                 Output::SaslStart(server) => {
-                    let own = self.link.as_ref().and_then(|link| link.stream.local_addr().ok()).unwrap_or(server);
+                    let own = self
+                        .link
+                        .as_ref()
+                        .and_then(|link| link.stream.local_addr().ok())
+                        .unwrap_or(server);
                     if let Protection::Sasl(client) = &self.protection {
-                        self.blocking_tasks.push(BlockingTask::StartLogin(client.clone(), [own, server]));
+                        self.blocking_tasks
+                            .push(BlockingTask::StartLogin(client.clone(), [own, server]));
                     }
                 }
                 Output::SaslToken(token) => {
                     if let Protection::Sasl(client) = &self.protection {
-                        self.blocking_tasks.push(BlockingTask::GoOnWithLogin(client.clone(), token.to_vec()));
+                        self.blocking_tasks
+                            .push(BlockingTask::GoOnWithLogin(client.clone(), token.to_vec()));
                     }
                 }
                 // Taken by `take_output`.
@@ -280,7 +312,9 @@ impl Connection {
 
     /// Begins the TLS handshake. [`Self::flush`] sends its first message.
     fn start_tls(&mut self) {
-        let (Some(link), Protection::Tls(certificates)) = (&mut self.link, &self.protection) else { return };
+        let (Some(link), Protection::Tls(certificates)) = (&mut self.link, &self.protection) else {
+            return;
+        };
         match TlsLayer::connect(certificates) {
             Ok(tls) => link.tls = Some(Box::new(tls)),
             Err(error) => self.report_link_down(&error),
@@ -296,7 +330,8 @@ impl Connection {
         if let Some(end) = reason.find(" (os error ") {
             reason.truncate(end);
         }
-        self.client.handle(now_ms(), Input::LinkDown { errno, reason: &reason, tls: self.has_tls_failed });
+        self.client
+            .handle(now_ms(), Input::LinkDown { errno, reason: &reason, tls: self.has_tls_failed });
     }
 
     fn link_down(&mut self, error: &io::Error) {
@@ -319,10 +354,12 @@ impl Connection {
         self.link = None;
     }
 
-    /// Writes as much as the socket accepts and returns whether everything was written. Errors are left to the next
-    /// read.
+    /// Writes as much as the socket accepts and returns whether everything was written. Errors are
+    /// left to the next read.
     pub fn write_some(&mut self) -> bool {
-        let Some(link) = self.link.as_mut().filter(|link| !link.is_connecting) else { return false };
+        let Some(link) = self.link.as_mut().filter(|link| !link.is_connecting) else {
+            return false;
+        };
         while !self.client.unsent().is_empty() {
             match link.write(self.client.unsent()) {
                 Ok(count) => self.client.sent(now_ms(), count),
@@ -369,7 +406,10 @@ impl Connection {
         let Some(link) = &mut self.link else { return 0 };
         match link.stream.read(&mut buffer.0) {
             Ok(0) => {
-                self.link_down(&io::Error::new(io::ErrorKind::UnexpectedEof, "server closed the connection"));
+                self.link_down(&io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "server closed the connection",
+                ));
                 0
             }
             Ok(count) => {
@@ -385,7 +425,14 @@ impl Connection {
                 }
                 messages
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => 0,
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+                ) =>
+            {
+                0
+            }
             Err(error) => {
                 self.link_down(&error);
                 0
@@ -393,8 +440,8 @@ impl Connection {
         }
     }
 
-    /// Decrypts received bytes and returns the number of messages that were completed. A part of the handshake counts as
-    /// one, since it is no failed attempt to read.
+    /// Decrypts received bytes and returns the number of messages that were completed. A part of
+    /// the handshake counts as one, since it is no failed attempt to read.
     fn receive_tls(&mut self, received: &[u8]) -> usize {
         let Some(Link { stream, frames, tls: Some(tls), .. }) = &mut self.link else { return 0 };
         let was_open = tls.is_open();
@@ -406,7 +453,8 @@ impl Connection {
             self.link_down(&error);
             return 0;
         }
-        let (is_open, has_ended, mut messages) = (tls.is_open(), tls.has_ended(), frames.count(&plain));
+        let (is_open, has_ended, mut messages) =
+            (tls.is_open(), tls.has_ended(), frames.count(&plain));
         if !was_open {
             messages += 1;
             if is_open {
@@ -418,18 +466,30 @@ impl Connection {
         }
         self.flush();
         if has_ended && self.link.is_some() {
-            self.link_down(&io::Error::new(io::ErrorKind::UnexpectedEof, "server closed the connection"));
+            self.link_down(&io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "server closed the connection",
+            ));
         }
         messages
     }
 
     /// Returns the events and the time to wait for.
     pub fn wanted(&self) -> Interest {
-        let wait_ms = self.client.next_timer_ms().map_or(u64::from(u32::MAX), |due| due.saturating_sub(now_ms()));
+        let wait_ms = self
+            .client
+            .next_timer_ms()
+            .map_or(u64::from(u32::MAX), |due| due.saturating_sub(now_ms()));
         let Some(link) = &self.link else { return Interest { descriptor: -1, events: 0, wait_ms } };
         let has_encrypted = link.tls.as_ref().is_some_and(|tls| tls.has_unsent());
-        let writes = link.is_connecting || has_encrypted || (!link.is_in_handshake() && !self.client.unsent().is_empty());
-        Interest { descriptor: link.stream.as_raw_fd(), events: READ | if writes { WRITE } else { 0 }, wait_ms }
+        let writes = link.is_connecting
+            || has_encrypted
+            || (!link.is_in_handshake() && !self.client.unsent().is_empty());
+        Interest {
+            descriptor: link.stream.as_raw_fd(),
+            events: READ | if writes { WRITE } else { 0 },
+            wait_ms,
+        }
     }
 }
 
@@ -438,7 +498,8 @@ fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
     // SAFETY: no pointers; the descriptor is owned from here on.
     let socket = unsafe {
-        let socket = libc::socket(family, libc::SOCK_STREAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC, 0);
+        let socket =
+            libc::socket(family, libc::SOCK_STREAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC, 0);
         if socket < 0 {
             return Err(io::Error::last_os_error());
         }
@@ -499,7 +560,11 @@ mod tests {
         let stream = [&[0, 0, 0, 2, 1, 2][..], &[0, 0, 0, 0], &[0, 0, 0, 1, 9], &[0, 0]].concat();
         for step in 1..=stream.len() {
             let mut frames = Frames::default();
-            assert_eq!(stream.chunks(step).map(|chunk| frames.count(chunk)).sum::<usize>(), 3, "cut into {step}");
+            assert_eq!(
+                stream.chunks(step).map(|chunk| frames.count(chunk)).sum::<usize>(),
+                3,
+                "cut into {step}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The exported data symbols. Executables contain copies of them (COPY relocations), so sizes must equal those of
-//! Apache's C client, and mutable ones must always be read through the symbol.
+//! The exported data symbols. Executables contain copies of them (COPY relocations), so sizes must
+//! equal those of Apache's C client, and mutable ones must always be read through the symbol.
 
 use crate::records::{ACL, ACL_vector, Id};
 use std::cell::UnsafeCell;

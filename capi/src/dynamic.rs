@@ -1,5 +1,5 @@
-//! Loads libraries of the system when they are needed, so that programs without TLS and SASL carry and need none of
-//! them.
+//! Loads libraries of the system when they are needed, so that programs without TLS and SASL carry
+//! and need none of them.
 
 use std::ffi::{CStr, c_void};
 
@@ -25,7 +25,8 @@ macro_rules! system_library {
                     $($function: {
                         let name = concat!(stringify!($function), "\0");
                         let function = $crate::dynamic::function(library, std::ffi::CStr::from_bytes_with_nul(name.as_bytes()).unwrap_or(c""))?;
-                        // SAFETY: the function has this type in the library's header, which its SONAME fixes.
+                        // SAFETY: the function has this type in the library's header, which its
+                        // SONAME fixes.
                         unsafe { std::mem::transmute::<*mut std::ffi::c_void, $type>(function) }
                     },)*
                 })
@@ -61,5 +62,8 @@ pub fn function(library: *mut c_void, name: &CStr) -> Result<*mut c_void, String
 fn last_error() -> String {
     // SAFETY: the text belongs to this thread until its next call of this family.
     let text = unsafe { libc::dlerror().as_ref().map(|text| CStr::from_ptr(text)) };
-    text.map_or_else(|| "the library cannot be loaded".to_owned(), |text| text.to_string_lossy().into_owned())
+    text.map_or_else(
+        || "the library cannot be loaded".to_owned(),
+        |text| text.to_string_lossy().into_owned(),
+    )
 }

@@ -1,5 +1,5 @@
-//! The interface between the C functions and the client state machine. It is implemented by threads (`capi/mt`) and
-//! by the application's event loop (`single.rs`).
+//! The interface between the C functions and the client state machine. It is implemented by threads
+//! (`capi/mt`) and by the application's event loop (`single.rs`).
 
 use oxkeeper_client::{HostPort, Operation, State, SubmitError, WatcherId, WatchesToRemove};
 use std::ffi::c_int;
@@ -48,8 +48,8 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
-    /// Closes the session and stops the engine. Fails outstanding requests before it returns, or after the current
-    /// callback if called from one.
+    /// Closes the session and stops the engine. Fails outstanding requests before it returns, or
+    /// after the current callback if called from one.
     fn close(&self, handle: &Arc<Handle>) -> c_int;
 
     /// Replaces the list of servers. `addresses` has one entry for each host.

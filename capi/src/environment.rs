@@ -27,7 +27,11 @@ pub fn log(log: Log) {
         ("os.version", text(&system.version)),
         ("user.name", login_name()),
         ("user.home", home().unwrap_or_else(|| "<NA>".to_owned())),
-        ("user.dir", std::env::current_dir().map_or_else(|_| "<toolong>".to_owned(), |dir| dir.to_string_lossy().into_owned())),
+        (
+            "user.dir",
+            std::env::current_dir()
+                .map_or_else(|_| "<toolong>".to_owned(), |dir| dir.to_string_lossy().into_owned()),
+        ),
     ];
     for (key, value) in lines {
         log!(log, Info, c"log_env", "Client environment:{key}={value}");
@@ -55,7 +59,9 @@ fn home() -> Option<String> {
     let mut memory = [0; 2048];
     let mut found = std::ptr::null_mut();
     // SAFETY: valid pointers, and `memory` has the given length.
-    let failed = unsafe { libc::getpwuid_r(libc::getuid(), &mut entry, memory.as_mut_ptr(), memory.len(), &mut found) } != 0;
+    let failed = unsafe {
+        libc::getpwuid_r(libc::getuid(), &mut entry, memory.as_mut_ptr(), memory.len(), &mut found)
+    } != 0;
     if failed || found.is_null() || entry.pw_dir.is_null() {
         return None;
     }

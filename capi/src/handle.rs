@@ -14,7 +14,9 @@ use crate::sasl::{SaslClient, SaslParams};
 use crate::sync::SyncCall;
 use crate::tls::{Certificates, OpenSsl};
 use crate::watchers::{self, Watcher, WatcherFn, no_watcher};
-use oxkeeper_client::{Batch, Chroot, ConnectString, Delivery, HostPort, Options, SessionEvent, WatcherId};
+use oxkeeper_client::{
+    Batch, Chroot, ConnectString, Delivery, HostPort, Options, SessionEvent, WatcherId,
+};
 use oxkeeper_proto::SessionId;
 use std::cell::{RefCell, UnsafeCell};
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -48,8 +50,9 @@ pub struct Common {
     is_closing: AtomicBool,
 }
 
-// SAFETY: all fields are atomic except the session id. `zoo_client_id` returns its address, so that applications read
-// it unsynchronised; it is only written when a session is established, before the session event.
+// SAFETY: all fields are atomic except the session id. `zoo_client_id` returns its address, so that
+// applications read it unsynchronised; it is only written when a session is established, before the
+// session event.
 unsafe impl Sync for Common {}
 // SAFETY: as above.
 unsafe impl Send for Common {}
@@ -64,7 +67,8 @@ impl Common {
     }
 
     fn set_log_callback(&self, callback: LogCallback) {
-        self.log_callback.store(callback.map_or(ptr::null_mut(), |f| f as *mut c_void), Ordering::Relaxed);
+        self.log_callback
+            .store(callback.map_or(ptr::null_mut(), |f| f as *mut c_void), Ordering::Relaxed);
     }
 
     /// Writes a log line of the client state machine.
@@ -82,7 +86,10 @@ impl Common {
     pub fn note_session(&self, event: &SessionEvent<'_>) {
         if event.state.is_connected() {
             // SAFETY: see `Sync`.
-            unsafe { *self.client_id.get() = ClientId { client_id: event.session.0, passwd: *event.password } };
+            unsafe {
+                *self.client_id.get() =
+                    ClientId { client_id: event.session.0, passwd: *event.password }
+            };
         }
     }
 
@@ -116,7 +123,8 @@ impl Handle {
 
     /// Returns the watcher of requests that only have a watch flag.
     pub fn default_watcher(&self) -> WatcherId {
-        let (watcher, context) = *self.default_watcher.lock().unwrap_or_else(PoisonError::into_inner);
+        let (watcher, context) =
+            *self.default_watcher.lock().unwrap_or_else(PoisonError::into_inner);
         watchers::id(watcher, context.0)
     }
 
@@ -128,7 +136,8 @@ impl Handle {
         self.engine.set_default_watcher(id);
     }
 
-    /// Runs the callbacks of a batch in order. Synchronous calls are skipped, see [`finish_sync_calls`].
+    /// Runs the callbacks of a batch in order. Synchronous calls are skipped, see
+    /// [`finish_sync_calls`].
     ///
     /// # Safety
     /// Called without a lock, and by one thread at a time.
@@ -137,7 +146,8 @@ impl Handle {
             match delivery {
                 Delivery::Completed(completion) => {
                     if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
-                        let ((_, name), xid) = (lines::completion_type(completion.op), Number(completion.xid.into()));
+                        let ((_, name), xid) =
+                            (lines::completion_type(completion.op), Number(completion.xid.into()));
                         let (rc, failed) = (completion.error.0, i32::from(completion.error.0 != 0));
                         log!(
                             self.common.log(),
@@ -146,7 +156,14 @@ impl Handle {
                             "Calling COMPLETION_{name} for xid={xid} failed={failed} rc={rc}"
                         );
                         // SAFETY: the tag of an asynchronous request, which completes once.
-                        unsafe { Pending::from_tag(completion.tag).call(&self.chroot, completion.error.0, completion.body, scratch) };
+                        unsafe {
+                            Pending::from_tag(completion.tag).call(
+                                &self.chroot,
+                                completion.error.0,
+                                completion.body,
+                                scratch,
+                            )
+                        };
                     }
                 }
                 Delivery::Watch(event) => {
@@ -159,7 +176,14 @@ impl Handle {
                 Delivery::Session(event) => {
                     for watcher in event.watchers {
                         // SAFETY: a literal.
-                        unsafe { self.call_watcher(*watcher, crate::constants::ZOO_SESSION_EVENT, event.state.code(), c"".as_ptr()) };
+                        unsafe {
+                            self.call_watcher(
+                                *watcher,
+                                crate::constants::ZOO_SESSION_EVENT,
+                                event.state.code(),
+                                c"".as_ptr(),
+                            )
+                        };
                     }
                 }
                 Delivery::Closed => {}
@@ -169,7 +193,13 @@ impl Handle {
 
     /// # Safety
     /// `path` is a NUL-terminated string.
-    unsafe fn call_watcher(&self, watcher: WatcherId, kind: c_int, state: c_int, path: *const c_char) {
+    unsafe fn call_watcher(
+        &self,
+        watcher: WatcherId,
+        kind: c_int,
+        state: c_int,
+        path: *const c_char,
+    ) {
         if let (Some(function), context) = watchers::parts(watcher) {
             // SAFETY: the application's function and context.
             unsafe { function(self.as_c(), kind, state, path, context) };
@@ -177,7 +207,8 @@ impl Handle {
     }
 }
 
-/// Completes the synchronous calls of a batch and records its sessions. Returns whether callbacks remain.
+/// Completes the synchronous calls of a batch and records its sessions. Returns whether callbacks
+/// remain.
 ///
 /// # Safety
 /// All tags were created by this library.
@@ -186,7 +217,8 @@ pub unsafe fn finish_sync_calls(common: &Common, batch: &Batch) -> bool {
     for delivery in batch.iter() {
         match delivery {
             Delivery::Completed(completion) if completion.tag & SYNCHRONOUS != 0 => {
-                let ((number, _), xid) = (lines::completion_type(completion.op), Number(completion.xid.into()));
+                let ((number, _), xid) =
+                    (lines::completion_type(completion.op), Number(completion.xid.into()));
                 log!(
                     common.log(),
                     Debug,
@@ -280,13 +312,19 @@ pub unsafe fn init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
 
 /// # Safety
 /// As [`init`].
-unsafe fn try_init(arguments: &InitArguments, threaded: bool, make: MakeEngine) -> Result<Arc<Handle>, c_int> {
+unsafe fn try_init(
+    arguments: &InitArguments,
+    threaded: bool,
+    make: MakeEngine,
+) -> Result<Arc<Handle>, c_int> {
     // SAFETY: the caller's promise.
     let client_id = unsafe { arguments.client_id.as_ref() };
     let common = Arc::new(Common {
         log_callback: AtomicPtr::new(ptr::null_mut()),
         threaded,
-        client_id: UnsafeCell::new(client_id.copied().unwrap_or(ClientId { client_id: 0, passwd: [0; 16] })),
+        client_id: UnsafeCell::new(
+            client_id.copied().unwrap_or(ClientId { client_id: 0, passwd: [0; 16] }),
+        ),
         is_closing: AtomicBool::new(false),
     });
     common.set_log_callback(arguments.log_callback);
@@ -300,7 +338,8 @@ unsafe fn try_init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
         common.log(),
         Info,
         c"zookeeper_init_internal",
-        "Initiating client connection, host={} sessionTimeout={} watcher={} sessionId={} sessionPasswd={} context={} flags={}",
+        "Initiating client connection, host={} sessionTimeout={} watcher={} sessionId={} \
+         sessionPasswd={} context={} flags={}",
         host.map_or("(null)".into(), String::from_utf8_lossy),
         arguments.timeout_ms,
         Pointer(arguments.watcher.map_or(ptr::null(), |f| f as *const ())),
@@ -325,7 +364,8 @@ unsafe fn try_init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
     })?;
     let addresses = resolve::all(&servers.hosts, common.log())?;
     let watcher = arguments.watcher.unwrap_or(no_watcher);
-    let mut client = Options::new(servers.hosts, servers.chroot.clone(), arguments.timeout_ms, seed());
+    let mut client =
+        Options::new(servers.hosts, servers.chroot.clone(), arguments.timeout_ms, seed());
     client.session = SessionId(session);
     client.password = client_id.map_or([0; 16], |id| id.passwd);
     client.can_be_read_only = arguments.flags & READ_ONLY_FLAG != 0;
@@ -336,10 +376,16 @@ unsafe fn try_init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
     client.sasl = matches!(protection, Protection::Sasl(_));
     let engine = make(StartOptions { client, addresses, common: common.clone(), protection })
         .map_err(|error| error.raw_os_error().unwrap_or(libc::ENOMEM))?;
-    Ok(Arc::new(Handle { common, engine, chroot: servers.chroot, default_watcher: Mutex::new((watcher, SendPointer(arguments.context))) }))
+    Ok(Arc::new(Handle {
+        common,
+        engine,
+        chroot: servers.chroot,
+        default_watcher: Mutex::new((watcher, SendPointer(arguments.context))),
+    }))
 }
 
-/// Reads the arguments of `zookeeper_init_ssl` and `zookeeper_init_sasl`. An error is an errno with its text for the log.
+/// Reads the arguments of `zookeeper_init_ssl` and `zookeeper_init_sasl`. An error is an errno with
+/// its text for the log.
 ///
 /// # Safety
 /// As [`init`].
@@ -349,7 +395,8 @@ unsafe fn protection(arguments: &InitProtection) -> Result<Protection, (c_int, S
         InitProtection::Tls(files) => {
             // SAFETY: the caller's promise.
             let certificates = unsafe { arguments::string(*files) }.and_then(Certificates::parse);
-            let certificates = certificates.ok_or_else(|| (libc::EINVAL, "cert names no CA file".to_owned()))?;
+            let certificates =
+                certificates.ok_or_else(|| (libc::EINVAL, "cert names no CA file".to_owned()))?;
             OpenSsl::get().map_err(|error| missing("TLS needs OpenSSL", error))?;
             Ok(Protection::Tls(Arc::new(certificates)))
         }
@@ -373,10 +420,11 @@ pub fn now_ms() -> u64 {
     u64::try_from(beginning.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Derives the first xid from the time of day, as Apache's C client does. It distinguishes the sessions of one program
-/// in the log of a server.
+/// Derives the first xid from the time of day, as Apache's C client does. It distinguishes the
+/// sessions of one program in the log of a server.
 fn first_xid() -> i32 {
-    let seconds = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(1, |since| since.as_secs());
+    let seconds =
+        SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(1, |since| since.as_secs());
     // 30 bits leave enough room before xids overflow.
     i32::try_from(seconds & 0x3fff_ffff).unwrap_or(1).max(1)
 }
@@ -409,7 +457,8 @@ pub unsafe fn keep(zh: *const Handle) -> Option<Arc<Handle>> {
     if zh.is_null() {
         return None;
     }
-    // SAFETY: the pointer came from `Arc::into_raw`, and only `zookeeper_close` releases its reference.
+    // SAFETY: the pointer came from `Arc::into_raw`, and only `zookeeper_close` releases its
+    // reference.
     unsafe {
         Arc::increment_strong_count(zh);
         Some(Arc::from_raw(zh))
@@ -431,7 +480,13 @@ pub unsafe extern "C" fn zookeeper_close(zh: *mut Handle) -> c_int {
     let rc = handle.engine.close(&handle);
     // SAFETY: see `Sync` of `Common`; the engine has ended.
     let session = unsafe { (*handle.common.client_id.get()).client_id };
-    log!(handle.common.log(), Info, c"zookeeper_close", "Freeing zookeeper resources for sessionId={}\n", Number(session));
+    log!(
+        handle.common.log(),
+        Info,
+        c"zookeeper_close",
+        "Freeing zookeeper resources for sessionId={}\n",
+        Number(session)
+    );
     rc
 }
 
@@ -482,7 +537,9 @@ pub unsafe extern "C" fn zoo_client_id(zh: *mut Handle) -> *const ClientId {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn zoo_get_context(zh: *mut Handle) -> *const c_void {
     // SAFETY: the caller's promise.
-    unsafe { handle(zh) }.map_or(ptr::null(), |zh| zh.default_watcher.lock().unwrap_or_else(PoisonError::into_inner).1.0.cast_const())
+    unsafe { handle(zh) }.map_or(ptr::null(), |zh| {
+        zh.default_watcher.lock().unwrap_or_else(PoisonError::into_inner).1.0.cast_const()
+    })
 }
 
 /// See `zookeeper.h`.
@@ -506,7 +563,9 @@ pub unsafe extern "C" fn zoo_set_watcher(zh: *mut Handle, watcher: WatcherFn) ->
     // SAFETY: the caller's promise.
     let zh = unsafe { handle(zh) }?;
     let mut old = None;
-    zh.change_default_watcher(|held| old = Some(std::mem::replace(&mut held.0, watcher.unwrap_or(no_watcher))));
+    zh.change_default_watcher(|held| {
+        old = Some(std::mem::replace(&mut held.0, watcher.unwrap_or(no_watcher)))
+    });
     old
 }
 
@@ -551,7 +610,10 @@ pub extern "C" fn zoo_version_str() -> *const c_char {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn zoo_set_servers(zh: *mut Handle, hosts: *const c_char) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(hosts)) = (unsafe { handle(zh) }, unsafe { arguments::string(hosts) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(hosts)) = (unsafe { handle(zh) }, unsafe { arguments::string(hosts) })
+    else {
+        return ZBADARGUMENTS;
+    };
     let log = zh.common.log();
     let hosts: Vec<HostPort> = match ConnectString::hosts_like_c(hosts) {
         Ok(hosts) => hosts,
@@ -574,7 +636,10 @@ pub unsafe extern "C" fn zoo_set_servers(zh: *mut Handle, hosts: *const c_char) 
 /// # Safety
 /// A handle or null.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set_servers_resolution_delay(zh: *mut Handle, delay_ms: c_int) -> c_int {
+pub unsafe extern "C" fn zoo_set_servers_resolution_delay(
+    zh: *mut Handle,
+    delay_ms: c_int,
+) -> c_int {
     // SAFETY: the caller's promise.
     match unsafe { handle(zh) } {
         Some(zh) if delay_ms >= -1 => {
@@ -661,9 +726,16 @@ pub extern "C" fn zoo_unlock_auth(_: *mut Handle) -> c_int {
 /// # Safety
 /// A handle and room for the answers, or null.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zookeeper_interest(zh: *mut Handle, fd: *mut c_int, interest: *mut c_int, tv: *mut libc::timeval) -> c_int {
+pub unsafe extern "C" fn zookeeper_interest(
+    zh: *mut Handle,
+    fd: *mut c_int,
+    interest: *mut c_int,
+    tv: *mut libc::timeval,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(fd), Some(interest), Some(tv)) = (unsafe { (keep(zh), fd.as_mut(), interest.as_mut(), tv.as_mut()) }) else {
+    let (Some(zh), Some(fd), Some(interest), Some(tv)) =
+        (unsafe { (keep(zh), fd.as_mut(), interest.as_mut(), tv.as_mut()) })
+    else {
         return ZBADARGUMENTS;
     };
     let (rc, wanted) = zh.engine.interest(&zh);

@@ -1,9 +1,9 @@
-//! The C functions of the ZooKeeper client library. `capi/mt` adds threads and the synchronous functions, `capi/st`
-//! leaves the event loop to the application.
+//! The C functions of the ZooKeeper client library. `capi/mt` adds threads and the synchronous
+//! functions, `capi/st` leaves the event loop to the application.
 //!
-//! Each function checks its pointers and submits a request to the client state machine (`oxkeeper-client`); replies
-//! and events come back as callbacks. No lock is held during a callback, and no input may cause a panic, which would
-//! abort the application.
+//! Each function checks its pointers and submits a request to the client state machine
+//! (`oxkeeper-client`); replies and events come back as callbacks. No lock is held during a
+//! callback, and no input may cause a panic, which would abort the application.
 
 pub mod arguments;
 pub mod completion;
@@ -32,7 +32,8 @@ pub mod tls;
 pub mod vectors;
 pub mod watchers;
 
-/// Defines the exported functions that differ between the two libraries: those that make a handle, and `log_message`. `$make` is a [`handle::MakeEngine`], `$log` a function of [`log::variadic`].
+/// Defines the exported functions that differ between the two libraries: those that make a handle,
+/// and `log_message`. `$make` is a [`handle::MakeEngine`], `$log` a function of [`log::variadic`].
 #[macro_export]
 macro_rules! shell {
     (threaded: $threaded:expr, make: $make:path, log: $log:path) => {
@@ -120,8 +121,8 @@ macro_rules! shell {
             unsafe { $crate::handle::init(&arguments, $threaded, $make) }
         }
 
-        /// See `zookeeper_log.h`. Jumps to the variadic C function with registers and stack unchanged, because stable
-        /// Rust cannot define one.
+        /// See `zookeeper_log.h`. Jumps to the variadic C function with registers and stack
+        /// unchanged, because stable Rust cannot define one.
         #[unsafe(no_mangle)]
         #[unsafe(naked)]
         pub unsafe extern "C" fn log_message() {

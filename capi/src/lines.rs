@@ -1,5 +1,5 @@
-//! The parts of log lines that equal those of Apache's C client, because programs filter by them: function names,
-//! request descriptions, and the formats of numbers and pointers.
+//! The parts of log lines that equal those of Apache's C client, because programs filter by them:
+//! function names, request descriptions, and the formats of numbers and pointers.
 
 use oxkeeper_client::NotedRequest;
 use oxkeeper_proto::{ControlKind, OpCode, OpKind, ReadKind, WriteKind, path};
@@ -58,7 +58,9 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             | ReadKind::WhoAmI => NOT_IN_C,
         },
         Some(OpKind::Write(kind)) => match kind {
-            WriteKind::Create | WriteKind::CreateContainer | WriteKind::CreateTtl => c"zoo_acreate_ttl",
+            WriteKind::Create | WriteKind::CreateContainer | WriteKind::CreateTtl => {
+                c"zoo_acreate_ttl"
+            }
             WriteKind::Create2 => c"zoo_acreate2_ttl",
             WriteKind::Delete => c"zoo_adelete",
             WriteKind::SetData => c"zoo_aset",
@@ -67,13 +69,23 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             WriteKind::Reconfig => c"zoo_areconfig",
         },
         Some(OpKind::Control(ControlKind::Sync)) => c"zoo_async",
-        Some(OpKind::Control(ControlKind::Auth | ControlKind::Sasl | ControlKind::CloseSession) | OpKind::Internal(_)) | None => NOT_IN_C,
+        Some(
+            OpKind::Control(ControlKind::Auth | ControlKind::Sasl | ControlKind::CloseSession)
+            | OpKind::Internal(_),
+        )
+        | None => NOT_IN_C,
     };
-    let (xid, server) = (Number(request.xid.into()), server.map_or_else(|| ":0".to_owned(), |server| server.to_string()));
+    let (xid, server) = (
+        Number(request.xid.into()),
+        server.map_or_else(|| ":0".to_owned(), |server| server.to_string()),
+    );
     let text = match request.op {
         OpCode::MULTI => format!("Sending multi request xid={xid} to {server}"),
         OpCode::RECONFIG => format!("Sending Reconfig request xid={xid} to {server}"),
-        _ => format!("Sending request xid={xid} for path [{}] to {server}", String::from_utf8_lossy(&request.path)),
+        _ => format!(
+            "Sending request xid={xid} for path [{}] to {server}",
+            String::from_utf8_lossy(&request.path)
+        ),
     };
     (function, text)
 }
@@ -104,11 +116,17 @@ pub fn completion_type(op: OpCode) -> (i32, &'static str) {
             WriteKind::Reconfig => (2, "DATA"),
             WriteKind::Create => (6, "STRING"),
             WriteKind::Multi => (7, "MULTI"),
-            WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl => (8, "STRING_STAT"),
+            WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl => {
+                (8, "STRING_STAT")
+            }
             WriteKind::Delete | WriteKind::SetAcl => VOID,
         },
         Some(OpKind::Control(ControlKind::Sync)) => (6, "STRING"),
-        Some(OpKind::Control(ControlKind::Auth | ControlKind::Sasl | ControlKind::CloseSession) | OpKind::Internal(_)) | None => VOID,
+        Some(
+            OpKind::Control(ControlKind::Auth | ControlKind::Sasl | ControlKind::CloseSession)
+            | OpKind::Internal(_),
+        )
+        | None => VOID,
     }
 }
 
@@ -138,13 +156,23 @@ mod tests {
     fn requests_are_logged_as_in_c() {
         let server = Some(SocketAddr::from(([127, 0, 0, 1], 2181)));
         let line = |op, path: &str| {
-            let (function, text) = sending(&NotedRequest { xid: 26, op, path: path.into() }, server);
+            let (function, text) =
+                sending(&NotedRequest { xid: 26, op, path: path.into() }, server);
             format!("{}: {text}", function.to_string_lossy())
         };
-        assert_eq!(line(OpCode::GET_DATA, "/a"), "zoo_awget: Sending request xid=0x1a for path [/a] to 127.0.0.1:2181");
+        assert_eq!(
+            line(OpCode::GET_DATA, "/a"),
+            "zoo_awget: Sending request xid=0x1a for path [/a] to 127.0.0.1:2181"
+        );
         assert_eq!(line(OpCode::GET_DATA, path::CONFIG).split(':').next(), Some("zoo_awgetconfig"));
-        assert_eq!(line(OpCode::RECONFIG, ""), "zoo_areconfig: Sending Reconfig request xid=0x1a to 127.0.0.1:2181");
-        assert_eq!(line(OpCode::MULTI, ""), "zoo_amulti: Sending multi request xid=0x1a to 127.0.0.1:2181");
+        assert_eq!(
+            line(OpCode::RECONFIG, ""),
+            "zoo_areconfig: Sending Reconfig request xid=0x1a to 127.0.0.1:2181"
+        );
+        assert_eq!(
+            line(OpCode::MULTI, ""),
+            "zoo_amulti: Sending multi request xid=0x1a to 127.0.0.1:2181"
+        );
     }
 
     #[test]
@@ -153,10 +181,15 @@ mod tests {
             ("Closing zookeeper sessionId=0x1 to 127.0.0.1:2181\n", c"zookeeper_close"),
             ("initiated connection to server 127.0.0.1:2181", c"check_events"),
             (
-                "Socket 127.0.0.1:1 zk retcode=-7, errno=110(Connection timed out): connection to 127.0.0.1:1 timed out (exceeded timeout by 0ms)",
+                "Socket 127.0.0.1:1 zk retcode=-7, errno=110(Connection timed out): connection to \
+                 127.0.0.1:1 timed out (exceeded timeout by 0ms)",
                 c"zookeeper_interest",
             ),
-            ("Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused to accept the client", c"check_events"),
+            (
+                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused \
+                 to accept the client",
+                c"check_events",
+            ),
         ] {
             assert_eq!(function(text), name, "{text}");
         }
@@ -164,7 +197,10 @@ mod tests {
 
     #[test]
     fn numbers_and_pointers_print_as_in_c() {
-        assert_eq!([Number(0), Number(26), Number(-1)].map(|number| number.to_string()), ["0", "0x1a", "0xffffffffffffffff"]);
+        assert_eq!(
+            [Number(0), Number(26), Number(-1)].map(|number| number.to_string()),
+            ["0", "0x1a", "0xffffffffffffffff"]
+        );
         assert_eq!(Pointer::<u8>(std::ptr::null()).to_string(), "(nil)");
         assert_eq!(Pointer(std::ptr::without_provenance::<u8>(0x10)).to_string(), "0x10");
     }

@@ -1,5 +1,5 @@
-//! Mutexes and condition variables of the standard library, or of pthreads with the feature `pthread_locks`. Race
-//! detectors only understand the latter.
+//! Mutexes and condition variables of the standard library, or of pthreads with the feature
+//! `pthread_locks`. Race detectors only understand the latter.
 
 #[cfg(not(feature = "pthread_locks"))]
 pub use std::sync::{Condvar, Mutex, MutexGuard};
@@ -26,7 +26,10 @@ mod pthreads {
 
     impl<T> Mutex<T> {
         pub fn new(value: T) -> Self {
-            Self { lock: Box::new(UnsafeCell::new(libc::PTHREAD_MUTEX_INITIALIZER)), value: UnsafeCell::new(value) }
+            Self {
+                lock: Box::new(UnsafeCell::new(libc::PTHREAD_MUTEX_INITIALIZER)),
+                value: UnsafeCell::new(value),
+            }
         }
 
         /// # Errors
@@ -41,7 +44,11 @@ mod pthreads {
         /// When the mutex is already locked.
         pub fn try_lock(&self) -> Result<MutexGuard<'_, T>, Option<Infallible>> {
             // SAFETY: as above.
-            if unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0 { Ok(MutexGuard(self)) } else { Err(None) }
+            if unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0 {
+                Ok(MutexGuard(self))
+            } else {
+                Err(None)
+            }
         }
     }
 
@@ -94,7 +101,10 @@ mod pthreads {
     impl Condvar {
         /// # Errors
         /// None.
-        pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> Result<MutexGuard<'a, T>, std::sync::PoisonError<MutexGuard<'a, T>>> {
+        pub fn wait<'a, T>(
+            &self,
+            guard: MutexGuard<'a, T>,
+        ) -> Result<MutexGuard<'a, T>, std::sync::PoisonError<MutexGuard<'a, T>>> {
             // SAFETY: the lock is held now and when this returns.
             unsafe { libc::pthread_cond_wait(self.0.get(), guard.0.lock.get()) };
             Ok(guard)

@@ -10,8 +10,22 @@ pub type LogCallback = Option<unsafe extern "C" fn(message: *const c_char)>;
 unsafe extern "C" {
     fn oxkeeper_log_stream_set(stream: *mut libc::FILE);
     fn oxkeeper_log_stream() -> *mut libc::FILE;
-    fn oxkeeper_log_message_mt(callback: LogCallback, level: c_int, line: c_int, function: *const c_char, format: *const c_char, ...);
-    fn oxkeeper_log_message_st(callback: LogCallback, level: c_int, line: c_int, function: *const c_char, format: *const c_char, ...);
+    fn oxkeeper_log_message_mt(
+        callback: LogCallback,
+        level: c_int,
+        line: c_int,
+        function: *const c_char,
+        format: *const c_char,
+        ...
+    );
+    fn oxkeeper_log_message_st(
+        callback: LogCallback,
+        level: c_int,
+        line: c_int,
+        function: *const c_char,
+        format: *const c_char,
+        ...
+    );
 }
 
 /// `ZooLogLevel` of the header. Applications may pass any number.
@@ -55,11 +69,21 @@ impl Log {
         let write = if self.threaded { oxkeeper_log_message_mt } else { oxkeeper_log_message_st };
         let line = c_int::try_from(line).unwrap_or(0);
         // SAFETY: the format takes one string, which is NUL-terminated.
-        unsafe { write(self.callback, level as c_int, line, function.as_ptr(), c"%s".as_ptr(), text.as_ptr()) };
+        unsafe {
+            write(
+                self.callback,
+                level as c_int,
+                line,
+                function.as_ptr(),
+                c"%s".as_ptr(),
+                text.as_ptr(),
+            )
+        };
     }
 }
 
-/// `log!(log, Level, c"function", "format", ...)` formats and writes a line if its level is enabled.
+/// `log!(log, Level, c"function", "format", ...)` formats and writes a line if its level is
+/// enabled.
 macro_rules! log {
     ($log:expr, $level:ident, $function:expr, $($format:tt)*) => {
         if $crate::log::Log::wants($crate::log::Level::$level) {
@@ -100,9 +124,23 @@ pub mod variadic {
     unsafe extern "C" {
         /// Writes a line with the thread id.
         #[link_name = "oxkeeper_log_message_mt"]
-        pub fn mt(callback: LogCallback, level: c_int, line: c_int, function: *const c_char, format: *const c_char, ...);
+        pub fn mt(
+            callback: LogCallback,
+            level: c_int,
+            line: c_int,
+            function: *const c_char,
+            format: *const c_char,
+            ...
+        );
         /// Writes a line without the thread id.
         #[link_name = "oxkeeper_log_message_st"]
-        pub fn st(callback: LogCallback, level: c_int, line: c_int, function: *const c_char, format: *const c_char, ...);
+        pub fn st(
+            callback: LogCallback,
+            level: c_int,
+            line: c_int,
+            function: *const c_char,
+            format: *const c_char,
+            ...
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Memory that is passed to or from the application. It is allocated with `malloc`, so that either side can free it.
+//! Memory that is passed to or from the application. It is allocated with `malloc`, so that either
+//! side can free it.
 
 use std::ffi::{c_char, c_int};
 use std::ptr;
@@ -47,7 +48,8 @@ pub extern "C" fn zoo_htonll(v: i64) -> i64 {
     v.to_be()
 }
 
-/// Allocates `len` zeroed elements. The vector is empty if `len` is not positive or no memory is left.
+/// Allocates `len` zeroed elements. The vector is empty if `len` is not positive or no memory is
+/// left.
 pub(crate) fn allocate_elements<T>(count: &mut i32, data: &mut *mut T, len: i32) -> c_int {
     *count = 0;
     *data = ptr::null_mut();
@@ -68,7 +70,11 @@ pub(crate) fn allocate_elements<T>(count: &mut i32, data: &mut *mut T, len: i32)
 ///
 /// # Safety
 /// `data` is null or holds `count` elements in memory of `malloc`, which `free` releases.
-pub(crate) unsafe fn deallocate_elements<T>(count: i32, data: &mut *mut T, free: unsafe extern "C" fn(*mut T)) -> c_int {
+pub(crate) unsafe fn deallocate_elements<T>(
+    count: i32,
+    data: &mut *mut T,
+    free: unsafe extern "C" fn(*mut T),
+) -> c_int {
     if !data.is_null() {
         for i in 0..usize::try_from(count).unwrap_or(0) {
             // SAFETY: within the count; the caller's promise.
@@ -81,7 +87,8 @@ pub(crate) unsafe fn deallocate_elements<T>(count: i32, data: &mut *mut T, free:
     0
 }
 
-/// Copies `bytes` to a NUL-terminated string in memory of `malloc`. Returns null if no memory is left.
+/// Copies `bytes` to a NUL-terminated string in memory of `malloc`. Returns null if no memory is
+/// left.
 pub fn copy_string(bytes: &[u8]) -> *mut c_char {
     // SAFETY: the allocation has room for the bytes and the NUL.
     unsafe {
@@ -143,7 +150,8 @@ macro_rules! vector {
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $allocate(v: *mut $name, len: i32) -> std::ffi::c_int {
             // SAFETY: the caller's promise.
-            unsafe { v.as_mut() }.map_or(0, |v| crate::memory::allocate_elements(&mut v.count, &mut v.data, len))
+            unsafe { v.as_mut() }
+                .map_or(0, |v| crate::memory::allocate_elements(&mut v.count, &mut v.data, len))
         }
 
         /// Frees the elements. Always returns 0.
@@ -157,7 +165,9 @@ macro_rules! vector {
                 unsafe { $free(element) };
             }
             // SAFETY: the caller's promise.
-            unsafe { v.as_mut() }.map_or(0, |v| unsafe { crate::memory::deallocate_elements(v.count, &mut v.data, free) })
+            unsafe { v.as_mut() }.map_or(0, |v| unsafe {
+                crate::memory::deallocate_elements(v.count, &mut v.data, free)
+            })
         }
     };
 }

@@ -61,14 +61,22 @@ enum Member {
 /// Returns `None` for operations that a multi cannot contain.
 fn member(kind: c_int) -> Option<Member> {
     Some(match OpCode(kind).kind()? {
-        OpKind::Write(WriteKind::Create | WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl) => Member::Create,
+        OpKind::Write(
+            WriteKind::Create
+            | WriteKind::Create2
+            | WriteKind::CreateContainer
+            | WriteKind::CreateTtl,
+        ) => Member::Create,
         OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check) => Member::Version,
         OpKind::Write(WriteKind::SetData) => Member::Set,
         OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
         | OpKind::Read(_)
         | OpKind::Control(_)
         | OpKind::Internal(
-            InternalKind::Notification | InternalKind::DeleteContainer | InternalKind::CreateSession | InternalKind::Error,
+            InternalKind::Notification
+            | InternalKind::DeleteContainer
+            | InternalKind::CreateSession
+            | InternalKind::Error,
         ) => return None,
     })
 }
@@ -116,7 +124,8 @@ pub enum Refused {
     BadArguments,
 }
 
-/// Converts the operations and prepares the results. The operations borrow `acls` and the memory of the application.
+/// Converts the operations and prepares the results. The operations borrow `acls` and the memory of
+/// the application.
 ///
 /// # Errors
 /// [`Refused`]
@@ -147,41 +156,51 @@ where
         acls.push(match member(op.kind) {
             Some(Member::Version | Member::Set) | None => Vec::new(),
             // SAFETY: `create` is the member of this type; the caller's promise for the ACL.
-            Some(Member::Create) => unsafe { crate::arguments::acl(op.body.create.acl).ok_or(Refused::BadArguments)? },
+            Some(Member::Create) => unsafe {
+                crate::arguments::acl(op.body.create.acl).ok_or(Refused::BadArguments)?
+            },
         });
     }
     let acls: &'b [Vec<AclRef<'a>>] = acls;
     let mut slots = Vec::with_capacity(count);
     let mut operations = Vec::with_capacity(count);
     for (i, (op, acl)) in ops.iter().zip(acls).enumerate() {
-        // SAFETY: within `count`; the member that belongs to the type; the caller's promise for its pointers.
+        // SAFETY: within `count`; the member that belongs to the type; the caller's promise for its
+        // pointers.
         let (operation, slot) = unsafe {
             let result = results.add(i);
             match member(op.kind).ok_or(Refused::Unimplemented(op.kind))? {
                 Member::Version => {
                     let VersionOp { path, version } = op.body.version;
                     let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
-                    let operation =
-                        if op.kind == OpCode::DELETE.0 { MultiOp::Delete { path, version } } else { MultiOp::Check { path, version } };
+                    let operation = if op.kind == OpCode::DELETE.0 {
+                        MultiOp::Delete { path, version }
+                    } else {
+                        MultiOp::Check { path, version }
+                    };
                     (operation, Slot::Nothing)
                 }
                 Member::Set => {
                     let SetOp { path, data, datalen, version, stat } = op.body.set;
                     let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
-                    let data = crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
+                    let data =
+                        crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
                     (*result).stat = stat;
                     (MultiOp::SetData { path, data, version }, Slot::Stat)
                 }
                 Member::Create => {
-                    let CreateOp { path, data, datalen, buf, buflen, acl: _, flags, ttl } = op.body.create;
+                    let CreateOp { path, data, datalen, buf, buflen, acl: _, flags, ttl } =
+                        op.body.create;
                     let path = crate::arguments::string(path).ok_or(Refused::BadArguments)?;
-                    let data = crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
+                    let data =
+                        crate::arguments::data(data, datalen).map_err(|_| Refused::BadArguments)?;
                     let mode = CreateMode(flags);
                     (*result).value = buf;
                     (*result).valuelen = buflen;
                     let with_stat = op.kind == OpCode::CREATE2.0;
                     let ttl_ms = if mode.is_ttl() { ttl } else { -1 };
-                    let slot = if with_stat || mode.is_ttl() { Slot::PathAndStat } else { Slot::Path };
+                    let slot =
+                        if with_stat || mode.is_ttl() { Slot::PathAndStat } else { Slot::Path };
                     (MultiOp::Create { path, data, acl: Some(acl), mode, ttl_ms, with_stat }, slot)
                 }
             }
@@ -193,12 +212,14 @@ where
 }
 
 impl Plan {
-    /// Writes the results and returns the first return code that is neither ZOK nor ZRUNTIMEINCONSISTENCY.
+    /// Writes the results and returns the first return code that is neither ZOK nor
+    /// ZRUNTIMEINCONSISTENCY.
     ///
     /// # Safety
     /// The results are still valid, as the header requires.
     pub unsafe fn finish(&self, chroot: &Chroot, rc: c_int, body: &[u8]) -> c_int {
-        let read = if rc == ZOK { reply::multi(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) };
+        let read =
+            if rc == ZOK { reply::multi(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) };
         let results = match read {
             Ok(results) if results.len() == self.slots.len() => results,
             // Without a result for each operation, all of them get the return code of the request.
@@ -223,12 +244,17 @@ impl Plan {
                         }
                         self.fail(i, code.0);
                     }
-                    (Slot::Path | Slot::PathAndStat, MultiResult::Created { path, stat: found }) => {
+                    (
+                        Slot::Path | Slot::PathAndStat,
+                        MultiResult::Created { path, stat: found },
+                    ) => {
                         to.err = ZOK;
                         if !to.value.is_null() {
                             copy_out(chroot.cut_or_keep(path), to.value, to.valuelen);
                         }
-                        if let (Slot::PathAndStat, Some(found), false) = (self.slots[i], found, to.stat.is_null()) {
+                        if let (Slot::PathAndStat, Some(found), false) =
+                            (self.slots[i], found, to.stat.is_null())
+                        {
                             *to.stat = stat(found);
                         }
                     }
@@ -276,7 +302,8 @@ fn create_op(mode: c_int, ordinary: OpCode) -> OpCode {
 /// `op` is null or points to an operation.
 unsafe fn init(to: *mut Op, op: OpCode, body: OpBody) {
     if !to.is_null() {
-        // SAFETY: the caller's promise. Only the member in use is written, which leaves the rest of the union as it was.
+        // SAFETY: the caller's promise. Only the member in use is written, which leaves the rest of
+        // the union as it was.
         unsafe {
             (*to).kind = op.0;
             match member(op.0) {
@@ -304,7 +331,16 @@ pub unsafe extern "C" fn zoo_create_op_init(
     path_buffer: *mut c_char,
     path_buffer_len: c_int,
 ) {
-    let create = CreateOp { path, data: value, datalen: valuelen, buf: path_buffer, buflen: path_buffer_len, acl, flags: mode, ttl: 0 };
+    let create = CreateOp {
+        path,
+        data: value,
+        datalen: valuelen,
+        buf: path_buffer,
+        buflen: path_buffer_len,
+        acl,
+        flags: mode,
+        ttl: 0,
+    };
     // SAFETY: the caller's promise.
     unsafe { init(op, create_op(mode, OpCode::CREATE), OpBody { create }) };
 }
@@ -324,7 +360,16 @@ pub unsafe extern "C" fn zoo_create2_op_init(
     path_buffer: *mut c_char,
     path_buffer_len: c_int,
 ) {
-    let create = CreateOp { path, data: value, datalen: valuelen, buf: path_buffer, buflen: path_buffer_len, acl, flags: mode, ttl: 0 };
+    let create = CreateOp {
+        path,
+        data: value,
+        datalen: valuelen,
+        buf: path_buffer,
+        buflen: path_buffer_len,
+        acl,
+        flags: mode,
+        ttl: 0,
+    };
     // SAFETY: the caller's promise.
     unsafe { init(op, create_op(mode, OpCode::CREATE2), OpBody { create }) };
 }
@@ -345,7 +390,16 @@ pub unsafe extern "C" fn zoo_create_ttl_op_init(
     path_buffer: *mut c_char,
     path_buffer_len: c_int,
 ) {
-    let create = CreateOp { path, data: value, datalen: valuelen, buf: path_buffer, buflen: path_buffer_len, acl, flags: mode, ttl };
+    let create = CreateOp {
+        path,
+        data: value,
+        datalen: valuelen,
+        buf: path_buffer,
+        buflen: path_buffer_len,
+        acl,
+        flags: mode,
+        ttl,
+    };
     // SAFETY: the caller's promise.
     unsafe { init(op, create_op(mode, OpCode::CREATE2), OpBody { create }) };
 }
@@ -374,7 +428,13 @@ pub unsafe extern "C" fn zoo_set_op_init(
     stat: *mut Stat,
 ) {
     // SAFETY: the caller's promise.
-    unsafe { init(op, OpCode::SET_DATA, OpBody { set: SetOp { path, data: buffer, datalen: buflen, version, stat } }) };
+    unsafe {
+        init(
+            op,
+            OpCode::SET_DATA,
+            OpBody { set: SetOp { path, data: buffer, datalen: buflen, version, stat } },
+        )
+    };
 }
 
 /// See `zookeeper.h`.

@@ -1,9 +1,10 @@
-//! The asynchronous functions. Each converts its arguments to an [`Operation`] and its completion function to a
-//! [`Callback`].
+//! The asynchronous functions. Each converts its arguments to an [`Operation`] and its completion
+//! function to a [`Callback`].
 
 use crate::arguments::{BadArgument, acl, data as bytes, string};
 use crate::completion::{
-    AclFn, Callback, ClientInfoFn, DataFn, NumberFn, Pending, StatFn, StringFn, StringStatFn, StringsFn, StringsStatFn, VoidFn,
+    AclFn, Callback, ClientInfoFn, DataFn, NumberFn, Pending, StatFn, StringFn, StringStatFn,
+    StringsFn, StringsStatFn, VoidFn,
 };
 use crate::errors::{ZBADARGUMENTS, ZINVALIDSTATE, ZNOWATCHER, ZOK, ZUNIMPLEMENTED};
 use crate::handle::{Handle, handle};
@@ -11,7 +12,9 @@ use crate::log::log;
 use crate::multi::{self, Op, OpResult, Refused};
 use crate::records::ACL_vector;
 use crate::watchers::{self, WatcherFn};
-use oxkeeper_client::{AclRef, AddWatchMode, CreateMode, Operation, SubmitError, WatcherId, WatchesToRemove};
+use oxkeeper_client::{
+    AclRef, AddWatchMode, CreateMode, Operation, SubmitError, WatcherId, WatchesToRemove,
+};
 use std::ffi::{c_char, c_int, c_void};
 
 /// `ZooWatcherType` of the header. Applications may pass any number.
@@ -69,10 +72,21 @@ impl NewNode {
     ///
     /// # Safety
     /// The pointers are null or valid for `'a`.
-    pub unsafe fn operation<'a>(&self, acl: &'a [AclRef<'a>], with_stat: bool) -> Option<Operation<'a>> {
+    pub unsafe fn operation<'a>(
+        &self,
+        acl: &'a [AclRef<'a>],
+        with_stat: bool,
+    ) -> Option<Operation<'a>> {
         // SAFETY: the caller's promise.
         let (path, data) = unsafe { (string(self.path)?, bytes(self.value, self.length).ok()?) };
-        Some(Operation::Create { path, data, acl: Some(acl), mode: CreateMode(self.mode), ttl_ms: self.ttl_ms, with_stat })
+        Some(Operation::Create {
+            path,
+            data,
+            acl: Some(acl),
+            mode: CreateMode(self.mode),
+            ttl_ms: self.ttl_ms,
+            with_stat,
+        })
     }
 }
 
@@ -80,9 +94,16 @@ impl NewNode {
 ///
 /// # Safety
 /// As `zookeeper.h` requires.
-unsafe fn start_create(zh: *mut Handle, node: &NewNode, callback: Callback, data: *const c_void) -> c_int {
+unsafe fn start_create(
+    zh: *mut Handle,
+    node: &NewNode,
+    callback: Callback,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(acl)) = (unsafe { (handle(zh), acl(node.acl)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(acl)) = (unsafe { (handle(zh), acl(node.acl)) }) else {
+        return ZBADARGUMENTS;
+    };
     // SAFETY: the caller's promise.
     match unsafe { node.operation(&acl, matches!(callback, Callback::StringStat(_))) } {
         Some(operation) => start(zh, &operation, callback, data),
@@ -185,7 +206,9 @@ pub unsafe extern "C" fn zoo_adelete(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::Delete { path, version }, Callback::Void(completion), data)
 }
 
@@ -194,10 +217,23 @@ pub unsafe extern "C" fn zoo_adelete(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aexists(zh: *mut Handle, path: *const c_char, watch: c_int, completion: StatFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_aexists(
+    zh: *mut Handle,
+    path: *const c_char,
+    watch: c_int,
+    completion: StatFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::Exists { path, watch: flagged(zh, watch) }, Callback::Stat(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::Exists { path, watch: flagged(zh, watch) },
+        Callback::Stat(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -214,8 +250,15 @@ pub unsafe extern "C" fn zoo_awexists(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::Exists { path, watch: named(watcher, context) }, Callback::Stat(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::Exists { path, watch: named(watcher, context) },
+        Callback::Stat(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -223,10 +266,23 @@ pub unsafe extern "C" fn zoo_awexists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget(zh: *mut Handle, path: *const c_char, watch: c_int, completion: DataFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_aget(
+    zh: *mut Handle,
+    path: *const c_char,
+    watch: c_int,
+    completion: DataFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetData { path, watch: flagged(zh, watch) }, Callback::Data(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetData { path, watch: flagged(zh, watch) },
+        Callback::Data(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -243,8 +299,15 @@ pub unsafe extern "C" fn zoo_awget(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetData { path, watch: named(watcher, context) }, Callback::Data(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetData { path, watch: named(watcher, context) },
+        Callback::Data(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -260,8 +323,15 @@ pub unsafe extern "C" fn zoo_aget_children(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false }, Callback::Strings(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false },
+        Callback::Strings(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -278,8 +348,15 @@ pub unsafe extern "C" fn zoo_awget_children(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false }, Callback::Strings(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false },
+        Callback::Strings(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -295,8 +372,15 @@ pub unsafe extern "C" fn zoo_aget_children2(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true }, Callback::StringsStat(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true },
+        Callback::StringsStat(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -313,8 +397,15 @@ pub unsafe extern "C" fn zoo_awget_children2(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true }, Callback::StringsStat(completion), data)
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true },
+        Callback::StringsStat(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -322,7 +413,12 @@ pub unsafe extern "C" fn zoo_awget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_agetconfig(zh: *mut Handle, watch: c_int, completion: DataFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_agetconfig(
+    zh: *mut Handle,
+    watch: c_int,
+    completion: DataFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     start(zh, &Operation::GetConfig { watch: flagged(zh, watch) }, Callback::Data(completion), data)
@@ -342,7 +438,12 @@ pub unsafe extern "C" fn zoo_awgetconfig(
 ) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::GetConfig { watch: named(watcher, context) }, Callback::Data(completion), data)
+    start(
+        zh,
+        &Operation::GetConfig { watch: named(watcher, context) },
+        Callback::Data(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -360,10 +461,17 @@ pub unsafe extern "C" fn zoo_areconfig(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise. Each list may be null.
-    let (Some(zh), joining, leaving, members) = (unsafe { (handle(zh), string(joining), string(leaving), string(members)) }) else {
+    let (Some(zh), joining, leaving, members) =
+        (unsafe { (handle(zh), string(joining), string(leaving), string(members)) })
+    else {
         return ZBADARGUMENTS;
     };
-    start(zh, &Operation::Reconfig { joining, leaving, members, from_config: version }, Callback::Data(completion), data)
+    start(
+        zh,
+        &Operation::Reconfig { joining, leaving, members, from_config: version },
+        Callback::Data(completion),
+        data,
+    )
 }
 
 /// See `zookeeper.h`.
@@ -381,7 +489,11 @@ pub unsafe extern "C" fn zoo_aset(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Ok(value)) = (unsafe { (handle(zh), string(path), bytes(buffer, buflen)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path), Ok(value)) =
+        (unsafe { (handle(zh), string(path), bytes(buffer, buflen)) })
+    else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::SetData { path, data: value, version }, Callback::Stat(completion), data)
 }
 
@@ -390,9 +502,16 @@ pub unsafe extern "C" fn zoo_aset(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_async(zh: *mut Handle, path: *const c_char, completion: StringFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_async(
+    zh: *mut Handle,
+    path: *const c_char,
+    completion: StringFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::Sync { path }, Callback::String(completion), data)
 }
 
@@ -401,9 +520,16 @@ pub unsafe extern "C" fn zoo_async(zh: *mut Handle, path: *const c_char, complet
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_acl(zh: *mut Handle, path: *const c_char, completion: AclFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_aget_acl(
+    zh: *mut Handle,
+    path: *const c_char,
+    completion: AclFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::GetAcl { path }, Callback::Acl(completion), data)
 }
 
@@ -421,8 +547,16 @@ pub unsafe extern "C" fn zoo_aset_acl(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Some(acl)) = (unsafe { (handle(zh), string(path), acl(entries)) }) else { return ZBADARGUMENTS };
-    start(zh, &Operation::SetAcl { path, acl: Some(&acl), version }, Callback::Void(completion), data)
+    let (Some(zh), Some(path), Some(acl)) = (unsafe { (handle(zh), string(path), acl(entries)) })
+    else {
+        return ZBADARGUMENTS;
+    };
+    start(
+        zh,
+        &Operation::SetAcl { path, acl: Some(&acl), version },
+        Callback::Void(completion),
+        data,
+    )
 }
 
 /// Converts the operations of a multi and passes them to `submit`, with the plan for their results.
@@ -442,7 +576,12 @@ pub unsafe fn with_multi(
         Ok((operations, plan)) => submit(&Operation::Multi(&operations), plan),
         Err(Refused::BadArguments) => ZBADARGUMENTS,
         Err(Refused::Unimplemented(kind)) => {
-            log!(zh.common.log(), Error, c"zoo_amulti", "Unimplemented sub-op type={kind} in multi-op");
+            log!(
+                zh.common.log(),
+                Error,
+                c"zoo_amulti",
+                "Unimplemented sub-op type={kind} in multi-op"
+            );
             ZUNIMPLEMENTED
         }
     }
@@ -465,7 +604,9 @@ pub unsafe extern "C" fn zoo_amulti(
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     // SAFETY: the caller's promise.
     unsafe {
-        with_multi(zh, count, ops, results, |operation, plan| start(zh, operation, Callback::Multi(completion, Box::new(plan)), data))
+        with_multi(zh, count, ops, results, |operation, plan| {
+            start(zh, operation, Callback::Multi(completion, Box::new(plan)), data)
+        })
     }
 }
 
@@ -483,9 +624,12 @@ pub unsafe extern "C" fn zoo_add_auth(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(scheme)) = (unsafe { (handle(zh), string(scheme)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(scheme)) = (unsafe { (handle(zh), string(scheme)) }) else {
+        return ZBADARGUMENTS;
+    };
     let state = zh.engine.state().code();
-    // Rejected while disconnected (state 0), as in Apache's C client: applications rely on this to retry (ZOOKEEPER-800).
+    // Rejected while disconnected (state 0), as in Apache's C client: applications rely on this to
+    // retry (ZOOKEEPER-800).
     if state <= 0 {
         return ZINVALIDSTATE;
     }
@@ -515,8 +659,16 @@ pub fn watches_to_remove(kind: c_int) -> Option<WatchesToRemove> {
     .find(|which| *which as c_int == kind)
 }
 
-/// Removes watches. A local removal is complete when this returns; its completion function is called later.
-fn start_removal(zh: &Handle, path: &[u8], kind: c_int, watcher: Option<WatcherId>, is_local: bool, pending: Pending) -> c_int {
+/// Removes watches. A local removal is complete when this returns; its completion function is
+/// called later.
+fn start_removal(
+    zh: &Handle,
+    path: &[u8],
+    kind: c_int,
+    watcher: Option<WatcherId>,
+    is_local: bool,
+    pending: Pending,
+) -> c_int {
     let Some(which) = watches_to_remove(kind) else { return ZNOWATCHER };
     submit_with(pending, |tag| {
         zh.engine.remove_watches(tag, path, which, watcher, is_local)?;
@@ -542,8 +694,11 @@ pub unsafe extern "C" fn zoo_aremove_watches(
     completion: VoidFn,
     data: *const c_void,
 ) -> c_int {
-    // SAFETY: the caller's promise. The header declares `void_completion_t *` but means the function itself.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    // SAFETY: the caller's promise. The header declares `void_completion_t *` but means the
+    // function itself.
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     let pending = Pending { callback: Callback::Void(completion), data };
     start_removal(zh, path, kind, named(watcher, context), local != 0, pending)
 }
@@ -562,7 +717,9 @@ pub unsafe extern "C" fn zoo_aremove_all_watches(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: as above.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     let pending = Pending { callback: Callback::Void(completion), data };
     start_removal(zh, path, kind, None, local != 0, pending)
 }
@@ -582,8 +739,12 @@ pub unsafe extern "C" fn zoo_aadd_watch(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::AddWatch { path, mode, watcher }, Callback::Void(completion), data)
 }
 
@@ -592,7 +753,11 @@ pub unsafe extern "C" fn zoo_aadd_watch(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awho_am_i(zh: *mut Handle, completion: ClientInfoFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_awho_am_i(
+    zh: *mut Handle,
+    completion: ClientInfoFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     start(zh, &Operation::WhoAmI, Callback::ClientInfo(completion), data)
@@ -603,9 +768,16 @@ pub unsafe extern "C" fn zoo_awho_am_i(zh: *mut Handle, completion: ClientInfoFn
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_ephemerals(zh: *mut Handle, prefix: *const c_char, completion: StringsFn, data: *const c_void) -> c_int {
+pub unsafe extern "C" fn zoo_aget_ephemerals(
+    zh: *mut Handle,
+    prefix: *const c_char,
+    completion: StringsFn,
+    data: *const c_void,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::GetEphemerals { prefix }, Callback::Strings(completion), data)
 }
 
@@ -621,11 +793,15 @@ pub unsafe extern "C" fn zoo_aget_all_children_number(
     data: *const c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     start(zh, &Operation::GetAllChildrenNumber { path }, Callback::Number(completion), data)
 }
 
 /// Converts a `ZooAddWatchMode`.
 pub fn add_watch_mode(mode: c_int) -> Option<AddWatchMode> {
-    [AddWatchMode::Persistent, AddWatchMode::PersistentRecursive].into_iter().find(|known| *known as c_int == mode)
+    [AddWatchMode::Persistent, AddWatchMode::PersistentRecursive]
+        .into_iter()
+        .find(|known| *known as c_int == mode)
 }

@@ -27,7 +27,11 @@ pub fn all(hosts: &[HostPort], log: Log) -> Result<Vec<Vec<SocketAddr>>, c_int> 
             }
         });
     }
-    if is_any_known || hosts.is_empty() { Ok(addresses) } else { Err(if errno == 0 { libc::EINVAL } else { errno }) }
+    if is_any_known || hosts.is_empty() {
+        Ok(addresses)
+    } else {
+        Err(if errno == 0 { libc::EINVAL } else { errno })
+    }
 }
 
 /// A failed resolution.
@@ -65,7 +69,8 @@ pub fn one(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
                 _ => libc::EINVAL,
             };
             // SAFETY: a static text for any code.
-            let reason = unsafe { CStr::from_ptr(libc::gai_strerror(code)) }.to_string_lossy().into_owned();
+            let reason =
+                unsafe { CStr::from_ptr(libc::gai_strerror(code)) }.to_string_lossy().into_owned();
             Err(Failure { errno, reason })
         }
     }
@@ -93,11 +98,16 @@ fn get_address_info(name: &CStr, flags: c_int) -> Result<Vec<SocketAddr>, c_int>
                 match entry.ai_family {
                     libc::AF_INET => {
                         let v4 = entry.ai_addr.cast::<libc::sockaddr_in>().read_unaligned();
-                        addresses.push(SocketAddrV4::new(u32::from_be(v4.sin_addr.s_addr).into(), 0).into());
+                        addresses.push(
+                            SocketAddrV4::new(u32::from_be(v4.sin_addr.s_addr).into(), 0).into(),
+                        );
                     }
                     libc::AF_INET6 => {
                         let v6 = entry.ai_addr.cast::<libc::sockaddr_in6>().read_unaligned();
-                        addresses.push(SocketAddrV6::new(v6.sin6_addr.s6_addr.into(), 0, 0, v6.sin6_scope_id).into());
+                        addresses.push(
+                            SocketAddrV6::new(v6.sin6_addr.s6_addr.into(), 0, 0, v6.sin6_scope_id)
+                                .into(),
+                        );
                     }
                     _ => {}
                 }
@@ -109,11 +119,16 @@ fn get_address_info(name: &CStr, flags: c_int) -> Result<Vec<SocketAddr>, c_int>
     Ok(addresses)
 }
 
-/// Writes an address as `getpeername` does: truncated to `length` bytes, which then becomes the full length.
+/// Writes an address as `getpeername` does: truncated to `length` bytes, which then becomes the
+/// full length.
 ///
 /// # Safety
 /// `to` has room for `length` bytes.
-pub unsafe fn write_address(address: SocketAddr, to: *mut libc::sockaddr, length: &mut libc::socklen_t) {
+pub unsafe fn write_address(
+    address: SocketAddr,
+    to: *mut libc::sockaddr,
+    length: &mut libc::socklen_t,
+) {
     let room = *length as usize;
     // SAFETY: the caller's promise; plain structures, copied bytewise.
     unsafe {
@@ -123,7 +138,11 @@ pub unsafe fn write_address(address: SocketAddr, to: *mut libc::sockaddr, length
                 raw.sin_family = libc::AF_INET as libc::sa_family_t;
                 raw.sin_port = v4.port().to_be();
                 raw.sin_addr.s_addr = u32::from(*v4.ip()).to_be();
-                ptr::copy_nonoverlapping((&raw const raw).cast::<u8>(), to.cast(), room.min(size_of_val(&raw)));
+                ptr::copy_nonoverlapping(
+                    (&raw const raw).cast::<u8>(),
+                    to.cast(),
+                    room.min(size_of_val(&raw)),
+                );
                 *length = size_of_val(&raw) as libc::socklen_t;
             }
             SocketAddr::V6(v6) => {
@@ -132,7 +151,11 @@ pub unsafe fn write_address(address: SocketAddr, to: *mut libc::sockaddr, length
                 raw.sin6_port = v6.port().to_be();
                 raw.sin6_addr.s6_addr = v6.ip().octets();
                 raw.sin6_scope_id = v6.scope_id();
-                ptr::copy_nonoverlapping((&raw const raw).cast::<u8>(), to.cast(), room.min(size_of_val(&raw)));
+                ptr::copy_nonoverlapping(
+                    (&raw const raw).cast::<u8>(),
+                    to.cast(),
+                    room.min(size_of_val(&raw)),
+                );
                 *length = size_of_val(&raw) as libc::socklen_t;
             }
         }

@@ -1,5 +1,5 @@
-//! SASL through the system's Cyrus library, as in Apache's C client. The application has initialised that library, and
-//! its callbacks give user and password.
+//! SASL through the system's Cyrus library, as in Apache's C client. The application has
+//! initialised that library, and its callbacks give user and password.
 
 use crate::dynamic::system_library;
 use crate::errors::ZSYSTEMERROR;
@@ -130,15 +130,19 @@ pub struct SaslClient {
 /// A `sasl_conn_t`.
 struct Conversation(Pointer);
 
-// SAFETY: Cyrus lets any thread use a connection, one at a time. The callbacks are the application's, which keeps them until the handle
-// is closed, and expects them to be called by our thread.
+// SAFETY: Cyrus lets any thread use a connection, one at a time. The callbacks are the
+// application's, which keeps them until the handle is closed, and expects them to be called by our
+// thread.
 unsafe impl Send for SaslClient {}
 // SAFETY: as above; the connection has a lock.
 unsafe impl Sync for SaslClient {}
 
 impl fmt::Debug for SaslClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SaslClient").field("service", &self.service).field("mechanisms", &self.mechanisms).finish_non_exhaustive()
+        f.debug_struct("SaslClient")
+            .field("service", &self.service)
+            .field("mechanisms", &self.mechanisms)
+            .finish_non_exhaustive()
     }
 }
 
@@ -167,7 +171,9 @@ impl SaslClient {
     /// The pointers are null or valid, and the callbacks stay so until the handle is closed.
     pub unsafe fn new(parameters: &SaslParams) -> Result<Self, String> {
         // SAFETY: the caller's promise.
-        let copy = |text: *const c_char| unsafe { text.as_ref().map(|text| CStr::from_ptr(text).to_owned()) };
+        let copy = |text: *const c_char| unsafe {
+            text.as_ref().map(|text| CStr::from_ptr(text).to_owned())
+        };
         Ok(Self {
             cyrus: Cyrus::get()?,
             service: copy(parameters.service),
@@ -180,7 +186,9 @@ impl SaslClient {
 
     /// Begins a login on a new connection.
     pub fn start(&self, local: SocketAddr, remote: SocketAddr) -> LoginStep {
-        let place = |address: SocketAddr| CString::new(format!("{};{}", address.ip(), address.port())).unwrap_or_default();
+        let place = |address: SocketAddr| {
+            CString::new(format!("{};{}", address.ip(), address.port())).unwrap_or_default()
+        };
         let (own, others) = (place(local), place(remote));
         let number = CString::new(remote.ip().to_string()).unwrap_or_default();
         let host = self.host.as_ref().unwrap_or(&number);
@@ -201,7 +209,13 @@ impl SaslClient {
                 &mut connection.0,
             );
             if made != OK {
-                return failed(c"zoo_sasl_connect", format!("allocating SASL connection state: {}", self.error(made, ptr::null_mut())));
+                return failed(
+                    c"zoo_sasl_connect",
+                    format!(
+                        "allocating SASL connection state: {}",
+                        self.error(made, ptr::null_mut())
+                    ),
+                );
             }
             let result = (self.cyrus.sasl_client_start)(
                 connection.0,
@@ -211,11 +225,20 @@ impl SaslClient {
                 &mut length,
                 &mut mechanism,
             );
-            if result == CONTINUE && !mechanism.is_null() && CStr::from_ptr(mechanism) == c"DIGEST-MD5" {
-                // Java's servers refuse to go on with an earlier login, which this token would ask for.
+            if result == CONTINUE
+                && !mechanism.is_null()
+                && CStr::from_ptr(mechanism) == c"DIGEST-MD5"
+            {
+                // Java's servers refuse to go on with an earlier login, which this token would ask
+                // for.
                 length = 0;
             }
-            self.judge(result, (token, length), connection.0, (c"zoo_sasl_client_start", "Starting SASL negotiation"))
+            self.judge(
+                result,
+                (token, length),
+                connection.0,
+                (c"zoo_sasl_client_start", "Starting SASL negotiation"),
+            )
         }
     }
 
@@ -233,7 +256,12 @@ impl SaslClient {
                 &mut token,
                 &mut length,
             );
-            self.judge(result, (token, length), connection.0, (c"zoo_sasl_client_step", "During SASL negotiation"))
+            self.judge(
+                result,
+                (token, length),
+                connection.0,
+                (c"zoo_sasl_client_step", "During SASL negotiation"),
+            )
         }
     }
 
@@ -248,13 +276,23 @@ impl SaslClient {
     ) -> LoginStep {
         if result != OK && result != CONTINUE {
             // SAFETY: the caller's promise.
-            return failed(function, format!("{doing}: {}", unsafe { self.error(result, connection) }));
+            return failed(
+                function,
+                format!("{doing}: {}", unsafe { self.error(result, connection) }),
+            );
         }
         let has_token = length > 0 && !token.is_null();
         // SAFETY: the caller's promise.
-        let token =
-            if has_token { unsafe { std::slice::from_raw_parts(token.cast::<u8>(), length as usize) }.to_vec() } else { Vec::new() };
-        if result == CONTINUE { LoginStep::Continue(token) } else { LoginStep::Done(has_token.then_some(token)) }
+        let token = if has_token {
+            unsafe { std::slice::from_raw_parts(token.cast::<u8>(), length as usize) }.to_vec()
+        } else {
+            Vec::new()
+        };
+        if result == CONTINUE {
+            LoginStep::Continue(token)
+        } else {
+            LoginStep::Done(has_token.then_some(token))
+        }
     }
 
     /// Returns the library's words for a failure.
@@ -264,18 +302,32 @@ impl SaslClient {
     unsafe fn error(&self, result: c_int, connection: Pointer) -> String {
         // SAFETY: the texts are the library's, and are copied at once.
         unsafe {
-            let words = CStr::from_ptr((self.cyrus.sasl_errstring)(result, ptr::null(), ptr::null_mut())).to_string_lossy();
-            let detail = if connection.is_null() { ptr::null() } else { (self.cyrus.sasl_errdetail)(connection) };
-            if detail.is_null() { words.into_owned() } else { format!("{words} {}", CStr::from_ptr(detail).to_string_lossy()) }
+            let words =
+                CStr::from_ptr((self.cyrus.sasl_errstring)(result, ptr::null(), ptr::null_mut()))
+                    .to_string_lossy();
+            let detail = if connection.is_null() {
+                ptr::null()
+            } else {
+                (self.cyrus.sasl_errdetail)(connection)
+            };
+            if detail.is_null() {
+                words.into_owned()
+            } else {
+                format!("{words} {}", CStr::from_ptr(detail).to_string_lossy())
+            }
         }
     }
 }
 
 fn failed(function: &'static CStr, text: String) -> LoginStep {
-    LoginStep::Failed(vec![(function, text), (c"_zsasl_fail", format!("SASL authentication failed. rc={ZSYSTEMERROR}"))])
+    LoginStep::Failed(vec![
+        (function, text),
+        (c"_zsasl_fail", format!("SASL authentication failed. rc={ZSYSTEMERROR}")),
+    ])
 }
 
-/// Where [`get_password`] finds the password. It lives as long as the process, since nobody says when it is not needed.
+/// Where [`get_password`] finds the password. It lives as long as the process, since nobody says
+/// when it is not needed.
 struct PasswordSource {
     file: *mut c_char,
     context: *mut c_void,
@@ -283,13 +335,23 @@ struct PasswordSource {
     secret: *mut Secret,
 }
 
-unsafe extern "C" fn get_realm(context: *mut c_void, _: c_int, _: *mut *const c_char, result: *mut *const c_char) -> c_int {
+unsafe extern "C" fn get_realm(
+    context: *mut c_void,
+    _: c_int,
+    _: *mut *const c_char,
+    result: *mut *const c_char,
+) -> c_int {
     // SAFETY: Cyrus passes room for the answer.
     unsafe { *result = context.cast_const().cast() };
     OK
 }
 
-unsafe extern "C" fn get_name(context: *mut c_void, _: c_int, result: *mut *const c_char, length: *mut c_uint) -> c_int {
+unsafe extern "C" fn get_name(
+    context: *mut c_void,
+    _: c_int,
+    result: *mut *const c_char,
+    length: *mut c_uint,
+) -> c_int {
     if result.is_null() {
         return BAD_PARAMETER;
     }
@@ -303,11 +365,17 @@ unsafe extern "C" fn get_name(context: *mut c_void, _: c_int, result: *mut *cons
     OK
 }
 
-unsafe extern "C" fn get_password(connection: Pointer, context: *mut c_void, id: c_int, secret: *mut *mut Secret) -> c_int {
+unsafe extern "C" fn get_password(
+    connection: Pointer,
+    context: *mut c_void,
+    id: c_int,
+    secret: *mut *mut Secret,
+) -> c_int {
     if connection.is_null() || secret.is_null() || id as c_ulong != GET_PASSWORD {
         return BAD_PARAMETER;
     }
-    // SAFETY: the context is from `zoo_sasl_make_password_callbacks`, and Cyrus asks one thread at a time.
+    // SAFETY: the context is from `zoo_sasl_make_password_callbacks`, and Cyrus asks one thread at
+    // a time.
     let source = unsafe { &mut *context.cast::<PasswordSource>() };
     let mut password = [0; LONGEST_PASSWORD + 1];
     // SAFETY: as above.
@@ -315,12 +383,17 @@ unsafe extern "C" fn get_password(connection: Pointer, context: *mut c_void, id:
         Ok(length) => {
             // SAFETY: the memory is null or of `malloc`, and has room for the password with a NUL.
             unsafe {
-                let kept = libc::realloc(source.secret.cast(), size_of::<Secret>() + length).cast::<Secret>();
+                let kept = libc::realloc(source.secret.cast(), size_of::<Secret>() + length)
+                    .cast::<Secret>();
                 if kept.is_null() {
                     NO_MEMORY
                 } else {
                     (*kept).length = length as c_ulong;
-                    ptr::copy_nonoverlapping(password.as_ptr(), (&raw mut (*kept).data).cast::<u8>(), length + 1);
+                    ptr::copy_nonoverlapping(
+                        password.as_ptr(),
+                        (&raw mut (*kept).data).cast::<u8>(),
+                        length + 1,
+                    );
                     (source.secret, *secret) = (kept, kept);
                     OK
                 }
@@ -337,18 +410,24 @@ unsafe extern "C" {
     fn getpass(prompt: *const c_char) -> *mut c_char;
 }
 
-/// Reads a password and returns its length: the first line of the file, what the callback makes of the whole file, or
-/// what the user types.
+/// Reads a password and returns its length: the first line of the file, what the callback makes of
+/// the whole file, or what the user types.
 ///
 /// # Safety
 /// The source's pointers are null or valid.
-unsafe fn read_password(source: &PasswordSource, password: &mut [u8; LONGEST_PASSWORD + 1]) -> Result<usize, c_int> {
+unsafe fn read_password(
+    source: &PasswordSource,
+    password: &mut [u8; LONGEST_PASSWORD + 1],
+) -> Result<usize, c_int> {
     if source.file.is_null() {
         if source.callback.is_some() {
             return Err(BAD_PARAMETER);
         }
         // SAFETY: the text belongs to the C library, which is asked by one thread.
-        let typed = unsafe { getpass(c"Password: ".as_ptr()).as_mut().map(|text| CStr::from_ptr(text).to_bytes()) }.ok_or(FAIL)?;
+        let typed = unsafe {
+            getpass(c"Password: ".as_ptr()).as_mut().map(|text| CStr::from_ptr(text).to_bytes())
+        }
+        .ok_or(FAIL)?;
         let length = typed.len().min(LONGEST_PASSWORD);
         password[..length].copy_from_slice(&typed[..length]);
         // SAFETY: the C library's own text.
@@ -358,14 +437,23 @@ unsafe fn read_password(source: &PasswordSource, password: &mut [u8; LONGEST_PAS
     // SAFETY: the caller's promise.
     let path = OsStr::from_bytes(unsafe { CStr::from_ptr(source.file) }.to_bytes());
     let mut content = Vec::with_capacity(LONGEST_PASSWORD + 1);
-    let read = File::open(path).and_then(|file| file.take(LONGEST_PASSWORD as u64).read_to_end(&mut content));
+    let read = File::open(path)
+        .and_then(|file| file.take(LONGEST_PASSWORD as u64).read_to_end(&mut content));
     let outcome = read.map_err(|_| FAIL).and_then(|_| match source.callback {
         Some(callback) => {
             let mut length = content.len();
-            // SAFETY: the application's function. The content ends with a NUL, as in Apache's C client.
+            // SAFETY: the application's function. The content ends with a NUL, as in Apache's C
+            // client.
             let code = unsafe {
                 content.push(0);
-                callback(content.as_ptr().cast(), length, source.context, password.as_mut_ptr().cast(), LONGEST_PASSWORD, &mut length)
+                callback(
+                    content.as_ptr().cast(),
+                    length,
+                    source.context,
+                    password.as_mut_ptr().cast(),
+                    LONGEST_PASSWORD,
+                    &mut length,
+                )
             };
             match code {
                 OK if length > LONGEST_PASSWORD => Err(BUFFER_OVERFLOW),
@@ -374,7 +462,8 @@ unsafe fn read_password(source: &PasswordSource, password: &mut [u8; LONGEST_PAS
             }
         }
         None => {
-            let length = content.iter().position(|byte| matches!(byte, b'\n' | 0)).unwrap_or(content.len());
+            let length =
+                content.iter().position(|byte| matches!(byte, b'\n' | 0)).unwrap_or(content.len());
             password[..length].copy_from_slice(&content[..length]);
             Ok(length)
         }
@@ -413,7 +502,9 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
     password: *mut SaslPassword,
 ) -> *mut SaslCallback {
     // SAFETY: the caller's promise; the copies are never freed.
-    let copy = |text: *const c_char| unsafe { text.as_ref().map_or(ptr::null_mut(), |text| copy_string(CStr::from_ptr(text).to_bytes())) };
+    let copy = |text: *const c_char| unsafe {
+        text.as_ref().map_or(ptr::null_mut(), |text| copy_string(CStr::from_ptr(text).to_bytes()))
+    };
     // SAFETY: the caller's promise.
     let Some(password) = (unsafe { password.as_ref() }) else { return ptr::null_mut() };
     let source = PasswordSource {
@@ -422,14 +513,16 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
         callback: password.callback,
         secret: ptr::null_mut(),
     };
-    let (user, source) = (copy(user).cast::<c_void>(), Box::into_raw(Box::new(source)).cast::<c_void>());
+    let (user, source) =
+        (copy(user).cast::<c_void>(), Box::into_raw(Box::new(source)).cast::<c_void>());
     // SAFETY: Cyrus calls each function with the arguments that belong to its id.
     let callbacks = unsafe {
         use std::mem::transmute;
         type Any = unsafe extern "C" fn() -> c_int;
         let realm_function = transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_realm);
         let name_function = transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_name);
-        let password_function = transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_password);
+        let password_function =
+            transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_password);
         [
             SaslCallback { id: GET_REALM, proc: Some(realm_function), context: copy(realm).cast() },
             SaslCallback { id: GET_USER, proc: Some(name_function), context: user },

@@ -1,17 +1,19 @@
-//! The engine of `libzookeeper_st`, without threads. The application waits for the events that `zookeeper_interest`
-//! returns and then calls `zookeeper_process`; callbacks run inside these functions and `zookeeper_close`.
+//! The engine of `libzookeeper_st`, without threads. The application waits for the events that
+//! `zookeeper_interest` returns and then calls `zookeeper_process`; callbacks run inside these
+//! functions and `zookeeper_close`.
 
 use crate::completion::Scratch;
 use crate::connection::{BlockingTask, Connection, READ, ReadBuffer, WRITE};
 use crate::engine::{Engine, Interest};
 use crate::errors::{
-    ZAUTHFAILED, ZBADARGUMENTS, ZCONNECTIONLOSS, ZINVALIDSTATE, ZNOTHING, ZOK, ZOPERATIONTIMEOUT, ZRUNTIMEINCONSISTENCY, ZSESSIONEXPIRED,
-    ZSSLCONNECTIONERROR,
+    ZAUTHFAILED, ZBADARGUMENTS, ZCONNECTIONLOSS, ZINVALIDSTATE, ZNOTHING, ZOK, ZOPERATIONTIMEOUT,
+    ZRUNTIMEINCONSISTENCY, ZSESSIONEXPIRED, ZSSLCONNECTIONERROR,
 };
 use crate::handle::{Common, Handle, StartOptions, now_ms};
 use crate::lock::{Mutex, MutexGuard};
 use oxkeeper_client::{
-    Batch, Completion, Delivery, HostPort, Input, Level, Operation, PendingRequests, State, SubmitError, WatcherId, WatchesToRemove,
+    Batch, Completion, Delivery, HostPort, Input, Level, Operation, PendingRequests, State,
+    SubmitError, WatcherId, WatchesToRemove,
 };
 use oxkeeper_proto::{ErrorCode, OpCode};
 use std::ffi::c_int;
@@ -48,7 +50,8 @@ struct Inner {
 /// Never fails. The result type is that of [`MakeEngine`](crate::handle::MakeEngine).
 pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let common = options.common.clone();
-    let inner = Inner { connection: Connection::new(options), buffer: ReadBuffer::default(), due_ms: None };
+    let inner =
+        Inner { connection: Connection::new(options), buffer: ReadBuffer::default(), due_ms: None };
     Ok(Box::new(Single {
         inner: Mutex::new(inner),
         common,
@@ -120,11 +123,14 @@ impl Single {
         }
     }
 
-    /// Runs a function that may invoke callbacks. The outermost call closes the handle if a callback has asked for it.
+    /// Runs a function that may invoke callbacks. The outermost call closes the handle if a
+    /// callback has asked for it.
     fn outer(&self, handle: &Handle, act: impl FnOnce() -> c_int) -> c_int {
         self.depth.fetch_add(1, Ordering::AcqRel);
         let rc = act();
-        if self.depth.fetch_sub(1, Ordering::AcqRel) == 1 && self.must_close.swap(false, Ordering::AcqRel) {
+        if self.depth.fetch_sub(1, Ordering::AcqRel) == 1
+            && self.must_close.swap(false, Ordering::AcqRel)
+        {
             self.finish(handle);
         }
         rc
@@ -142,7 +148,8 @@ impl Single {
         self.deliver(handle);
         let give_up_ms = now_ms() + CLOSE_WAIT_MS;
         loop {
-            let (is_closed, wanted) = self.with(|inner| (inner.connection.is_closed, inner.connection.wanted()));
+            let (is_closed, wanted) =
+                self.with(|inner| (inner.connection.is_closed, inner.connection.wanted()));
             let now = now_ms();
             if is_closed || now >= give_up_ms {
                 break;
@@ -197,7 +204,14 @@ impl Engine for Single {
         is_local: bool,
     ) -> Result<(), SubmitError> {
         self.with(|inner| {
-            inner.connection.client.remove_watches(now_ms(), tag, path, which, watcher, is_local)?;
+            inner.connection.client.remove_watches(
+                now_ms(),
+                tag,
+                path,
+                which,
+                watcher,
+                is_local,
+            )?;
             inner.connection.drain();
             inner.connection.flush();
             Ok(())
@@ -214,7 +228,14 @@ impl Engine for Single {
     }
 
     fn complete_locally(&self, tag: u64) {
-        let completion = Completion { tag, op: OpCode::CHECK_WATCHES, xid: 0, error: ErrorCode::OK, zxid: -1, body: &[] };
+        let completion = Completion {
+            tag,
+            op: OpCode::CHECK_WATCHES,
+            xid: 0,
+            error: ErrorCode::OK,
+            zxid: -1,
+            body: &[],
+        };
         self.lock().connection.deliveries.push(Delivery::Completed(completion));
     }
 
@@ -272,14 +293,23 @@ impl Engine for Single {
             let rc = self.with(|inner| {
                 let connection = &mut inner.connection;
                 if let Some(late_ms) = inner.due_ms.take().and_then(|due| now_ms().checked_sub(due))
-                    && late_ms > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
+                    && late_ms
+                        > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
                 {
-                    connection.lines.push((Level::Warn, c"zookeeper_interest", format!("Exceeded deadline by {late_ms}ms")));
+                    connection.lines.push((
+                        Level::Warn,
+                        c"zookeeper_interest",
+                        format!("Exceeded deadline by {late_ms}ms"),
+                    ));
                 }
                 let had_link = connection.has_link();
                 connection.handle(Input::Tick);
                 connection.flush();
-                if had_link && !connection.has_link() && connection.client.state() == State::Lost { ZOPERATIONTIMEOUT } else { ZOK }
+                if had_link && !connection.has_link() && connection.client.state() == State::Lost {
+                    ZOPERATIONTIMEOUT
+                } else {
+                    ZOK
+                }
             });
             self.deliver(handle);
             // Callbacks may have submitted requests.

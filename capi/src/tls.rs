@@ -1,5 +1,6 @@
-//! TLS through the system's OpenSSL, as in Apache's C client: the same files, protocols and checks. The socket stays
-//! with the connection, since OpenSSL would write to it in a way that raises SIGPIPE.
+//! TLS through the system's OpenSSL, as in Apache's C client: the same files, protocols and checks.
+//! The socket stays with the connection, since OpenSSL would write to it in a way that raises
+//! SIGPIPE.
 
 use crate::dynamic::system_library;
 use std::ffi::{CStr, CString, c_char, c_int, c_long, c_ulong, c_void};
@@ -66,7 +67,10 @@ impl OpenSsl {
                 return error.split(" (os error").next().unwrap_or_default().to_owned();
             }
             let text = (self.ERR_reason_error_string)(code);
-            text.as_ref().map_or_else(|| "unknown reason".to_owned(), |text| CStr::from_ptr(text).to_string_lossy().into_owned())
+            text.as_ref().map_or_else(
+                || "unknown reason".to_owned(),
+                |text| CStr::from_ptr(text).to_string_lossy().into_owned(),
+            )
         }
     }
 }
@@ -79,10 +83,13 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Reads `authorities,certificate,key,password`. All but the first may be missing, as in 3.10; empty parts count as
-    /// missing.
+    /// Reads `authorities,certificate,key,password`. All but the first may be missing, as in 3.10;
+    /// empty parts count as missing.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let mut parts = text.split(|byte| *byte == b',').filter(|part| !part.is_empty()).map(|part| CString::new(part).unwrap_or_default());
+        let mut parts = text
+            .split(|byte| *byte == b',')
+            .filter(|part| !part.is_empty())
+            .map(|part| CString::new(part).unwrap_or_default());
         let authorities = parts.next()?;
         let own = parts.next().map(|certificate| {
             // A file may hold both.
@@ -139,7 +146,8 @@ impl Drop for TlsLayer {
 }
 
 impl TlsLayer {
-    /// Reads the files and begins a handshake. They are read for each connection, so that renewed ones count.
+    /// Reads the files and begins a handshake. They are read for each connection, so that renewed
+    /// ones count.
     ///
     /// # Errors
     /// OpenSSL is missing, or a file cannot be used.
@@ -161,13 +169,26 @@ impl TlsLayer {
         if ssl.is_null() {
             return Err(failure(format!("error creating ssl context: {}", openssl.reason())));
         }
-        // SAFETY: the `SSL` takes both buffers. Allocating them fails only without memory, when reads and writes fail, too.
+        // SAFETY: the `SSL` takes both buffers. Allocating them fails only without memory, when
+        // reads and writes fail, too.
         let (input, output) = unsafe {
-            let (input, output) = ((openssl.BIO_new)((openssl.BIO_s_mem)()), (openssl.BIO_new)((openssl.BIO_s_mem)()));
+            let (input, output) = (
+                (openssl.BIO_new)((openssl.BIO_s_mem)()),
+                (openssl.BIO_new)((openssl.BIO_s_mem)()),
+            );
             (openssl.SSL_set_bio)(ssl, input, output);
             (input, output)
         };
-        let mut layer = Self { openssl, ssl, input, output, is_open: false, has_ended: false, unsent: Vec::new(), sent: 0 };
+        let mut layer = Self {
+            openssl,
+            ssl,
+            input,
+            output,
+            is_open: false,
+            has_ended: false,
+            unsent: Vec::new(),
+            sent: 0,
+        };
         layer.receive(&[], &mut Vec::new())?;
         Ok(layer)
     }
@@ -215,7 +236,13 @@ impl TlsLayer {
             let before = plain.len();
             plain.resize(before + PIECE_BYTES, 0);
             // SAFETY: there is room for so many bytes.
-            let count = unsafe { (self.openssl.SSL_read)(self.ssl, plain[before..].as_mut_ptr().cast(), PIECE_BYTES as c_int) };
+            let count = unsafe {
+                (self.openssl.SSL_read)(
+                    self.ssl,
+                    plain[before..].as_mut_ptr().cast(),
+                    PIECE_BYTES as c_int,
+                )
+            };
             plain.truncate(before + usize::try_from(count).unwrap_or(0));
             if count <= 0 {
                 return self.judge(count);
@@ -223,7 +250,8 @@ impl TlsLayer {
         }
     }
 
-    /// Returns an error unless OpenSSL only needs more bytes, or the server has ended the connection.
+    /// Returns an error unless OpenSSL only needs more bytes, or the server has ended the
+    /// connection.
     fn judge(&mut self, result: c_int) -> io::Result<()> {
         // SAFETY: `ssl` is valid.
         let error = unsafe { (self.openssl.SSL_get_error)(self.ssl, result) };
@@ -237,7 +265,11 @@ impl TlsLayer {
                 // SAFETY: `ssl` is valid, and the text a constant.
                 let (verified, text) = unsafe {
                     let verified = (self.openssl.SSL_get_verify_result)(self.ssl);
-                    (verified, CStr::from_ptr((self.openssl.X509_verify_cert_error_string)(verified)).to_string_lossy())
+                    (
+                        verified,
+                        CStr::from_ptr((self.openssl.X509_verify_cert_error_string)(verified))
+                            .to_string_lossy(),
+                    )
                 };
                 let reason = self.openssl.reason();
                 Err(failure(if verified == 0 { reason } else { format!("{reason}: {text}") }))
@@ -251,7 +283,13 @@ impl TlsLayer {
             let before = self.unsent.len();
             self.unsent.resize(before + PIECE_BYTES, 0);
             // SAFETY: there is room for so many bytes.
-            let count = unsafe { (self.openssl.BIO_read)(self.output, self.unsent[before..].as_mut_ptr().cast(), PIECE_BYTES as c_int) };
+            let count = unsafe {
+                (self.openssl.BIO_read)(
+                    self.output,
+                    self.unsent[before..].as_mut_ptr().cast(),
+                    PIECE_BYTES as c_int,
+                )
+            };
             self.unsent.truncate(before + usize::try_from(count).unwrap_or(0));
             if count <= 0 {
                 return;
@@ -259,7 +297,8 @@ impl TlsLayer {
         }
     }
 
-    /// Writes data, and returns how many of its bytes are taken. They may still wait for [`Self::flush`].
+    /// Writes data, and returns how many of its bytes are taken. They may still wait for
+    /// [`Self::flush`].
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
@@ -315,25 +354,47 @@ impl TlsLayer {
 ///
 /// # Safety
 /// The context is valid.
-unsafe fn configure(openssl: &OpenSsl, context: Pointer, certificates: &Certificates) -> Result<(), String> {
+unsafe fn configure(
+    openssl: &OpenSsl,
+    context: Pointer,
+    certificates: &Certificates,
+) -> Result<(), String> {
     let check = |result: c_int, text: &str, file: &CStr| match result {
         1 => Ok(()),
         _ => Err(format!("{text}{}: {}", file.to_string_lossy(), openssl.reason())),
     };
-    // SAFETY: the caller's promise; all texts end with a NUL, and the password outlives the reading of the key.
+    // SAFETY: the caller's promise; all texts end with a NUL, and the password outlives the reading
+    // of the key.
     unsafe {
-        (openssl.SSL_CTX_set_verify)(context, VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT, ptr::null());
+        (openssl.SSL_CTX_set_verify)(
+            context,
+            VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT,
+            ptr::null(),
+        );
         let authorities = &certificates.authorities;
-        let loaded = (openssl.SSL_CTX_load_verify_locations)(context, authorities.as_ptr(), ptr::null());
+        let loaded =
+            (openssl.SSL_CTX_load_verify_locations)(context, authorities.as_ptr(), ptr::null());
         check(loaded, "Failed to load CA file ", authorities)?;
-        check((openssl.SSL_CTX_set_default_verify_paths)(context), "Call to SSL_CTX_set_default_verify_paths failed", c"")?;
+        check(
+            (openssl.SSL_CTX_set_default_verify_paths)(context),
+            "Call to SSL_CTX_set_default_verify_paths failed",
+            c"",
+        )?;
         if let Some([certificate, key, password]) = &certificates.own {
-            let loaded = (openssl.SSL_CTX_use_certificate_chain_file)(context, certificate.as_ptr());
+            let loaded =
+                (openssl.SSL_CTX_use_certificate_chain_file)(context, certificate.as_ptr());
             check(loaded, "Failed to load client certificate chain from ", certificate)?;
-            (openssl.SSL_CTX_set_default_passwd_cb_userdata)(context, password.as_ptr().cast_mut().cast());
+            (openssl.SSL_CTX_set_default_passwd_cb_userdata)(
+                context,
+                password.as_ptr().cast_mut().cast(),
+            );
             let loaded = (openssl.SSL_CTX_use_PrivateKey_file)(context, key.as_ptr(), FILETYPE_PEM);
             check(loaded, "Failed to load client private key from ", key)?;
-            check((openssl.SSL_CTX_check_private_key)(context), "SSL_CTX_check_private_key failed", c"")?;
+            check(
+                (openssl.SSL_CTX_check_private_key)(context),
+                "SSL_CTX_check_private_key failed",
+                c"",
+            )?;
         }
     }
     Ok(())

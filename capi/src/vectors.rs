@@ -1,11 +1,12 @@
-//! Conversion of the lists in a reply to C vectors in memory of `malloc`. Each function does nothing if the vector is
-//! null, and returns ZSYSTEMERROR if no memory is left.
+//! Conversion of the lists in a reply to C vectors in memory of `malloc`. Each function does
+//! nothing if the vector is null, and returns ZSYSTEMERROR if no memory is left.
 
 use crate::errors::{ZOK, ZSYSTEMERROR};
 use crate::memory::copy_string;
 use crate::records::{
-    ACL_vector, ClientInfo_vector, String_vector, allocate_ACL_vector, allocate_ClientInfo_vector, allocate_String_vector,
-    deallocate_ACL_vector, deallocate_ClientInfo_vector, deallocate_String_vector,
+    ACL_vector, ClientInfo_vector, String_vector, allocate_ACL_vector, allocate_ClientInfo_vector,
+    allocate_String_vector, deallocate_ACL_vector, deallocate_ClientInfo_vector,
+    deallocate_String_vector,
 };
 use oxkeeper_client::reply;
 use std::ffi::c_int;

@@ -1,20 +1,42 @@
-//! Watcher ids. The 128-bit [`WatcherId`] holds the C function and its context, so that no lookup table is needed.
+//! Watcher ids. The 128-bit [`WatcherId`] holds the C function and its context, so that no lookup
+//! table is needed.
 
 use crate::handle::Handle;
 use oxkeeper_client::WatcherId;
 use std::ffi::{c_char, c_int, c_void};
 
 /// `watcher_fn` of `zookeeper.h`, or null.
-pub type WatcherFn = Option<unsafe extern "C" fn(zh: *mut Handle, kind: c_int, state: c_int, path: *const c_char, context: *mut c_void)>;
+pub type WatcherFn = Option<
+    unsafe extern "C" fn(
+        zh: *mut Handle,
+        kind: c_int,
+        state: c_int,
+        path: *const c_char,
+        context: *mut c_void,
+    ),
+>;
 
 /// `watcher_fn` of `zookeeper.h`, not null.
-pub type Watcher = unsafe extern "C" fn(zh: *mut Handle, kind: c_int, state: c_int, path: *const c_char, context: *mut c_void);
+pub type Watcher = unsafe extern "C" fn(
+    zh: *mut Handle,
+    kind: c_int,
+    state: c_int,
+    path: *const c_char,
+    context: *mut c_void,
+);
 
 /// Ignores the event. It is the default watcher of handles that were created without one.
 ///
 /// # Safety
 /// Always safe: the arguments are not used.
-pub unsafe extern "C" fn no_watcher(_: *mut Handle, _: c_int, _: c_int, _: *const c_char, _: *mut c_void) {}
+pub unsafe extern "C" fn no_watcher(
+    _: *mut Handle,
+    _: c_int,
+    _: c_int,
+    _: *const c_char,
+    _: *mut c_void,
+) {
+}
 
 /// Packs a function and its context into an id.
 pub fn id(watcher: Watcher, context: *mut c_void) -> WatcherId {

@@ -1,12 +1,20 @@
-//! Compares the headers with the Rust functions: cbindgen writes their prototypes, and the C compiler reports
-//! conflicting types. cbindgen cannot see the functions that the macros in `memory.rs` define.
+//! Compares the headers with the Rust functions: cbindgen writes their prototypes, and the C
+//! compiler reports conflicting types. cbindgen cannot see the functions that the macros in
+//! `memory.rs` define.
 
 use std::path::Path;
 use std::process::Command;
 
 /// The files that define exported functions.
-const SOURCES: &[&str] =
-    &["src/handle.rs", "src/requests.rs", "src/multi.rs", "src/log.rs", "src/errors.rs", "src/memory.rs", "mt/src/calls.rs"];
+const SOURCES: &[&str] = &[
+    "src/handle.rs",
+    "src/requests.rs",
+    "src/multi.rs",
+    "src/log.rs",
+    "src/errors.rs",
+    "src/memory.rs",
+    "mt/src/calls.rs",
+];
 
 /// The C types of the Rust type names.
 const TYPES: &str = "
@@ -38,15 +46,20 @@ typedef ZooAddWatchMode AddMode;
 typedef ZooLogLevel LevelNumber;
 ";
 
-/// Functions without a matching declaration: the headers declare the completion of a removal as a pointer to its type,
-/// and lack two functions that Apache's C client exports.
-const EXCLUDED: &[&str] = &["zoo_aremove_watches", "zoo_aremove_all_watches", "zoo_lock_auth", "zoo_unlock_auth"];
+/// Functions without a matching declaration: the headers declare the completion of a removal as a
+/// pointer to its type, and lack two functions that Apache's C client exports.
+const EXCLUDED: &[&str] =
+    &["zoo_aremove_watches", "zoo_aremove_all_watches", "zoo_lock_auth", "zoo_unlock_auth"];
 
 #[test]
 fn the_headers_match_the_exported_functions() {
     let capi = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut config =
-        cbindgen::Config { language: cbindgen::Language::C, style: cbindgen::Style::Type, no_includes: true, ..Default::default() };
+    let mut config = cbindgen::Config {
+        language: cbindgen::Language::C,
+        style: cbindgen::Style::Type,
+        no_includes: true,
+        ..Default::default()
+    };
     config.export.item_types = vec![cbindgen::ItemType::Functions];
     config.export.exclude = EXCLUDED.iter().map(|name| (*name).to_owned()).collect();
     let mut builder = cbindgen::Builder::new().with_config(config);
@@ -59,9 +72,11 @@ fn the_headers_match_the_exported_functions() {
     let count = prototypes.matches(");").count();
     assert!(count > 85, "only {count} functions:\n{prototypes}");
     let text = format!(
-        "#include <stdbool.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n#include <zookeeper_ext.h>\n{TYPES}\n{prototypes}"
+        "#include <stdbool.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n#include \
+         <zookeeper_ext.h>\n{TYPES}\n{prototypes}"
     );
-    let directory = std::env::temp_dir().join(format!("oxkeeper-prototypes-{}", std::process::id()));
+    let directory =
+        std::env::temp_dir().join(format!("oxkeeper-prototypes-{}", std::process::id()));
     std::fs::create_dir_all(&directory).expect("a directory");
     let source = directory.join("prototypes.c");
     std::fs::write(&source, &text).expect("written");
@@ -69,7 +84,12 @@ fn the_headers_match_the_exported_functions() {
     for threading in [&["-DTHREADED"][..], &[]] {
         let mut command = Command::new("gcc");
         command.args(["-fsyntax-only", "-Wall", "-Werror"]).args(threading);
-        let output = command.arg("-I").arg(capi.join("../include/zookeeper")).arg(&source).output().expect("gcc runs");
+        let output = command
+            .arg("-I")
+            .arg(capi.join("../include/zookeeper"))
+            .arg(&source)
+            .output()
+            .expect("gcc runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     std::fs::remove_dir_all(directory).expect("removable");

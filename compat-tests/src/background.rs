@@ -1,7 +1,8 @@
-//! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which write, read and watch
-//! while the servers change, and print each reply, error and loss of the connection. Their programs are
-//! `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`, `clients/java/src/Events.java` and `c/events.c`.
-//! `clients/kazoo/locks.py` and `clients/curator/src/Latches.java` hold locks instead, and print who has them.
+//! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which
+//! write, read and watch while the servers change, and print each reply, error and loss of the
+//! connection. Their programs are `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`,
+//! `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and
+//! `clients/curator/src/Latches.java` hold locks instead, and print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -64,10 +65,17 @@ impl BackgroundClient {
     ///
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run.
-    pub fn kazoo_locks(timeout_ms: i32, holders: &[SocketAddr], contenders: &[SocketAddr]) -> BackgroundClient {
+    pub fn kazoo_locks(
+        timeout_ms: i32,
+        holders: &[SocketAddr],
+        contenders: &[SocketAddr],
+    ) -> BackgroundClient {
         let mut command = Command::new(prepared("venv/bin/python"));
         command.arg("-B").arg(sources().join("kazoo/locks.py"));
-        command.arg(timeout_ms.to_string()).arg(hosts(contenders)).args(holders.iter().map(ToString::to_string));
+        command
+            .arg(timeout_ms.to_string())
+            .arg(hosts(contenders))
+            .args(holders.iter().map(ToString::to_string));
         BackgroundClient::run("kazoo", command)
     }
 
@@ -75,13 +83,22 @@ impl BackgroundClient {
     ///
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run.
-    pub fn curator_latches(timeout_ms: i32, holders: &[SocketAddr], contenders: &[SocketAddr]) -> BackgroundClient {
+    pub fn curator_latches(
+        timeout_ms: i32,
+        holders: &[SocketAddr],
+        contenders: &[SocketAddr],
+    ) -> BackgroundClient {
         let mut command = java("curator", "curator/src/Latches.java");
-        command.arg("Latches").arg(timeout_ms.to_string()).arg(hosts(contenders)).args(holders.iter().map(ToString::to_string));
+        command
+            .arg("Latches")
+            .arg(timeout_ms.to_string())
+            .arg(hosts(contenders))
+            .args(holders.iter().map(ToString::to_string));
         BackgroundClient::run("curator", command)
     }
 
-    /// The official client, of the version whose jars are in this directory: `java-3.8` or `java-3.9`.
+    /// The official client, of the version whose jars are in this directory: `java-3.8` or
+    /// `java-3.9`.
     ///
     /// # Panics
     /// If `cargo xtask prerequisites` has not been run.
@@ -107,7 +124,8 @@ impl BackgroundClient {
 
     fn run(name: &str, mut command: Command) -> BackgroundClient {
         let log = std::env::temp_dir().join(format!("oxkeeper-{name}-{}.log", std::process::id()));
-        let log = File::create(&log).inspect(|_| drop(fs::remove_file(&log))).expect("log of a client");
+        let log =
+            File::create(&log).inspect(|_| drop(fs::remove_file(&log))).expect("log of a client");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{name}: {error}"));
         let output = child.stdout.take().expect("output of a client");
@@ -144,7 +162,11 @@ impl BackgroundClient {
             let ended = self.child.try_wait().expect("waitable");
             let late = begun.elapsed() > TIMEOUT;
             let last = &lines[lines.len().saturating_sub(20)..];
-            assert!(ended.is_none() && !late, "{}: no {what:?} in its output, exit status {ended:?}; last lines: {last:#?}", self.name);
+            assert!(
+                ended.is_none() && !late,
+                "{}: no {what:?} in its output, exit status {ended:?}; last lines: {last:#?}",
+                self.name
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -154,7 +176,12 @@ impl BackgroundClient {
     }
 
     fn count(&self, is_wanted: impl Fn(&str) -> bool) -> usize {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|line| is_wanted(line)).count()
+        self.output
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .filter(|line| is_wanted(line))
+            .count()
     }
 
     /// How often the client has lost its connection so far.
@@ -178,7 +205,8 @@ impl BackgroundClient {
     /// # Panics
     /// If it does not end in time.
     pub fn end(mut self) -> Report {
-        writeln!(self.input.as_mut().expect("input of a client"), "end").expect("a client that runs");
+        writeln!(self.input.as_mut().expect("input of a client"), "end")
+            .expect("a client that runs");
         self.wait_until("done", |lines| lines.iter().any(|line| line == "done"));
         self.child.kill().expect("a process of ours");
         self.child.wait().expect("waitable");
@@ -207,7 +235,8 @@ impl Drop for BackgroundClient {
 }
 
 impl Report {
-    /// Describes every error that a client must not see while members are replaced one after the other.
+    /// Describes every error that a client must not see while members are replaced one after the
+    /// other.
     pub fn violations(&self, name: &str) -> Vec<String> {
         let mut wrong: Vec<String> = self
             .errors
@@ -225,8 +254,8 @@ impl Report {
     }
 }
 
-/// Compiles a program of `clients` with the jars of an installed client, once in each process. Returns the command without
-/// the class's name.
+/// Compiles a program of `clients` with the jars of an installed client, once in each process.
+/// Returns the command without the class's name.
 fn java(jars: &str, source: &str) -> Command {
     static COMPILED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
     let directory = prepared(jars);
@@ -235,13 +264,25 @@ fn java(jars: &str, source: &str) -> Command {
     if !compiled.contains(&classes.join(source)) {
         fs::create_dir_all(&classes).expect("directory of classes");
         let mut compile = Command::new("javac");
-        compile.arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(format!("{}/*", directory.display()));
+        compile
+            .arg("-nowarn")
+            .arg("-d")
+            .arg(&classes)
+            .arg("-cp")
+            .arg(format!("{}/*", directory.display()));
         let output = compile.arg(sources().join(source)).output().expect("javac runs");
         assert!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
         compiled.insert(classes.join(source));
     }
     let mut command = Command::new("java");
-    command.args(["-Xms32m", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp"]);
+    command.args([
+        "-Xms32m",
+        "-Xmx128m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-XX:-UsePerfData",
+        "-cp",
+    ]);
     command.arg(format!("{}:{}/*", classes.display(), directory.display()));
     command
 }

@@ -1,5 +1,5 @@
-//! Compiles C programs against our C library or Debian's original and runs them with either. The programs are in
-//! `compat-tests/c`.
+//! Compiles C programs against our C library or Debian's original and runs them with either. The
+//! programs are in `compat-tests/c`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -43,8 +43,13 @@ fn target() -> PathBuf {
 
 /// The directory of our installed library; `OXKEEPER_CAPI` overrides it.
 pub fn installed() -> PathBuf {
-    let place = std::env::var_os("OXKEEPER_CAPI").map_or_else(|| target().join("capi"), PathBuf::from);
-    assert!(place.join("lib").exists(), "{}: run `cargo xtask install-capi --prefix target/capi --debug`", place.display());
+    let place =
+        std::env::var_os("OXKEEPER_CAPI").map_or_else(|| target().join("capi"), PathBuf::from);
+    assert!(
+        place.join("lib").exists(),
+        "{}: run `cargo xtask install-capi --prefix target/capi --debug`",
+        place.display()
+    );
     place
 }
 
@@ -68,8 +73,12 @@ impl Implementation {
         let file = format!("lib{}.so.2", threading.library());
         match (self, threading) {
             (Implementation::Ours, _) => installed().join("lib").join(file),
-            (Implementation::Original, Threading::Multi) => library_directory(Path::new("/")).join(file),
-            (Implementation::Original, Threading::Single) => library_directory(&debian("libzookeeper-st2")).join(file),
+            (Implementation::Original, Threading::Multi) => {
+                library_directory(Path::new("/")).join(file)
+            }
+            (Implementation::Original, Threading::Single) => {
+                library_directory(&debian("libzookeeper-st2")).join(file)
+            }
         }
     }
 
@@ -77,8 +86,12 @@ impl Implementation {
     pub fn headers(self, threading: Threading) -> PathBuf {
         match (self, threading) {
             (Implementation::Ours, _) => installed().join("include/zookeeper"),
-            (Implementation::Original, Threading::Multi) => debian("libzookeeper-mt-dev").join("usr/include/zookeeper"),
-            (Implementation::Original, Threading::Single) => debian("libzookeeper-st-dev").join("usr/include/zookeeper"),
+            (Implementation::Original, Threading::Multi) => {
+                debian("libzookeeper-mt-dev").join("usr/include/zookeeper")
+            }
+            (Implementation::Original, Threading::Single) => {
+                debian("libzookeeper-st-dev").join("usr/include/zookeeper")
+            }
         }
     }
 }
@@ -101,7 +114,12 @@ pub struct Program {
 }
 
 /// Compiles a file of `compat-tests/c` against one implementation's headers and library.
-pub fn compile(source: &str, threading: Threading, against: Implementation, flags: &[&str]) -> Program {
+pub fn compile(
+    source: &str,
+    threading: Threading,
+    against: Implementation,
+    flags: &[&str],
+) -> Program {
     let directory = TemporaryDirectory::new();
     let path = directory.path.join("program");
     let mut command = Command::new("gcc");
@@ -109,7 +127,10 @@ pub fn compile(source: &str, threading: Threading, against: Implementation, flag
     if threading == Threading::Multi {
         command.arg("-DTHREADED");
     }
-    command.arg("-I").arg(against.headers(threading)).arg(workspace().join("compat-tests/c").join(source));
+    command
+        .arg("-I")
+        .arg(against.headers(threading))
+        .arg(workspace().join("compat-tests/c").join(source));
     command.arg("-o").arg(&path).arg(against.library(threading)).arg("-lpthread");
     output(&mut command);
     Program { path, _directory: directory }
@@ -118,21 +139,24 @@ pub fn compile(source: &str, threading: Threading, against: Implementation, flag
 /// The command that runs a program on one implementation's library.
 pub fn on(program: &Path, threading: Threading, implementation: Implementation) -> Command {
     let mut command = Command::new(program);
-    command.env("LD_LIBRARY_PATH", implementation.library(threading).parent().expect("a directory"));
+    command
+        .env("LD_LIBRARY_PATH", implementation.library(threading).parent().expect("a directory"));
     command
 }
 
-/// Compiles a file of `compat-tests/c` with gcc's ThreadSanitizer against the threaded library built with LLVM's. That
-/// library uses pthread locks, which both understand, so nothing needs to be suppressed.
+/// Compiles a file of `compat-tests/c` with gcc's ThreadSanitizer against the threaded library
+/// built with LLVM's. That library uses pthread locks, which both understand, so nothing needs to
+/// be suppressed.
 pub fn compile_for_races(source: &str) -> Program {
     let helper = workspace().join("compat-tests/c/races.c").display().to_string();
     // The library finds the helper's functions in the program only if the program exports them.
-    let flags = ["-rdynamic", "-fsanitize=thread", "-fno-builtin", "-Wno-stringop-truncation", &helper];
+    let flags =
+        ["-rdynamic", "-fsanitize=thread", "-fno-builtin", "-Wno-stringop-truncation", &helper];
     compile(source, Threading::Multi, Implementation::Ours, &flags)
 }
 
-/// The command that runs such a program; it exits with 66 after a race. Address randomisation is off, since
-/// ThreadSanitizer's shadow memory needs fixed addresses.
+/// The command that runs such a program; it exits with 66 after a race. Address randomisation is
+/// off, since ThreadSanitizer's shadow memory needs fixed addresses.
 pub fn run_with_race_detector(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
@@ -140,12 +164,19 @@ pub fn run_with_race_detector(program: &Path) -> Command {
     command
 }
 
-/// The command that runs a program with our library under valgrind's memcheck; it exits with 9 after a finding.
+/// The command that runs a program with our library under valgrind's memcheck; it exits with 9
+/// after a finding.
 pub fn under_valgrind(program: &Path, threading: Threading) -> Command {
     let mut command = Command::new("valgrind");
     command.args(["-q", "--error-exitcode=9", "--leak-check=full"]);
-    command.args(["--show-leak-kinds=definite,indirect,possible", "--errors-for-leak-kinds=definite,indirect,possible"]);
-    command.env("LD_LIBRARY_PATH", Implementation::Ours.library(threading).parent().expect("a directory"));
+    command.args([
+        "--show-leak-kinds=definite,indirect,possible",
+        "--errors-for-leak-kinds=definite,indirect,possible",
+    ]);
+    command.env(
+        "LD_LIBRARY_PATH",
+        Implementation::Ours.library(threading).parent().expect("a directory"),
+    );
     command.arg(program);
     command
 }
@@ -155,8 +186,15 @@ pub fn under_valgrind(program: &Path, threading: Threading) -> Command {
 /// # Panics
 /// If it fails.
 pub fn output(command: &mut Command) -> String {
-    let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(output.status.success(), "{command:?}: {}\n{text}", output.status);
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -1,9 +1,10 @@
-//! Runs a load on an ensemble and records every request and reply in a `History`. Its clients write, read and move
-//! between members with their sessions, as real clients do. `verdict` checks the history; `ensemble` controls the
-//! members.
+//! Runs a load on an ensemble and records every request and reply in a `History`. Its clients
+//! write, read and move between members with their sessions, as real clients do. `verdict` checks
+//! the history; `ensemble` controls the members.
 //!
-//! The clients share a few registers (nodes whose data is set, each value once), and each creates nodes of its own. A
-//! client has one request in flight, so each request is known to be acknowledged, refused or undecided.
+//! The clients share a few registers (nodes whose data is set, each value once), and each creates
+//! nodes of its own. A client has one request in flight, so each request is known to be
+//! acknowledged, refused or undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -127,7 +128,9 @@ pub struct History {
 impl History {
     /// Acknowledged writes.
     pub fn acknowledged(&self) -> usize {
-        let is_write = |event: &&Event| matches!(event.outcome, Outcome::Written { .. } | Outcome::Created { .. });
+        let is_write = |event: &&Event| {
+            matches!(event.outcome, Outcome::Written { .. } | Outcome::Created { .. })
+        };
         self.events.iter().filter(is_write).count()
     }
 }
@@ -196,7 +199,11 @@ impl RecordedLoad {
     pub fn wait_for(&self, more: u64, why: &str) -> Duration {
         let (begun, before) = (Instant::now(), self.acknowledged());
         while self.acknowledged() < before + more {
-            assert!(begun.elapsed() < TIMEOUT, "{} of {more} writes acknowledged: {why}", self.acknowledged() - before);
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "{} of {more} writes acknowledged: {why}",
+                self.acknowledged() - before
+            );
             std::thread::sleep(Duration::from_millis(5));
         }
         begun.elapsed()
@@ -227,7 +234,9 @@ fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
     'again: loop {
         assert!(begun.elapsed() < TIMEOUT, "the registers cannot be created");
         next += 1;
-        let Some((mut connection, _)) = crate::load::connect(addresses[next % addresses.len()], None, 10_000) else {
+        let Some((mut connection, _)) =
+            crate::load::connect(addresses[next % addresses.len()], None, 10_000)
+        else {
             std::thread::sleep(Duration::from_millis(100));
             continue;
         };
@@ -264,8 +273,14 @@ struct Lost;
 
 impl Client {
     fn new(index: usize, shared: Arc<Shared>) -> Client {
-        let summary =
-            ClientSummary { client: index, session: 0, ephemeral: None, expired: Vec::new(), reconnections: 0, violations: Vec::new() };
+        let summary = ClientSummary {
+            client: index,
+            session: 0,
+            ephemeral: None,
+            expired: Vec::new(),
+            reconnections: 0,
+            violations: Vec::new(),
+        };
         Client {
             index,
             random: Random(shared.shape.seed.wrapping_mul(1000) + index as u64),
@@ -300,7 +315,11 @@ impl Client {
     }
 
     fn report(&mut self, text: String) {
-        self.summary.violations.push(format!("client {} at {:?}: {text}", self.index, self.shared.begun.elapsed()));
+        self.summary.violations.push(format!(
+            "client {} at {:?}: {text}",
+            self.index,
+            self.shared.begun.elapsed()
+        ));
     }
 
     /// Connects to the next member and resumes the session, if there is one.
@@ -314,7 +333,9 @@ impl Client {
         let request = Connect {
             timeout_ms: self.shared.shape.session_timeout_ms,
             session: self.session.as_ref().map_or(0, |session| session.id),
-            password: Some(self.session.as_ref().map_or(vec![0; 16], |session| session.password.clone())),
+            password: Some(
+                self.session.as_ref().map_or(vec![0; 16], |session| session.password.clone()),
+            ),
             last_zxid_seen: self.last_zxid,
             ..Connect::default()
         };
@@ -361,7 +382,8 @@ impl Client {
     fn ask(&mut self, requests: &[Request]) -> Result<Vec<(i64, i32, Vec<u8>)>, Lost> {
         let first = self.xid + 1;
         self.xid += requests.len() as i32;
-        let frames: Vec<u8> = (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
+        let frames: Vec<u8> =
+            (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
         let timeout = self.shared.shape.timeout;
         let Some(connection) = &mut self.connection else { return Err(Lost) };
         connection.send(&frames);
@@ -374,7 +396,10 @@ impl Client {
                 violations.push(format!("answer {xid} to request {expected} ({request:?})"));
             }
             if zxid < self.last_zxid {
-                violations.push(format!("zxid {zxid:#x} after {:#x} in the answer to {request:?}", self.last_zxid));
+                violations.push(format!(
+                    "zxid {zxid:#x} after {:#x} in the answer to {request:?}",
+                    self.last_zxid
+                ));
             }
             self.last_zxid = self.last_zxid.max(zxid);
             answers.push((zxid, error, payload[16..].to_vec()));
@@ -387,7 +412,13 @@ impl Client {
         if matches!(outcome, Outcome::Written { .. } | Outcome::Created { .. }) {
             self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
-        self.events.push(Event { client: self.index, begun, ended: self.shared.begun.elapsed(), action, outcome });
+        self.events.push(Event {
+            client: self.index,
+            begun,
+            ended: self.shared.begun.elapsed(),
+            action,
+            outcome,
+        });
     }
 
     fn make_ephemeral(&mut self) -> Result<(), Lost> {
@@ -411,7 +442,11 @@ impl Client {
         let action = Action::Write { register, value, version };
         let begun = self.shared.begun.elapsed();
         let text = value.to_string();
-        let request = request::set_data(&register_path(register), Some(text.as_bytes()), version.unwrap_or(-1));
+        let request = request::set_data(
+            &register_path(register),
+            Some(text.as_bytes()),
+            version.unwrap_or(-1),
+        );
         let answer = match self.ask(&[request]) {
             Ok(answer) => answer,
             Err(Lost) => {
@@ -466,7 +501,11 @@ impl Client {
             }
         }
         let mut reader = Reader::new(&answers[answers.len() - 1].2);
-        let value = reader.buffer().ok().flatten().and_then(|bytes| std::str::from_utf8(bytes).ok()?.parse().ok());
+        let value = reader
+            .buffer()
+            .ok()
+            .flatten()
+            .and_then(|bytes| std::str::from_utf8(bytes).ok()?.parse().ok());
         let (Some(value), Ok((mzxid, version))) = (value, stat_of(&mut reader)) else {
             self.report(format!("unreadable answer to {action:?}"));
             return Err(Lost);
@@ -481,9 +520,12 @@ impl Client {
         let number = self.next_number;
         let action = Action::Create { number };
         let begun = self.shared.begun.elapsed();
-        let request = request::create(&own_path(self.index, number), &own_value(self.index, number));
+        let request =
+            request::create(&own_path(self.index, number), &own_value(self.index, number));
         match self.ask(&[request]) {
-            Ok(answer) if answer[0].1 == 0 => self.note(begun, action, Outcome::Created { zxid: answer[0].0 }),
+            Ok(answer) if answer[0].1 == 0 => {
+                self.note(begun, action, Outcome::Created { zxid: answer[0].0 })
+            }
             Ok(answer) => {
                 self.report(format!("error {} for {action:?}", answer[0].1));
                 self.note(begun, action, Outcome::Unknown);
@@ -506,7 +548,8 @@ fn stat_of(reader: &mut Reader) -> Result<(i64, i32), Short> {
     Ok((mzxid, version))
 }
 
-/// Reads on one member, through its own port and after a sync, everything that the history says must be there.
+/// Reads on one member, through its own port and after a sync, everything that the history says
+/// must be there.
 ///
 /// # Errors
 /// All that is missing or wrong, in words.
@@ -543,14 +586,22 @@ pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
             continue;
         };
         let mut reader = Reader::new(bytes);
-        let value = reader.buffer().ok().flatten().and_then(|data| std::str::from_utf8(data).ok()?.parse::<u64>().ok());
+        let value = reader
+            .buffer()
+            .ok()
+            .flatten()
+            .and_then(|data| std::str::from_utf8(data).ok()?.parse::<u64>().ok());
         let mzxid = stat_of(&mut reader).map_or(-1, |(mzxid, _)| mzxid);
         let (last_zxid, last_value) = last.get(&register).copied().unwrap_or((0, 0));
         let is_last = value == Some(last_value) && (mzxid == last_zxid || last_value == 0);
-        let is_unknown = mzxid > last_zxid && value.is_some_and(|value| unknown.get(&register).is_some_and(|set| set.contains(&value)));
+        let is_unknown = mzxid > last_zxid
+            && value.is_some_and(|value| {
+                unknown.get(&register).is_some_and(|set| set.contains(&value))
+            });
         if !is_last && !is_unknown {
             wrong.push(format!(
-                "{address}: {path} has {value:?} of {mzxid:#x}; the last acknowledged write was {last_value} with {last_zxid:#x}"
+                "{address}: {path} has {value:?} of {mzxid:#x}; the last acknowledged write was \
+                 {last_value} with {last_zxid:#x}"
             ));
         }
     }

@@ -1,5 +1,5 @@
-//! A raw client connection, which sends bytes and receives frames. It sends no pings, retries nothing and tracks no
-//! watches.
+//! A raw client connection, which sends bytes and receives frames. It sends no pings, retries
+//! nothing and tracks no watches.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -20,7 +20,14 @@ pub struct Connect {
 
 impl Default for Connect {
     fn default() -> Connect {
-        Connect { protocol_version: 0, last_zxid_seen: 0, timeout_ms: 30_000, session: 0, password: Some(vec![0; 16]), read_only: Some(0) }
+        Connect {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            timeout_ms: 30_000,
+            session: 0,
+            password: Some(vec![0; 16]),
+            read_only: Some(0),
+        }
     }
 }
 
@@ -138,7 +145,9 @@ impl Connection {
                 Ok(0) => return Err(ReceiveError::Closed),
                 Ok(count) => self.inbox.extend_from_slice(&chunk[..count]),
                 Err(error) => match error.kind() {
-                    ErrorKind::WouldBlock | ErrorKind::TimedOut => return Err(ReceiveError::Timeout),
+                    ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                        return Err(ReceiveError::Timeout);
+                    }
                     ErrorKind::Interrupted => {}
                     _ => return Err(ReceiveError::Closed),
                 },

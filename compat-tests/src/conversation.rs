@@ -1,5 +1,5 @@
-//! Holds a scripted conversation with one server: named connections, requests, and a transcript of every reply. Two
-//! servers behave alike if their transcripts are equal.
+//! Holds a scripted conversation with one server: named connections, requests, and a transcript of
+//! every reply. Two servers behave alike if their transcripts are equal.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -28,8 +28,9 @@ pub struct OpenConnection {
 /// One server as a script uses it.
 pub struct Conversation {
     pub address: SocketAddr,
-    /// The leader, if the server is a learner. Java's leader checks requests against the old ACL until it has applied
-    /// a setACL, which may be after the learner has replied, so the next request waits for that.
+    /// The leader, if the server is a learner. Java's leader checks requests against the old ACL
+    /// until it has applied a setACL, which may be after the learner has replied, so the next
+    /// request waits for that.
     pub leader: Option<SocketAddr>,
     pub names: Names,
     pub transcript: Vec<String>,
@@ -89,10 +90,15 @@ impl Conversation {
     pub fn connect_with(&mut self, name: &str, connect: &Connect) -> Option<Connected> {
         let mut connection = match Connection::open(self.address) {
             Ok(connection) => connection,
-            // The server accepted and closed before this side was ready, which equals a close a moment later. A reset
-            // after the end of the stream reads as a broken pipe.
-            Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
-                self.note(format!("< {name} {:?} instead of a connect response", ReceiveError::Closed));
+            // The server accepted and closed before this side was ready, which equals a close a
+            // moment later. A reset after the end of the stream reads as a broken pipe.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) =>
+            {
+                self.note(format!(
+                    "< {name} {:?} instead of a connect response",
+                    ReceiveError::Closed
+                ));
                 return None;
             }
             Err(_) => {
@@ -126,7 +132,8 @@ impl Conversation {
                     }
                     self.names.name_session(connected.session, &format!("session-{name}"));
                 }
-                let good = connected.password == session_password(connected.session) && connected.session != 0;
+                let good = connected.password == session_password(connected.session)
+                    && connected.session != 0;
                 self.note(format!(
                     "< {name} connected protocol {} timeout {} session {} password {} rest {}",
                     connected.protocol_version,
@@ -148,14 +155,18 @@ impl Conversation {
         }
     }
 
-    /// Moves the session of connection `from`, or the one kept under that name, to a new connection.
+    /// Moves the session of connection `from`, or the one kept under that name, to a new
+    /// connection.
     pub fn reconnect(&mut self, name: &str, from: &str) -> Option<Connected> {
         let (session, password) = match (self.connections.get(from), self.kept.get(from)) {
             (Some(open), _) => (open.session, open.password.clone()),
             (None, Some(kept)) => kept.clone(),
             (None, None) => (0, vec![0; 16]),
         };
-        self.connect_with(name, &Connect { session, password: Some(password), ..Connect::default() })
+        self.connect_with(
+            name,
+            &Connect { session, password: Some(password), ..Connect::default() },
+        )
     }
 
     /// Closes the socket without closing the session.
@@ -178,7 +189,11 @@ impl Conversation {
             if self.missing >= MISSING_LIMIT {
                 break;
             }
-            let holder = self.connections.iter().find(|(_, open)| open.session == session).map(|(name, _)| name.clone());
+            let holder = self
+                .connections
+                .iter()
+                .find(|(_, open)| open.session == session)
+                .map(|(name, _)| name.clone());
             let name = holder.unwrap_or_else(|| "finish".to_owned());
             if name == "finish" {
                 let password = Some(session_password(session).to_vec());
@@ -205,8 +220,8 @@ impl Conversation {
         self.note(format!("< {name} {text}"));
     }
 
-    /// Sends a request with the connection's next xid and waits for its reply. Earlier events go to the transcript
-    /// first.
+    /// Sends a request with the connection's next xid and waits for its reply. Earlier events go to
+    /// the transcript first.
     pub fn ask(&mut self, name: &str, request: &Request) -> Option<Reply> {
         self.pipeline(name, std::slice::from_ref(request)).pop().flatten()
     }
@@ -239,9 +254,15 @@ impl Conversation {
             return vec![None; requests.len()];
         };
         open.connection.send(&bytes);
-        let replies: Vec<Option<Reply>> = requests.iter().map(|(_, request)| self.reply(name, request.op)).collect();
-        let of_lists = requests.iter().zip(&replies).filter(|((_, request), _)| matches!(request.op, op::SET_ACL | op::MULTI));
-        if let Some(zxid) = of_lists.filter_map(|(_, reply)| Some(reply.as_ref()?.header.zxid)).max() {
+        let replies: Vec<Option<Reply>> =
+            requests.iter().map(|(_, request)| self.reply(name, request.op)).collect();
+        let of_lists = requests
+            .iter()
+            .zip(&replies)
+            .filter(|((_, request), _)| matches!(request.op, op::SET_ACL | op::MULTI));
+        if let Some(zxid) =
+            of_lists.filter_map(|(_, reply)| Some(reply.as_ref()?.header.zxid)).max()
+        {
             self.wait_for_leader(zxid);
         }
         replies
@@ -252,7 +273,8 @@ impl Conversation {
         let Some(leader) = self.leader else { return };
         let applied = || {
             let text = four_letter(leader, b"srvr").ok()?;
-            i64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?, 16).ok()
+            i64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?, 16)
+                .ok()
         };
         let begun = Instant::now();
         while applied().is_none_or(|applied| applied < zxid) {
@@ -276,7 +298,8 @@ impl Conversation {
                 self.note(format!("< {name} NO CONNECTION"));
                 return None;
             };
-            let timeout = if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
+            let timeout =
+                if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
             match open.connection.receive(timeout) {
                 Err(failure) => {
                     self.flush_events(name);
@@ -318,13 +341,14 @@ impl Conversation {
         }
     }
 
-    /// Receives pending events by sending a ping: every event that has happened precedes the ping's reply.
+    /// Receives pending events by sending a ping: every event that has happened precedes the ping's
+    /// reply.
     pub fn drain(&mut self, name: &str) {
         self.ask_as(name, -2, &request::ping());
     }
 
-    /// As [`Conversation::drain`], after the end of a session. Java deletes its ephemerals in the order of a hash set,
-    /// so their events are sorted (`mask`, rule 6).
+    /// As [`Conversation::drain`], after the end of a session. Java deletes its ephemerals in the
+    /// order of a hash set, so their events are sorted (`mask`, rule 6).
     pub fn drain_sorted(&mut self, name: &str) {
         let from = self.transcript.len() + 1;
         self.drain(name);
@@ -336,7 +360,8 @@ impl Conversation {
 
     /// Expects the server to close the connection, and records what it sends before.
     pub fn expect_close(&mut self, name: &str) {
-        let timeout = if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
+        let timeout =
+            if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
         loop {
             let Some(open) = self.connections.get_mut(name) else {
                 self.note(format!("< {name} Closed"));
@@ -364,8 +389,8 @@ impl Conversation {
         self.ask_as(name, -4, &request::auth("digest", b"super:secret"));
     }
 
-    /// Authenticates as the super user if the server has one. A server without one closes the connection, which is
-    /// then reopened.
+    /// Authenticates as the super user if the server has one. A server without one closes the
+    /// connection, which is then reopened.
     pub fn become_super_if_possible(&mut self, name: &str) {
         self.become_super(name);
         self.drain(name);
@@ -389,7 +414,8 @@ impl Conversation {
             return;
         }
         let children = wire::Reader::new(&reply.frame[16..]).strings();
-        let mut children: Vec<_> = children.ok().flatten().unwrap_or_default().into_iter().flatten().collect();
+        let mut children: Vec<_> =
+            children.ok().flatten().unwrap_or_default().into_iter().flatten().collect();
         children.sort_unstable();
         for child in children {
             let child = String::from_utf8_lossy(child);
@@ -401,7 +427,8 @@ impl Conversation {
 
 /// Splits a transcript into steps, each with the lines that the server answered.
 fn steps(transcript: &[String]) -> Vec<(&str, &[String])> {
-    let mut starts: Vec<usize> = (0..transcript.len()).filter(|&at| !transcript[at].starts_with('<')).collect();
+    let mut starts: Vec<usize> =
+        (0..transcript.len()).filter(|&at| !transcript[at].starts_with('<')).collect();
     if starts.first() != Some(&0) {
         starts.insert(0, 0);
     }

@@ -1,5 +1,5 @@
-//! Creates data directories in many states and compares what servers make of them. Two servers that start on copies of
-//! a directory must show the same tree, unmasked, or both refuse to start.
+//! Creates data directories in many states and compares what servers make of them. Two servers that
+//! start on copies of a directory must show the same tree, unmasked, or both refuse to start.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -56,8 +56,16 @@ fn separate_logs() -> Options {
 /// All states. The given subject's server creates them.
 pub const STATES: &[State] = &[
     State { name: "no directory", make: |_, _| {}, read: usual },
-    State { name: "started and stopped", make: |subject, at| live(subject, at, &usual(), |_| {}), read: usual },
-    State { name: "snapshot and log, killed", make: |subject, at| live(subject, at, &usual(), populate), read: usual },
+    State {
+        name: "started and stopped",
+        make: |subject, at| live(subject, at, &usual(), |_| {}),
+        read: usual,
+    },
+    State {
+        name: "snapshot and log, killed",
+        make: |subject, at| live(subject, at, &usual(), populate),
+        read: usual,
+    },
     State {
         name: "log alone",
         make: |subject, at| {
@@ -84,18 +92,46 @@ pub const STATES: &[State] = &[
         },
         read: usual,
     },
-    State { name: "many snapshots and logs", make: |subject, at| live(subject, at, &small_snapshots(), populate), read: usual },
+    State {
+        name: "many snapshots and logs",
+        make: |subject, at| live(subject, at, &small_snapshots(), populate),
+        read: usual,
+    },
     State {
         name: "several runs, each killed",
         make: |subject, at| (0..4).for_each(|_| live(subject, at, &small_snapshots(), populate)),
         read: usual,
     },
-    State { name: "tail cut inside the last record", make: |subject, at| cut_tail(subject, at, 7), read: usual },
-    State { name: "tail cut to the last record's end mark", make: |subject, at| cut_tail(subject, at, 1), read: usual },
-    State { name: "tail cut to the padding", make: |subject, at| cut_tail(subject, at, 0), read: usual },
-    State { name: "tail cut inside the length of the last record", make: |subject, at| cut_tail(subject, at, 1_000_000), read: usual },
-    State { name: "last log empty", make: |subject, at| after(subject, at, |at| new_log(at, b"")), read: usual },
-    State { name: "last log with half a header", make: |subject, at| after(subject, at, |at| new_log(at, b"ZKLG\0\0")), read: usual },
+    State {
+        name: "tail cut inside the last record",
+        make: |subject, at| cut_tail(subject, at, 7),
+        read: usual,
+    },
+    State {
+        name: "tail cut to the last record's end mark",
+        make: |subject, at| cut_tail(subject, at, 1),
+        read: usual,
+    },
+    State {
+        name: "tail cut to the padding",
+        make: |subject, at| cut_tail(subject, at, 0),
+        read: usual,
+    },
+    State {
+        name: "tail cut inside the length of the last record",
+        make: |subject, at| cut_tail(subject, at, 1_000_000),
+        read: usual,
+    },
+    State {
+        name: "last log empty",
+        make: |subject, at| after(subject, at, |at| new_log(at, b"")),
+        read: usual,
+    },
+    State {
+        name: "last log with half a header",
+        make: |subject, at| after(subject, at, |at| new_log(at, b"ZKLG\0\0")),
+        read: usual,
+    },
     State {
         name: "last log with its header alone",
         make: |subject, at| after(subject, at, |at| new_log(at, b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0")),
@@ -130,24 +166,64 @@ pub const STATES: &[State] = &[
         },
         read: usual,
     },
-    State { name: "gz snapshots", make: |subject, at| live(subject, at, &gzip(), populate), read: gzip },
-    State { name: "gz snapshots, read without the setting", make: |subject, at| live(subject, at, &gzip(), populate), read: usual },
-    State { name: "snappy snapshots", make: |subject, at| live(subject, at, &snappy(), populate), read: usual },
-    State { name: "without digests", make: |subject, at| live(subject, at, &no_digest(), populate), read: no_digest },
-    State { name: WITHOUT_THEN_WITH_DIGESTS, make: |subject, at| live(subject, at, &no_digest(), populate), read: usual },
-    State { name: WITH_THEN_WITHOUT_DIGESTS, make: |subject, at| live(subject, at, &usual(), populate), read: no_digest },
-    State { name: "closeSession without paths", make: |subject, at| live(subject, at, &plain_close(), populate), read: usual },
-    State { name: "separate log directory", make: |subject, at| live(subject, at, &separate_logs(), populate), read: separate_logs },
+    State {
+        name: "gz snapshots",
+        make: |subject, at| live(subject, at, &gzip(), populate),
+        read: gzip,
+    },
+    State {
+        name: "gz snapshots, read without the setting",
+        make: |subject, at| live(subject, at, &gzip(), populate),
+        read: usual,
+    },
+    State {
+        name: "snappy snapshots",
+        make: |subject, at| live(subject, at, &snappy(), populate),
+        read: usual,
+    },
+    State {
+        name: "without digests",
+        make: |subject, at| live(subject, at, &no_digest(), populate),
+        read: no_digest,
+    },
+    State {
+        name: WITHOUT_THEN_WITH_DIGESTS,
+        make: |subject, at| live(subject, at, &no_digest(), populate),
+        read: usual,
+    },
+    State {
+        name: WITH_THEN_WITHOUT_DIGESTS,
+        make: |subject, at| live(subject, at, &usual(), populate),
+        read: no_digest,
+    },
+    State {
+        name: "closeSession without paths",
+        make: |subject, at| live(subject, at, &plain_close(), populate),
+        read: usual,
+    },
+    State {
+        name: "separate log directory",
+        make: |subject, at| live(subject, at, &separate_logs(), populate),
+        read: separate_logs,
+    },
     State { name: "big", make: |subject, at| live(subject, at, &usual(), big), read: usual },
-    State { name: "undecodable writes", make: |subject, at| live(subject, at, &usual(), undecodable), read: usual },
+    State {
+        name: "undecodable writes",
+        make: |subject, at| live(subject, at, &usual(), undecodable),
+        read: usual,
+    },
     State { name: "stopped politely", make: stopped, read: usual },
     State { name: "counters at their ends", make: counters, read: usual },
     State { name: "zxid runs over into the next epoch", make: next_epoch, read: no_digest },
-    State { name: "other files beside", make: |subject, at| after(subject, at, other_files), read: usual },
+    State {
+        name: "other files beside",
+        make: |subject, at| after(subject, at, other_files),
+        read: usual,
+    },
 ];
 
-/// Java refuses its own snapshot after digests have been switched on or off: it expects a section that is missing, or
-/// reads the existing one as the checksum.
+/// Java refuses its own snapshot after digests have been switched on or off: it expects a section
+/// that is missing, or reads the existing one as the checksum.
 const WITHOUT_THEN_WITH_DIGESTS: &str = "first without digests, then with";
 const WITH_THEN_WITHOUT_DIGESTS: &str = "first with digests, then without";
 
@@ -196,8 +272,8 @@ fn counters(subject: Subject, at: &Path) {
     live(subject, at, &usual(), populate);
 }
 
-/// Makes the zxid's lower half overflow. The start is a snapshot of an empty tree that is renamed, since only its name
-/// contains the zxid.
+/// Makes the zxid's lower half overflow. The start is a snapshot of an empty tree that is renamed,
+/// since only its name contains the zxid.
 fn next_epoch(subject: Subject, at: &Path) {
     let nameless = no_digest().property("zookeeper.serializeLastProcessedZxid.enabled", "false");
     live(Subject::Java39, at, &nameless, |_| {});
@@ -218,7 +294,12 @@ pub fn files(at: &Path, prefix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for directory in ["data/version-2", "logs/version-2"] {
         if let Ok(entries) = fs::read_dir(at.join(directory)) {
-            found.extend(entries.flatten().map(|entry| entry.path()).filter(|path| name(path).starts_with(prefix)));
+            found.extend(
+                entries
+                    .flatten()
+                    .map(|entry| entry.path())
+                    .filter(|path| name(path).starts_with(prefix)),
+            );
         }
     }
     found.sort_by_key(|path| zxid_of(path));
@@ -267,7 +348,8 @@ fn cut_tail(subject: Subject, at: &Path, count: usize) {
     tear(at, count);
 }
 
-/// Cuts the last log `count` bytes before the end of its last record, but keeps a part of that record's length field.
+/// Cuts the last log `count` bytes before the end of its last record, but keeps a part of that
+/// record's length field.
 fn tear(at: &Path, count: usize) {
     let log = files(at, "log.").pop().expect("a log");
     let bytes = fs::read(&log).expect("readable");
@@ -298,7 +380,8 @@ fn epochs(subject: Subject, at: &Path, count: usize) {
     fs::create_dir_all(at.join("data")).expect("writable");
     fs::write(at.join("data/myid"), "1\n").expect("writable");
     let client_port = free_port();
-    let member = format!("127.0.0.1:{}:{}:participant;127.0.0.1:{client_port}", free_port(), free_port());
+    let member =
+        format!("127.0.0.1:{}:{}:participant;127.0.0.1:{client_port}", free_port(), free_port());
     let options = usual()
         .line("clientPort", &client_port.to_string())
         .line("standaloneEnabled", "false")
@@ -319,8 +402,11 @@ pub fn populate(client: &mut Conversation) {
     client.connect("u");
     client.ask_as("u", -4, &request::auth("digest", b"u:p"));
     let existing = client.ask("a", &request::read(op::CHILDREN, "/", false));
-    let count =
-        existing.and_then(|reply| Reader::new(&reply.frame[16..]).strings().ok().flatten().map(|list| list.len())).unwrap_or_default();
+    let count = existing
+        .and_then(|reply| {
+            Reader::new(&reply.frame[16..]).strings().ok().flatten().map(|list| list.len())
+        })
+        .unwrap_or_default();
     let root = format!("/run{count}");
     client.ask("a", &request::create(&root, "root"));
     let path = |name: &str| format!("{root}/{name}");
@@ -328,7 +414,11 @@ pub fn populate(client: &mut Conversation) {
     for at in 0..30 {
         requests.push(request::create(&path(&format!("n{at}")), &format!("data {at}")));
         requests.push(request::create_flags(&path("s-"), 2));
-        requests.push(request::set_data(&path(&format!("n{}", at / 2)), Some(format!("changed {at}").as_bytes()), -1));
+        requests.push(request::set_data(
+            &path(&format!("n{}", at / 2)),
+            Some(format!("changed {at}").as_bytes()),
+            -1,
+        ));
     }
     for at in (0..30).step_by(3) {
         requests.push(request::delete(&path(&format!("n{at}")), -1));
@@ -359,7 +449,10 @@ pub fn populate(client: &mut Conversation) {
                 request::delete(&path("n4"), -1),
             ],
         ),
-        request::multi(op::MULTI, &[request::create(&path("failed"), ""), request::check(&path("none"), 0)]),
+        request::multi(
+            op::MULTI,
+            &[request::create(&path("failed"), ""), request::check(&path("none"), 0)],
+        ),
         request::multi(op::MULTI, &[]),
     ]);
     client.pipeline("a", &requests);
@@ -368,8 +461,17 @@ pub fn populate(client: &mut Conversation) {
     client.ask("gone", &request::create_flags(&path("of-gone"), 1));
     client.ask("gone", &request::bare(op::CLOSE_SESSION));
     client.ask("a", &request::create(&format!("/zookeeper/quota{root}"), ""));
-    client.ask("a", &request::create(&format!("/zookeeper/quota{root}/zookeeper_limits"), "count=1000,bytes=-1"));
-    client.ask("a", &request::create(&format!("/zookeeper/quota{root}/zookeeper_stats"), "count=0,bytes=0"));
+    client.ask(
+        "a",
+        &request::create(
+            &format!("/zookeeper/quota{root}/zookeeper_limits"),
+            "count=1000,bytes=-1",
+        ),
+    );
+    client.ask(
+        "a",
+        &request::create(&format!("/zookeeper/quota{root}/zookeeper_stats"), "count=0,bytes=0"),
+    );
     client.ask("a", &request::create(&path("after-quota"), "12345"));
     client.disconnect("u");
     client.disconnect("a");
@@ -377,15 +479,27 @@ pub fn populate(client: &mut Conversation) {
 
 fn big(client: &mut Conversation) {
     client.connect("a");
-    let deep: Vec<Request> = (1..60).map(|depth| request::create(&"/d".repeat(depth), "deep")).collect();
+    let deep: Vec<Request> =
+        (1..60).map(|depth| request::create(&"/d".repeat(depth), "deep")).collect();
     client.pipeline("a", &deep);
     client.ask("a", &request::create("/wide", ""));
     for block in 0..20 {
-        let names = (0..500).map(|at| request::create(&format!("/wide/node-{block}-{at}"), "some data of a usual length"));
+        let names = (0..500).map(|at| {
+            request::create(&format!("/wide/node-{block}-{at}"), "some data of a usual length")
+        });
         client.pipeline("a", &names.collect::<Vec<_>>());
     }
     for at in 0..8 {
-        client.ask("a", &request::create_as(op::CREATE, &format!("/large{at}"), Some(&vec![at; 1_000_000]), &open(), 0));
+        client.ask(
+            "a",
+            &request::create_as(
+                op::CREATE,
+                &format!("/large{at}"),
+                Some(&vec![at; 1_000_000]),
+                &open(),
+                0,
+            ),
+        );
     }
     client.disconnect("a");
 }
@@ -412,7 +526,9 @@ pub fn dump(address: SocketAddr) -> Vec<String> {
     client.transcript.clear();
     let mut lines = Vec::new();
     // A new session that owns ephemerals would have the id of an earlier one.
-    let owned = client.ask("d", &request::path(op::EPHEMERALS, "/")).map(|reply| reply.frame[16..].to_vec());
+    let owned = client
+        .ask("d", &request::path(op::EPHEMERALS, "/"))
+        .map(|reply| reply.frame[16..].to_vec());
     assert_eq!(owned, Some(vec![0; 4]), "a new session owns ephemerals");
     dump_below(&mut client, "/", &mut lines);
     client.ask("d", &request::bare(op::CLOSE_SESSION));
@@ -421,7 +537,11 @@ pub fn dump(address: SocketAddr) -> Vec<String> {
 
 fn dump_below(client: &mut Conversation, path: &str, lines: &mut Vec<String>) {
     let mut children = Vec::new();
-    for request in [request::read(op::DATA, path, false), request::path(op::ACL, path), request::read(op::CHILDREN2, path, false)] {
+    for request in [
+        request::read(op::DATA, path, false),
+        request::path(op::ACL, path),
+        request::read(op::CHILDREN2, path, false),
+    ] {
         let Some(reply) = client.ask("d", &request) else {
             lines.push(format!("{path}: no answer"));
             return;
@@ -431,8 +551,13 @@ fn dump_below(client: &mut Conversation, path: &str, lines: &mut Vec<String>) {
         frame[..12].fill(0);
         lines.push(format!("{path}: {}", render_reply(request.op, &frame, &client.names)));
         if request.op == op::CHILDREN2 && reply.header.error == 0 {
-            let names = Reader::new(&reply.frame[16..]).strings().ok().flatten().unwrap_or_default();
-            children = names.into_iter().flatten().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
+            let names =
+                Reader::new(&reply.frame[16..]).strings().ok().flatten().unwrap_or_default();
+            children = names
+                .into_iter()
+                .flatten()
+                .map(|name| String::from_utf8_lossy(name).into_owned())
+                .collect();
         }
     }
     client.transcript.clear();

@@ -1,6 +1,7 @@
-//! Runs ensembles of Java's servers and ours in any mixture. Each member is a process with its own loopback address
-//! and directory; it can be started, stopped, killed, paused and replaced. Also finds out who leads and how learners
-//! were synchronised. `chronicle` has the clients, `network` the links that can be cut.
+//! Runs ensembles of Java's servers and ours in any mixture. Each member is a process with its own
+//! loopback address and directory; it can be started, stopped, killed, paused and replaced. Also
+//! finds out who leads and how learners were synchronised. `chronicle` has the clients, `network`
+//! the links that can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,12 +13,15 @@ use std::time::{Duration, Instant};
 
 use crate::connection::Connection;
 use crate::load::{Random, header};
-use crate::subject::{Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, workspace};
+use crate::subject::{
+    Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, workspace,
+};
 use crate::wire::{Reader, Request, op, request};
 
 /// Time limit for anything that must happen. Generous, because the machine may be busy.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-/// Delay between two queries of a server: a Java server that starts answers slowly if it is asked often.
+/// Delay between two queries of a server: a Java server that starts answers slowly if it is asked
+/// often.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A member's mode (`Mode:` in `srvr`).
@@ -56,7 +60,8 @@ pub struct Plan {
     pub options: Options,
     /// Whether the members have an AdminServer, on port 8080 of their addresses.
     pub has_admin: bool,
-    /// Whether the other members' zoo.cfg lists an unreachable address before each member's real one.
+    /// Whether the other members' zoo.cfg lists an unreachable address before each member's real
+    /// one.
     pub has_unreachable_addresses: bool,
     /// Lines for single members. They override everything else.
     pub own_lines: Vec<(usize, String, String)>,
@@ -124,7 +129,8 @@ impl Site {
         let process = std::process::id();
         let ensemble = NEXT.fetch_add(1, Ordering::Relaxed) % 17;
         let host = |member: usize| {
-            // Three digits each, so that texts with addresses have the same length in all ensembles.
+            // Three digits each, so that texts with addresses have the same length in all
+            // ensembles.
             let last = 100 + ensemble * 9 + member as u32 + 1;
             Ipv4Addr::new(127, (1 + process / 250 % 250) as u8, (process % 250) as u8, last as u8)
         };
@@ -157,35 +163,61 @@ impl Ensemble {
     /// As [`Ensemble::new`], with given addresses.
     pub fn at(name: &str, plan: &Plan, site: Site) -> Ensemble {
         let directory = TemporaryDirectory::new();
-        let mut ensemble = Ensemble { plan: plan.clone(), members: Vec::new(), site, directory, name: name.to_owned() };
+        let mut ensemble = Ensemble {
+            plan: plan.clone(),
+            members: Vec::new(),
+            site,
+            directory,
+            name: name.to_owned(),
+        };
         for index in 0..plan.voters.len() + plan.observers.len() {
             let is_observer = index >= plan.voters.len();
-            let subject = if is_observer { plan.observers[index - plan.voters.len()] } else { plan.voters[index] };
+            let subject = if is_observer {
+                plan.observers[index - plan.voters.len()]
+            } else {
+                plan.voters[index]
+            };
             let path = ensemble.directory.path.join(format!("member{}", index + 1));
             let server = Server::prepare(subject, &ensemble.options_of(index), &path);
             fs::create_dir_all(server.data_directory()).expect("data directory");
-            fs::write(server.data_directory().join("myid"), format!("{}\n", index + 1)).expect("myid");
+            fs::write(server.data_directory().join("myid"), format!("{}\n", index + 1))
+                .expect("myid");
             ensemble.members.push(Member { server, is_observer, is_running: false });
         }
         ensemble
     }
 
-    /// The `server.N` lines of a member. They are the same for all unless the plan has unreachable addresses.
+    /// The `server.N` lines of a member. They are the same for all unless the plan has unreachable
+    /// addresses.
     fn server_lines(&self, of: usize) -> Vec<(String, String)> {
         let line = |(index, host): (usize, &Ipv4Addr)| {
             let role = if index >= self.plan.voters.len() { "observer" } else { "participant" };
             let is_dead = self.plan.has_unreachable_addresses && index != of;
-            let dead = if is_dead { format!("{}:2888:3888|", self.unreachable_host(index)) } else { String::new() };
+            let dead = if is_dead {
+                format!("{}:2888:3888|", self.unreachable_host(index))
+            } else {
+                String::new()
+            };
             (format!("server.{}", index + 1), format!("{dead}{host}:2888:3888:{role};{host}:2181"))
         };
         self.site.hosts.iter().enumerate().map(line).collect()
     }
 
-    /// An address without a server. Java uses any address that answers a ping, and may never reach a member whose
-    /// first address refuses connections; nothing can be sent to a broadcast address.
+    /// An address without a server. Java uses any address that answers a ping, and may never reach
+    /// a member whose first address refuses connections; nothing can be sent to a broadcast
+    /// address.
     fn unreachable_host(&self, index: usize) -> Ipv4Addr {
-        let has_java = self.plan.voters.iter().chain(&self.plan.observers).any(|subject| *subject != Subject::Oxkeeper);
-        if has_java { Ipv4Addr::new(127, 255, 255, 255) } else { Ipv4Addr::new(127, 255, 254, index as u8 + 1) }
+        let has_java = self
+            .plan
+            .voters
+            .iter()
+            .chain(&self.plan.observers)
+            .any(|subject| *subject != Subject::Oxkeeper);
+        if has_java {
+            Ipv4Addr::new(127, 255, 255, 255)
+        } else {
+            Ipv4Addr::new(127, 255, 254, index as u8 + 1)
+        }
     }
 
     fn options_of(&self, index: usize) -> Options {
@@ -196,7 +228,11 @@ impl Ensemble {
             ("clientPort".to_owned(), "2181".to_owned()),
         ];
         let is_voter = index < self.plan.voters.len();
-        let known = if self.plan.observers_are_shadows && is_voter { self.plan.voters.len() } else { usize::MAX };
+        let known = if self.plan.observers_are_shadows && is_voter {
+            self.plan.voters.len()
+        } else {
+            usize::MAX
+        };
         lines.extend(self.server_lines(index).into_iter().take(known));
         if !is_voter {
             lines.push(("peerType".to_owned(), "observer".to_owned()));
@@ -204,7 +240,11 @@ impl Ensemble {
         lines.extend(self.plan.options.lines.clone());
         if self.plan.has_admin {
             let host = self.site.hosts[index].to_string();
-            let own = [("admin.enableServer", "true"), ("admin.serverAddress", &host), ("admin.serverPort", "8080")];
+            let own = [
+                ("admin.enableServer", "true"),
+                ("admin.serverAddress", &host),
+                ("admin.serverPort", "8080"),
+            ];
             lines.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         let own = self.plan.own_lines.iter().filter(|(of, ..)| *of == index);
@@ -226,10 +266,13 @@ impl Ensemble {
         self.members[index].server.address()
     }
 
-    /// Returns the AdminServer's response to a command, or an empty text if there is no AdminServer.
+    /// Returns the AdminServer's response to a command, or an empty text if there is no
+    /// AdminServer.
     pub fn admin(&self, index: usize, command: &str) -> String {
         let address = SocketAddr::from((self.site.hosts[index], 8080));
-        crate::http::get_at(address, &format!("/commands/{command}")).map(|answer| answer.text()).unwrap_or_default()
+        crate::http::get_at(address, &format!("/commands/{command}"))
+            .map(|answer| answer.text())
+            .unwrap_or_default()
     }
 
     /// The client addresses of all members.
@@ -265,24 +308,30 @@ impl Ensemble {
 
     /// Starts all stopped members and waits until they serve.
     pub fn start_all(&mut self) {
-        let waiting: Vec<usize> = self.all_members().into_iter().filter(|index| !self.is_running(*index)).collect();
+        let waiting: Vec<usize> =
+            self.all_members().into_iter().filter(|index| !self.is_running(*index)).collect();
         waiting.iter().for_each(|index| self.spawn(*index));
         waiting.iter().for_each(|index| self.wait_until_serving(*index));
     }
 
-    /// Starts a new ensemble in which this member leads: a quorum starts first, in which it has the highest number and
-    /// therefore wins. The other members follow, except shadows.
+    /// Starts a new ensemble in which this member leads: a quorum starts first, in which it has the
+    /// highest number and therefore wins. The other members follow, except shadows.
     ///
     /// # Panics
     /// If another one leads.
     pub fn start_led_by(&mut self, leader: usize) {
         let helpers = self.plan.voters.len() / 2;
-        assert!(leader >= helpers, "no quorum in which server {} has the highest number", leader + 1);
+        assert!(
+            leader >= helpers,
+            "no quorum in which server {} has the highest number",
+            leader + 1
+        );
         let first: Vec<usize> = (0..helpers).chain([leader]).collect();
         first.iter().for_each(|index| self.spawn(*index));
         first.iter().for_each(|index| self.wait_until_serving(*index));
         assert_eq!(self.wait_for_leader(), leader, "{}", self.modes());
-        let waiting = if self.plan.observers_are_shadows { self.voters() } else { self.all_members() };
+        let waiting =
+            if self.plan.observers_are_shadows { self.voters() } else { self.all_members() };
         waiting.iter().filter(|index| !first.contains(index)).for_each(|index| self.spawn(*index));
         waiting.iter().for_each(|index| self.wait_until_serving(*index));
         assert_eq!(self.wait_for_leader(), leader, "{}", self.modes());
@@ -301,13 +350,18 @@ impl Ensemble {
         self.members[index].server.terminate()
     }
 
-    /// As [`Ensemble::terminate`], after these bytes have reached the member's log. A write can be acknowledged
-    /// without this member, which would then restart with an empty log.
+    /// As [`Ensemble::terminate`], after these bytes have reached the member's log. A write can be
+    /// acknowledged without this member, which would then restart with an empty log.
     ///
     /// # Panics
     /// If the bytes do not appear in time.
     pub fn terminate_after_logging(&mut self, index: usize, bytes: &[u8]) -> ExitStatus {
-        assert!(self.logs_within(index, bytes, TIMEOUT), "server {} does not log {:?}", index + 1, bytes.escape_ascii().to_string());
+        assert!(
+            self.logs_within(index, bytes, TIMEOUT),
+            "server {} does not log {:?}",
+            index + 1,
+            bytes.escape_ascii().to_string()
+        );
         self.terminate(index)
     }
 
@@ -316,7 +370,10 @@ impl Ensemble {
         self.signal(index, "-STOP");
         let status = format!("/proc/{}/status", self.members[index].server.process_id());
         let begun = Instant::now();
-        while !std::fs::read_to_string(&status).expect("the state of the process").contains("\nState:\tT") {
+        while !std::fs::read_to_string(&status)
+            .expect("the state of the process")
+            .contains("\nState:\tT")
+        {
             assert!(begun.elapsed() < TIMEOUT, "server {} does not stop", index + 1);
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -333,17 +390,22 @@ impl Ensemble {
         assert!(status.success(), "kill {name} {id}");
     }
 
-    /// Replaces a stopped member's program: another server takes over its directory, zoo.cfg and addresses.
+    /// Replaces a stopped member's program: another server takes over its directory, zoo.cfg and
+    /// addresses.
     pub fn replace_program(&mut self, index: usize, subject: Subject) {
         assert!(!self.is_running(index), "server {} runs", index + 1);
         self.members[index].server.subject = subject;
         let voters = self.plan.voters.len();
-        let kind = if index < voters { &mut self.plan.voters[index] } else { &mut self.plan.observers[index - voters] };
+        let kind = if index < voters {
+            &mut self.plan.voters[index]
+        } else {
+            &mut self.plan.observers[index - voters]
+        };
         *kind = subject;
     }
 
-    /// Prepares a standalone server on a member's directory without starting it. Its zoo.cfg replaces the member's
-    /// until [`Ensemble::write_configuration`].
+    /// Prepares a standalone server on a member's directory without starting it. Its zoo.cfg
+    /// replaces the member's until [`Ensemble::write_configuration`].
     pub fn standalone(&self, index: usize, subject: Subject) -> Server {
         assert!(!self.is_running(index), "server {} runs", index + 1);
         let mut options = self.options_of(index);
@@ -359,7 +421,8 @@ impl Ensemble {
     /// Deletes a member's logs and snapshots; `myid` stays.
     pub fn remove_data(&mut self, index: usize) {
         assert!(!self.is_running(index), "server {} runs", index + 1);
-        fs::remove_dir_all(self.members[index].server.data_directory().join("version-2")).expect("a member has a directory");
+        fs::remove_dir_all(self.members[index].server.data_directory().join("version-2"))
+            .expect("a member has a directory");
     }
 
     /// Returns a member's mode, or `None` if it does not serve.
@@ -381,7 +444,9 @@ impl Ensemble {
 
     /// Describes all members with their program and mode, for messages.
     pub fn modes(&self) -> String {
-        let one = |index: usize| format!("{}: {} {:?}", index + 1, self.members[index].server.subject, self.mode(index));
+        let one = |index: usize| {
+            format!("{}: {} {:?}", index + 1, self.members[index].server.subject, self.mode(index))
+        };
         self.all_members().into_iter().map(one).collect::<Vec<_>>().join(", ")
     }
 
@@ -392,14 +457,25 @@ impl Ensemble {
     pub fn wait_until_serving(&mut self, index: usize) {
         let begun = Instant::now();
         while self.mode(index).is_none() {
-            assert!(begun.elapsed() < TIMEOUT, "server {} does not serve; {}", index + 1, self.modes());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "server {} does not serve; {}",
+                index + 1,
+                self.modes()
+            );
             let ended = self.members[index].server.ended();
-            assert!(ended.is_none(), "server {} ended with {ended:?}:\n{}", index + 1, self.members[index].server.log_tail());
+            assert!(
+                ended.is_none(),
+                "server {} ended with {ended:?}:\n{}",
+                index + 1,
+                self.members[index].server.log_tail()
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Waits until exactly one running member leads and a quorum follows. Returns the leader's index.
+    /// Waits until exactly one running member leads and a quorum follows. Returns the leader's
+    /// index.
     ///
     /// # Panics
     /// If that does not happen in time.
@@ -407,8 +483,8 @@ impl Ensemble {
         self.wait_for_leader_among(&self.voters())
     }
 
-    /// As [`Ensemble::wait_for_leader`], but asks only these voters: others may be cut off and still believe that they
-    /// lead.
+    /// As [`Ensemble::wait_for_leader`], but asks only these voters: others may be cut off and
+    /// still believe that they lead.
     ///
     /// # Panics
     /// If that does not happen in time.
@@ -416,8 +492,12 @@ impl Ensemble {
         let begun = Instant::now();
         loop {
             let modes: Vec<Option<Mode>> = voters.iter().map(|index| self.mode(*index)).collect();
-            let leaders: Vec<usize> =
-                voters.iter().zip(&modes).filter(|(_, mode)| **mode == Some(Mode::Leader)).map(|(index, _)| *index).collect();
+            let leaders: Vec<usize> = voters
+                .iter()
+                .zip(&modes)
+                .filter(|(_, mode)| **mode == Some(Mode::Leader))
+                .map(|(index, _)| *index)
+                .collect();
             let followers = modes.iter().filter(|mode| **mode == Some(Mode::Follower)).count();
             if let [leader] = leaders[..]
                 && followers + 1 > self.plan.voters.len() / 2
@@ -432,13 +512,19 @@ impl Ensemble {
     /// Returns the values of `mntr` by key, without the prefix `zk_`.
     pub fn monitor(&self, index: usize) -> BTreeMap<String, String> {
         let text = four_letter(self.address(index), b"mntr").unwrap_or_default();
-        let pair = |line: &str| line.strip_prefix("zk_")?.split_once('\t').map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let pair = |line: &str| {
+            line.strip_prefix("zk_")?
+                .split_once('\t')
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        };
         text.lines().filter_map(pair).collect()
     }
 
     /// Returns the current end of each member's log, for [`Ensemble::log_since`].
     pub fn log_positions(&self) -> LogPositions {
-        let length = |member: &Member| fs::metadata(member.server.log_path()).map_or(0, |data| data.len() as usize);
+        let length = |member: &Member| {
+            fs::metadata(member.server.log_path()).map_or(0, |data| data.len() as usize)
+        };
         LogPositions(self.members.iter().map(length).collect())
     }
 
@@ -448,22 +534,33 @@ impl Ensemble {
         String::from_utf8_lossy(text.get(positions.0[index]..).unwrap_or_default()).into_owned()
     }
 
-    /// Waits until leader and learner have both logged how the learner was last synchronised since `positions`, and
-    /// returns it.
+    /// Waits until leader and learner have both logged how the learner was last synchronised since
+    /// `positions`, and returns it.
     ///
     /// # Panics
     /// If they do not log it in time, or disagree.
-    pub fn synchronisation(&self, leader: usize, learner: usize, positions: &LogPositions) -> Synchronisation {
+    pub fn synchronisation(
+        &self,
+        leader: usize,
+        learner: usize,
+        positions: &LogPositions,
+    ) -> Synchronisation {
         let begun = Instant::now();
         loop {
             let sent = sent_synchronisations(&self.log_since(leader, positions));
-            let sent = sent.iter().rev().find(|(sid, _)| *sid == learner as i64 + 1).map(|(_, kind)| *kind);
-            let got = received_synchronisations(&self.log_since(learner, positions)).last().copied();
+            let sent = sent
+                .iter()
+                .rev()
+                .find(|(sid, _)| *sid == learner as i64 + 1)
+                .map(|(_, kind)| *kind);
+            let got =
+                received_synchronisations(&self.log_since(learner, positions)).last().copied();
             match (sent, got) {
                 (Some(sent), Some(got)) if sent == got => return sent,
                 _ => assert!(
                     begun.elapsed() < TIMEOUT,
-                    "server {} sent {sent:?}, server {} got {got:?}; {}\nlog of the leader:\n{}\nlog of the learner:\n{}",
+                    "server {} sent {sent:?}, server {} got {got:?}; {}\nlog of the \
+                     leader:\n{}\nlog of the learner:\n{}",
                     leader + 1,
                     learner + 1,
                     self.modes(),
@@ -480,7 +577,8 @@ impl Ensemble {
         let directory = self.members[index].server.data_directory().join("version-2");
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));
-        logs.map(|entry| fs::read(entry.path()).unwrap_or_default()).any(|log| log.windows(bytes.len()).any(|window| window == bytes))
+        logs.map(|entry| fs::read(entry.path()).unwrap_or_default())
+            .any(|log| log.windows(bytes.len()).any(|window| window == bytes))
     }
 
     /// Waits until a member's transaction logs contain these bytes. Returns false after `timeout`.
@@ -495,17 +593,19 @@ impl Ensemble {
         true
     }
 
-    /// Compares the trees of all running members node by node, and the digests that they recorded for each other.
-    /// Returns the number of nodes.
+    /// Compares the trees of all running members node by node, and the digests that they recorded
+    /// for each other. Returns the number of nodes.
     ///
     /// # Panics
     /// At the first difference.
     pub fn assert_same_everywhere(&self) -> usize {
-        let running: Vec<usize> = self.all_members().into_iter().filter(|index| self.is_running(*index)).collect();
+        let running: Vec<usize> =
+            self.all_members().into_iter().filter(|index| self.is_running(*index)).collect();
         self.assert_same_among(&running)
     }
 
-    /// As [`Ensemble::assert_same_everywhere`], for these members only: a leader may refuse clients.
+    /// As [`Ensemble::assert_same_everywhere`], for these members only: a leader may refuse
+    /// clients.
     ///
     /// # Panics
     /// At the first difference.
@@ -513,31 +613,41 @@ impl Ensemble {
         let trees: Vec<Tree> = running.iter().map(|index| tree_of(self.address(*index))).collect();
         for (index, tree) in running.iter().zip(&trees).skip(1) {
             if let Some(difference) = difference(&trees[0], tree) {
-                panic!("servers {} and {} differ: {difference}; {}", running[0] + 1, index + 1, self.modes());
+                panic!(
+                    "servers {} and {} differ: {difference}; {}",
+                    running[0] + 1,
+                    index + 1,
+                    self.modes()
+                );
             }
         }
         let mut digests: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let mut mismatches = BTreeSet::new();
         let has_java = self.plan.voters.iter().any(|subject| *subject != Subject::Oxkeeper);
         for &index in running {
-            // A snapshot from a Java server contains changes after the zxid in its name, so a Java learner finds the
-            // digests of the transactions in between wrong.
+            // A snapshot from a Java server contains changes after the zxid in its name, so a Java
+            // learner finds the digests of the transactions in between wrong.
             if !has_java || self.members[index].server.subject == Subject::Oxkeeper {
                 mismatches.extend(self.monitor(index).get("digest_mismatches_count").cloned());
             }
             // Each server keeps the digests of recent zxids that are a multiple of 128.
             for line in four_letter(self.address(index), b"hash").unwrap_or_default().lines() {
-                let (zxid, digest) = line.split_once(": ").unwrap_or_else(|| panic!("hash: {line:?}"));
+                let (zxid, digest) =
+                    line.split_once(": ").unwrap_or_else(|| panic!("hash: {line:?}"));
                 digests.entry(zxid.to_owned()).or_default().insert(digest.to_owned());
             }
         }
-        // Java's leader announces wrong digests for some rare transactions. All of our servers that ran at the time
-        // count them alike.
+        // Java's leader announces wrong digests for some rare transactions. All of our servers that
+        // ran at the time count them alike.
         if has_java {
             mismatches.insert("0".to_owned());
         }
         let is_alike = mismatches.contains("0") && mismatches.len() <= 1 + usize::from(has_java);
-        assert!(is_alike, "members count different digest mismatches: {mismatches:?}; {}", self.modes());
+        assert!(
+            is_alike,
+            "members count different digest mismatches: {mismatches:?}; {}",
+            self.modes()
+        );
         for (zxid, found) in &digests {
             assert_eq!(found.len(), 1, "digests at zxid {zxid}: {found:?}");
         }
@@ -573,8 +683,8 @@ fn last_warnings(log: &str) -> Vec<&str> {
     last
 }
 
-/// Returns the server under test: ours, or the one in `OXKEEPER_ENSEMBLE_SUBJECT` (`java380`, `java395`), which checks
-/// the tests themselves against Java.
+/// Returns the server under test: ours, or the one in `OXKEEPER_ENSEMBLE_SUBJECT` (`java380`,
+/// `java395`), which checks the tests themselves against Java.
 ///
 /// # Panics
 /// If the variable has another value.
@@ -587,13 +697,19 @@ pub fn ours() -> Subject {
     }
 }
 
-/// Runs cases in random order until `budget` is used up, but at least `least` of them. `OXKEEPER_SEED`, or else the
-/// commit, determines the order. `OXKEEPER_CASES=all` runs every case, `OXKEEPER_CASES=<text>` those whose name
-/// contains the text.
+/// Runs cases in random order until `budget` is used up, but at least `least` of them.
+/// `OXKEEPER_SEED`, or else the commit, determines the order. `OXKEEPER_CASES=all` runs every case,
+/// `OXKEEPER_CASES=<text>` those whose name contains the text.
 ///
 /// # Panics
 /// If a case panics, or if no name contains the text.
-pub fn run_cases<T>(what: &str, cases: Vec<(String, T)>, least: usize, budget: Duration, mut run: impl FnMut(&str, T)) {
+pub fn run_cases<T>(
+    what: &str,
+    cases: Vec<(String, T)>,
+    least: usize,
+    budget: Duration,
+    mut run: impl FnMut(&str, T),
+) {
     let seed = seed();
     let mut random = Random(seed);
     let wanted = std::env::var("OXKEEPER_CASES").ok();
@@ -621,7 +737,12 @@ pub fn run_cases<T>(what: &str, cases: Vec<(String, T)>, least: usize, budget: D
 ///
 /// # Panics
 /// As [`run_cases`], or if one of these names has no case.
-pub fn run_fixed_cases<T>(what: &str, mut cases: Vec<(String, T)>, usual: &[&str], run: impl FnMut(&str, T)) {
+pub fn run_fixed_cases<T>(
+    what: &str,
+    mut cases: Vec<(String, T)>,
+    usual: &[&str],
+    run: impl FnMut(&str, T),
+) {
     if std::env::var_os("OXKEEPER_CASES").is_none() {
         cases.retain(|(name, _)| usual.contains(&name.as_str()));
         assert_eq!(cases.len(), usual.len(), "each of {usual:?} names one case");
@@ -635,13 +756,17 @@ fn seed() -> u64 {
         return text.parse().unwrap_or_else(|_| panic!("OXKEEPER_SEED={text}"));
     }
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(workspace()).output();
-    let hash = output.ok().and_then(|output| u64::from_str_radix(String::from_utf8_lossy(&output.stdout).get(..12)?, 16).ok());
+    let hash = output.ok().and_then(|output| {
+        u64::from_str_radix(String::from_utf8_lossy(&output.stdout).get(..12)?, 16).ok()
+    });
     hash.unwrap_or(1)
 }
 
 /// Directory that keeps the files of failed ensembles.
 fn kept_directory() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from).join("ensembles")
+    std::env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| workspace().join("target"), PathBuf::from)
+        .join("ensembles")
 }
 
 /// Lengths of the members' log files at one moment.
@@ -656,10 +781,14 @@ pub fn sent_synchronisations(log: &str) -> Vec<(i64, Synchronisation)> {
     for line in log.lines() {
         let number_after = |text: &str| -> Option<i64> {
             let rest = line.split_once(text)?.1.trim_start();
-            rest[..rest.find(|character: char| !character.is_ascii_digit()).unwrap_or(rest.len())].parse().ok()
+            rest[..rest.find(|character: char| !character.is_ascii_digit()).unwrap_or(rest.len())]
+                .parse()
+                .ok()
         };
         let thread = line.split_once("LearnerHandler-").map_or("", |(_, rest)| {
-            let end = rest.find(|character: char| !"0123456789.:/[".contains(character)).unwrap_or(rest.len());
+            let end = rest
+                .find(|character: char| !"0123456789.:/[".contains(character))
+                .unwrap_or(rest.len());
             rest[..end].trim_end_matches(':')
         });
         if let Some(sid) = number_after("Synchronising learner ") {
@@ -670,7 +799,12 @@ pub fn sent_synchronisations(log: &str) -> Vec<(i64, Synchronisation)> {
             }
             // For a learner that needs the files, the thread that has read them logs the kind.
         } else if let Some(sid) = number_after("Synchronised learner ") {
-            let kind = line.split_once(" with ").map_or("", |(_, rest)| rest).split(' ').next().and_then(synchronisation_kind);
+            let kind = line
+                .split_once(" with ")
+                .map_or("", |(_, rest)| rest)
+                .split(' ')
+                .next()
+                .and_then(synchronisation_kind);
             found.extend(kind.map(|kind| (sid, kind)));
         } else if let Some(sid) = number_after("Synchronizing with Learner sid:") {
             served.insert(thread, sid);
@@ -734,13 +868,21 @@ pub fn tree_of(address: SocketAddr) -> Tree {
             let requests: Vec<Request> = paths
                 .iter()
                 .flat_map(|path| {
-                    [request::read(op::DATA, path, false), request::path(op::ACL, path), request::read(op::CHILDREN, path, false)]
+                    [
+                        request::read(op::DATA, path, false),
+                        request::path(op::ACL, path),
+                        request::read(op::CHILDREN, path, false),
+                    ]
                 })
                 .collect();
             let replies = reader.ask(&requests);
             for (path, replies) in paths.iter().zip(replies.chunks(3)) {
                 let names = Reader::new(&replies[2]).strings().ok().flatten().unwrap_or_default();
-                let mut names: Vec<String> = names.into_iter().flatten().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
+                let mut names: Vec<String> = names
+                    .into_iter()
+                    .flatten()
+                    .map(|name| String::from_utf8_lossy(name).into_owned())
+                    .collect();
                 names.sort();
                 let mut bytes = replies[..2].concat();
                 bytes.extend(names.join("/").into_bytes());
@@ -761,7 +903,9 @@ pub fn tree_of(address: SocketAddr) -> Tree {
 /// Describes the first difference between two trees.
 pub fn difference(one: &Tree, other: &Tree) -> Option<String> {
     let paths: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
-    let show = |bytes: Option<&Vec<u8>>| bytes.map_or("nothing".to_owned(), |bytes| bytes.escape_ascii().to_string());
+    let show = |bytes: Option<&Vec<u8>>| {
+        bytes.map_or("nothing".to_owned(), |bytes| bytes.escape_ascii().to_string())
+    };
     let path = paths.into_iter().find(|path| one.get(*path) != other.get(*path))?;
     Some(format!("{path}: {} and {}", show(one.get(path)), show(other.get(path))))
 }
@@ -788,10 +932,14 @@ impl TreeReader {
     fn ask(&mut self, requests: &[Request]) -> Vec<Vec<u8>> {
         let first = self.xid + 1;
         self.xid += requests.len() as i32;
-        let frames: Vec<u8> = (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
+        let frames: Vec<u8> =
+            (first..).zip(requests).flat_map(|(xid, request)| request.frame(xid)).collect();
         self.connection.send(&frames);
         let reply = |xid: i32| {
-            let payload = self.connection.receive(TIMEOUT).unwrap_or_else(|failure| panic!("no reply: {failure:?}"));
+            let payload = self
+                .connection
+                .receive(TIMEOUT)
+                .unwrap_or_else(|failure| panic!("no reply: {failure:?}"));
             assert_eq!(header(&payload).0, xid, "replies come in order");
             payload[16..].to_vec()
         };
@@ -812,11 +960,11 @@ mod tests {
     #[test]
     fn warnings_are_found_in_the_logs_of_all_servers() {
         let log = "\
-            2026-11-23 05:00:00,000 [myid:3] - WARN  [main:o.a.z.s.q.QuorumPeer@806] - newer\n\
-            \tat a.trace\n\
-            12 [main] ERROR org.apache.zookeeper.server.quorum.QuorumPeer - older\n\
-            2026-11-23 05:00:00,000 [myid:3] - ERROR [main:oxkeeper@1] - ours\n";
-        let ends: Vec<&str> = last_warnings(log).into_iter().filter_map(|line| line.rsplit(' ').next()).collect();
+            2026-11-23 05:00:00,000 [myid:3] - WARN  [main:o.a.z.s.q.QuorumPeer@806] - newer\n\tat \
+                   a.trace\n12 [main] ERROR org.apache.zookeeper.server.quorum.QuorumPeer - \
+                   older\n2026-11-23 05:00:00,000 [myid:3] - ERROR [main:oxkeeper@1] - ours\n";
+        let ends: Vec<&str> =
+            last_warnings(log).into_iter().filter_map(|line| line.rsplit(' ').next()).collect();
         assert_eq!(ends, ["newer", "older", "ours"]);
         let many = "- WARN  a\n".repeat(9);
         assert_eq!(last_warnings(&many).len(), 5);
@@ -825,24 +973,37 @@ mod tests {
     #[test]
     fn synchronisations_are_found_in_the_logs_of_all_servers() {
         let newer = "\
-            2026-11-23 05:00:00,000 [myid:3] - INFO  [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@806] - Synchronizing with Learner sid: 1 maxCommittedLog=0x0\n\
-            2026-11-23 05:00:00,000 [myid:3] - INFO  [LearnerHandler-/127.1.2.3:41235:o.a.z.s.q.LearnerHandler@806] - Synchronizing with Learner sid: 2 maxCommittedLog=0x0\n\
-            2026-11-23 05:00:00,000 [myid:3] - INFO  [LearnerHandler-/127.1.2.3:41235:o.a.z.s.q.LearnerHandler@573] - Sending snapshot last zxid of peer is 0x0, zxid of leader\n\
-            2026-11-23 05:00:00,000 [myid:3] - INFO  [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@851] - Sending DIFF zxid=0x0 for peer sid: 1\n\
-            2026-11-23 05:00:00,000 [myid:3] - DEBUG [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@861] - Sending TRUNC to follower zxidToSend=0x4 for peer sid:1\n";
+            2026-11-23 05:00:00,000 [myid:3] - INFO  \
+             [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@806] - Synchronizing with \
+             Learner sid: 1 maxCommittedLog=0x0\n2026-11-23 05:00:00,000 [myid:3] - INFO  \
+             [LearnerHandler-/127.1.2.3:41235:o.a.z.s.q.LearnerHandler@806] - Synchronizing with \
+             Learner sid: 2 maxCommittedLog=0x0\n2026-11-23 05:00:00,000 [myid:3] - INFO  \
+             [LearnerHandler-/127.1.2.3:41235:o.a.z.s.q.LearnerHandler@573] - Sending snapshot \
+             last zxid of peer is 0x0, zxid of leader\n2026-11-23 05:00:00,000 [myid:3] - INFO  \
+             [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@851] - Sending DIFF \
+             zxid=0x0 for peer sid: 1\n2026-11-23 05:00:00,000 [myid:3] - DEBUG \
+             [LearnerHandler-/127.1.2.3:41234:o.a.z.s.q.LearnerHandler@861] - Sending TRUNC to \
+             follower zxidToSend=0x4 for peer sid:1\n";
         use Synchronisation::{Diff, Snap, Trunc};
         assert_eq!(sent_synchronisations(newer), [(2, Snap), (1, Diff), (1, Trunc)]);
         let older = "\
-            12 [LearnerHandler-/127.1.2.3:41234] INFO org.apache.zookeeper.server.quorum.LearnerHandler - Synchronizing with Learner sid: 5 maxCommittedLog=0x0\n\
-            12 [LearnerHandler-/127.1.2.3:41234] INFO org.apache.zookeeper.server.quorum.LearnerHandler - Sending snapshot last zxid of peer is 0x0\n";
+            12 [LearnerHandler-/127.1.2.3:41234] INFO \
+                     org.apache.zookeeper.server.quorum.LearnerHandler - Synchronizing with \
+                     Learner sid: 5 maxCommittedLog=0x0\n12 [LearnerHandler-/127.1.2.3:41234] \
+                     INFO org.apache.zookeeper.server.quorum.LearnerHandler - Sending snapshot \
+                     last zxid of peer is 0x0\n";
         assert_eq!(sent_synchronisations(older), [(5, Snap)]);
         let ours = "\
-            INFO zab - Synchronising learner 1 from 0x0 to 0x100000012: None\n\
-            INFO zab - Synchronising learner 2 from 0x100000015 to 0x100000012: Some(Trunc { to: Zxid(4294967314) })\n\
-            INFO links - Synchronised learner 1 at 127.1.2.3:41234 with SNAP 0x100000012: its history ended with 0x0, ours with 0x100000012\n\
-            INFO zab - Synchronising learner 1 from 0x100000012 to 0x100000012: Some(Diff { after: Zxid(1) })\n";
+            INFO zab - Synchronising learner 1 from 0x0 to 0x100000012: None\nINFO zab - \
+                    Synchronising learner 2 from 0x100000015 to 0x100000012: Some(Trunc { to: \
+                    Zxid(4294967314) })\nINFO links - Synchronised learner 1 at 127.1.2.3:41234 \
+                    with SNAP 0x100000012: its history ended with 0x0, ours with \
+                    0x100000012\nINFO zab - Synchronising learner 1 from 0x100000012 to \
+                    0x100000012: Some(Diff { after: Zxid(1) })\n";
         assert_eq!(sent_synchronisations(ours), [(2, Trunc), (1, Snap), (1, Diff)]);
-        let learner = "Getting a snapshot from leader 0x1\nx Truncating log to get in sync with the leader 0x0\ny Getting a diff from the leader 0x5\nThe leader 3 synchronises us from 0x0 with SNAP 0x5";
+        let learner = "Getting a snapshot from leader 0x1\nx Truncating log to get in sync with \
+                       the leader 0x0\ny Getting a diff from the leader 0x5\nThe leader 3 \
+                       synchronises us from 0x0 with SNAP 0x5";
         assert_eq!(received_synchronisations(learner), [Snap, Trunc, Diff, Snap]);
     }
 }

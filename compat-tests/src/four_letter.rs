@@ -1,4 +1,5 @@
-//! Normalises the replies of four-letter words, so that only the values that may differ are ignored.
+//! Normalises the replies of four-letter words, so that only the values that may differ are
+//! ignored.
 
 /// What to compare of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +51,9 @@ pub fn normalized(shape: Shape, text: &str) -> Vec<String> {
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
     match shape {
         Shape::Exact => {}
-        Shape::Numbers | Shape::NumbersSorted => lines.iter_mut().for_each(|line| *line = without_numbers(line)),
+        Shape::Numbers | Shape::NumbersSorted => {
+            lines.iter_mut().for_each(|line| *line = without_numbers(line))
+        }
         Shape::Keys | Shape::KeysSorted => {
             lines.retain(|line| !line.starts_with(OWN_PREFIX));
             lines.iter_mut().for_each(|line| *line = key(line));
@@ -69,7 +72,8 @@ fn key(line: &str) -> String {
     line[..end].to_owned()
 }
 
-/// Replaces numbers by `#`, hexadecimal ones after `0x` too, and shortens directories, dates and the version.
+/// Replaces numbers by `#`, hexadecimal ones after `0x` too, and shortens directories, dates and
+/// the version.
 fn without_numbers(line: &str) -> String {
     if line.starts_with("Zookeeper version: ") {
         return version_line(line);
@@ -79,7 +83,10 @@ fn without_numbers(line: &str) -> String {
     }
     for directory in ["dataDir=", "dataLogDir="] {
         if line.starts_with(directory) {
-            return format!("{directory}{}", if line.ends_with("/version-2") { "(path)/version-2" } else { "(other)" });
+            return format!(
+                "{directory}{}",
+                if line.ends_with("/version-2") { "(path)/version-2" } else { "(other)" }
+            );
         }
     }
     let mut out = String::new();
@@ -89,7 +96,9 @@ fn without_numbers(line: &str) -> String {
             rest = hex.trim_start_matches(|character: char| character.is_ascii_hexdigit());
             out += "0x#";
         } else if first.is_ascii_digit() {
-            rest = rest.trim_start_matches(|character: char| character.is_ascii_digit() || character == '.');
+            rest = rest.trim_start_matches(|character: char| {
+                character.is_ascii_digit() || character == '.'
+            });
             out.push('#');
         } else {
             out.push(first);
@@ -104,7 +113,11 @@ fn version_line(line: &str) -> String {
     let rest = &line["Zookeeper version: ".len()..];
     let numbers = rest.split(['-', ',']).next().unwrap_or_default();
     let is_39 = numbers.split('.').count() == 3 && numbers.starts_with("3.9.");
-    format!("Zookeeper version: {} built on {}", if is_39 { "3.9.x" } else { numbers }, line.contains(", built on "))
+    format!(
+        "Zookeeper version: {} built on {}",
+        if is_39 { "3.9.x" } else { numbers },
+        line.contains(", built on ")
+    )
 }
 
 #[cfg(test)]
@@ -116,6 +129,9 @@ mod tests {
         let line = " /127.0.0.1:51036[0](queued=0,recved=1,sid=0x10ab,lop=GETD,avglat=0.5)";
         let masked = " /#:#[#](queued=#,recved=#,sid=0x#,lop=GETD,avglat=#)";
         assert_eq!(normalized(Shape::Numbers, line), [masked]);
-        assert_eq!(normalized(Shape::Keys, "a=b\nzk_x\t1\nzk_oxkeeper_x\t1\nEnvironment:"), ["a=", "zk_x\t", "Environment:"]);
+        assert_eq!(
+            normalized(Shape::Keys, "a=b\nzk_x\t1\nzk_oxkeeper_x\t1\nEnvironment:"),
+            ["a=", "zk_x\t", "Environment:"]
+        );
     }
 }

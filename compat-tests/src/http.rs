@@ -28,8 +28,15 @@ impl Answer {
 ///
 /// # Errors
 /// Errors of the socket, or an invalid response.
-pub fn ask(port: u16, method: &str, target: &str, fields: &[(&str, &str)], body: &[u8]) -> io::Result<Answer> {
-    let mut request = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n");
+pub fn ask(
+    port: u16,
+    method: &str,
+    target: &str,
+    fields: &[(&str, &str)],
+    body: &[u8],
+) -> io::Result<Answer> {
+    let mut request =
+        format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n");
     for (name, value) in fields {
         request += &format!("{name}: {value}\r\n");
     }
@@ -63,7 +70,10 @@ pub fn exchange(port: u16, bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// # Errors
 /// As [`ask`].
 pub fn get_at(address: SocketAddr, target: &str) -> io::Result<Answer> {
-    parse(&exchange_at(address, format!("GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes())?)
+    parse(&exchange_at(
+        address,
+        format!("GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?)
 }
 
 fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
@@ -83,22 +93,30 @@ pub fn parse(bytes: &[u8]) -> io::Result<Answer> {
     let wrong = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("not an HTTP response: {}", String::from_utf8_lossy(&bytes[..bytes.len().min(200)])),
+            format!(
+                "not an HTTP response: {}",
+                String::from_utf8_lossy(&bytes[..bytes.len().min(200)])
+            ),
         )
     };
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").ok_or_else(wrong)?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
-    let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok()).ok_or_else(wrong)?;
-    let fields: Vec<(String, String)> =
-        lines.filter_map(|line| line.split_once(':')).map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned())).collect();
+    let status =
+        lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok()).ok_or_else(wrong)?;
+    let fields: Vec<(String, String)> = lines
+        .filter_map(|line| line.split_once(':'))
+        .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
+        .collect();
     let mut body = bytes[end + 4..].to_vec();
     if fields.iter().any(|(name, value)| name == "transfer-encoding" && value == "chunked") {
         let mut rest = std::mem::take(&mut body);
         loop {
             let line_end = rest.windows(2).position(|two| two == b"\r\n").ok_or_else(wrong)?;
-            let size =
-                std::str::from_utf8(&rest[..line_end]).ok().and_then(|text| usize::from_str_radix(text, 16).ok()).ok_or_else(wrong)?;
+            let size = std::str::from_utf8(&rest[..line_end])
+                .ok()
+                .and_then(|text| usize::from_str_radix(text, 16).ok())
+                .ok_or_else(wrong)?;
             if size == 0 {
                 break;
             }

@@ -25,17 +25,23 @@ impl Drop for Kdc {
 }
 
 impl Kdc {
-    /// Makes a database with the principals `zookeeper/localhost` and `alice`, and waits until the KDC answers.
+    /// Makes a database with the principals `zookeeper/localhost` and `alice`, and waits until the
+    /// KDC answers.
     pub fn start() -> Kdc {
-        assert!(Path::new("/usr/sbin/krb5kdc").exists(), "the package krb5-kdc is missing: run `cargo xtask prerequisites`");
+        assert!(
+            Path::new("/usr/sbin/krb5kdc").exists(),
+            "the package krb5-kdc is missing: run `cargo xtask prerequisites`"
+        );
         let (directory, port) = (TemporaryDirectory::new(), free_port());
         let place = directory.path.display();
         let client = format!(
-            "[libdefaults]\n default_realm={REALM}\n dns_lookup_kdc=false\n rdns=false\n dns_canonicalize_hostname=false\n \
-             udp_preference_limit=1\n[realms]\n {REALM} = {{\n  kdc=127.0.0.1:{port}\n }}\n[domain_realm]\n localhost={REALM}\n"
+            "[libdefaults]\n default_realm={REALM}\n dns_lookup_kdc=false\n rdns=false\n \
+             dns_canonicalize_hostname=false\n udp_preference_limit=1\n[realms]\n {REALM} = {{\n  \
+             kdc=127.0.0.1:{port}\n }}\n[domain_realm]\n localhost={REALM}\n"
         );
         let server = format!(
-            "[kdcdefaults]\n kdc_listen=127.0.0.1:{port}\n kdc_tcp_listen=127.0.0.1:{port}\n[realms]\n {REALM} = {{\n  \
+            "[kdcdefaults]\n kdc_listen=127.0.0.1:{port}\n \
+             kdc_tcp_listen=127.0.0.1:{port}\n[realms]\n {REALM} = {{\n  \
              database_name={place}/db\n  key_stash_file={place}/stash\n }}\n"
         );
         fs::write(directory.path.join("krb5.conf"), client).expect("krb5.conf");
@@ -56,7 +62,10 @@ impl Kdc {
     /// Adds a principal, and its keys to a keytab.
     pub fn add_principal(&self, principal: &str, keytab: &str) {
         let keytab = self.file(keytab);
-        for query in [format!("addprinc -randkey {principal}"), format!("ktadd -k {} {principal}", keytab.display())] {
+        for query in [
+            format!("addprinc -randkey {principal}"),
+            format!("ktadd -k {} {principal}", keytab.display()),
+        ] {
             run(&self.directory.path, "kadmin.local", &["-q", &query]);
         }
     }
@@ -76,8 +85,8 @@ impl Kdc {
     /// Returns a login module with the keys of a principal, as JAAS files have them.
     pub fn module(&self, principal: &str, keytab: &str) -> String {
         format!(
-            "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true useTicketCache=false keyTab=\"{}\" \
-             principal=\"{principal}@{REALM}\";",
+            "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true \
+             useTicketCache=false keyTab=\"{}\" principal=\"{principal}@{REALM}\";",
             self.file(keytab).display()
         )
     }
@@ -85,7 +94,8 @@ impl Kdc {
     /// Writes a JAAS file with one section that has the keys of a principal, and returns its path.
     pub fn jaas(&self, section: &str, principal: &str, keytab: &str) -> PathBuf {
         let path = self.file(&format!("{section}-{keytab}.conf"));
-        fs::write(&path, format!("{section} {{ {} }};\n", self.module(principal, keytab))).expect("a JAAS file");
+        fs::write(&path, format!("{section} {{ {} }};\n", self.module(principal, keytab)))
+            .expect("a JAAS file");
         path
     }
 }
@@ -94,11 +104,15 @@ impl Kdc {
 fn command(directory: &Path, program: &str, words: &[&str]) -> Command {
     let mut command = Command::new(Path::new("/usr/sbin").join(program));
     command.args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.env("KRB5_CONFIG", directory.join("krb5.conf")).env("KRB5_KDC_PROFILE", directory.join("kdc.conf"));
+    command
+        .env("KRB5_CONFIG", directory.join("krb5.conf"))
+        .env("KRB5_KDC_PROFILE", directory.join("kdc.conf"));
     command
 }
 
 fn run(directory: &Path, program: &str, words: &[&str]) {
-    let status = command(directory, program, words).status().unwrap_or_else(|error| panic!("{program}: {error}"));
+    let status = command(directory, program, words)
+        .status()
+        .unwrap_or_else(|error| panic!("{program}: {error}"));
     assert!(status.success(), "{program} {words:?}: {status}");
 }

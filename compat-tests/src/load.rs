@@ -1,9 +1,9 @@
 //! Runs a write load whose result can be checked after the server has crashed.
 //!
-//! Each client owns a subtree and a session, and keeps many writes in flight. Writes of a session take effect in the
-//! order of sending, so a client's subtree must equal the result of its first n writes, where n is at least the number
-//! of acknowledged ones: none of these is missing, repeated or out of order. The tests themselves kill servers and
-//! fill disks.
+//! Each client owns a subtree and a session, and keeps many writes in flight. Writes of a session
+//! take effect in the order of sending, so a client's subtree must equal the result of its first n
+//! writes, where n is at least the number of acknowledged ones: none of these is missing, repeated
+//! or out of order. The tests themselves kill servers and fill disks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -72,7 +72,8 @@ struct Model {
     /// Children created so far, which numbers the sequential ones.
     creates: i32,
     children: BTreeMap<String, Node>,
-    /// Zxid of the last acknowledged write of each node's data; absent after a write without a reply.
+    /// Zxid of the last acknowledged write of each node's data; absent after a write without a
+    /// reply.
     zxids: BTreeMap<String, i64>,
 }
 
@@ -117,12 +118,16 @@ impl Model {
                 }
             }
             // The parts of these multis are independent.
-            Op::Multi(parts) => parts.iter().map(|part| self.expected_error(part)).find(|error| *error != 0).unwrap_or(0),
+            Op::Multi(parts) => parts
+                .iter()
+                .map(|part| self.expected_error(part))
+                .find(|error| *error != 0)
+                .unwrap_or(0),
         }
     }
 
-    /// Applies the write if it must succeed, and returns the expected error. `zxid` comes from the reply, if there is
-    /// one.
+    /// Applies the write if it must succeed, and returns the expected error. `zxid` comes from the
+    /// reply, if there is one.
     fn apply(&mut self, op: &Op, zxid: Option<i64>) -> i32 {
         let error = self.expected_error(op);
         if error != 0 {
@@ -136,7 +141,9 @@ impl Model {
             }
             Op::Create(name, data) => touched = Some(self.add(name.clone(), data, false)),
             Op::Ephemeral(name) => touched = Some(self.add(name.clone(), "d", true)),
-            Op::Sequential(name) => touched = Some(self.add(format!("{name}{:010}", self.creates), "d", false)),
+            Op::Sequential(name) => {
+                touched = Some(self.add(format!("{name}{:010}", self.creates), "d", false))
+            }
             Op::Set(data, _) => {
                 self.data = data.as_bytes().to_vec();
                 self.version += 1;
@@ -167,7 +174,10 @@ impl Model {
 
     fn add(&mut self, name: String, data: &str, is_ephemeral: bool) -> String {
         self.creates += 1;
-        self.children.insert(name.clone(), Node { data: data.as_bytes().to_vec(), version: 0, is_ephemeral });
+        self.children.insert(
+            name.clone(),
+            Node { data: data.as_bytes().to_vec(), version: 0, is_ephemeral },
+        );
         name
     }
 }
@@ -179,9 +189,13 @@ pub struct Session {
     pub password: Vec<u8>,
 }
 
-/// Opens a session or resumes one. Returns `None` if the server closes the connection or reports the session as
-/// expired.
-pub fn connect(address: SocketAddr, session: Option<&Session>, timeout_ms: i32) -> Option<(Connection, Session)> {
+/// Opens a session or resumes one. Returns `None` if the server closes the connection or reports
+/// the session as expired.
+pub fn connect(
+    address: SocketAddr,
+    session: Option<&Session>,
+    timeout_ms: i32,
+) -> Option<(Connection, Session)> {
     let mut connection = Connection::open(address).ok()?;
     let request = Connect {
         timeout_ms,
@@ -191,7 +205,8 @@ pub fn connect(address: SocketAddr, session: Option<&Session>, timeout_ms: i32) 
     };
     connection.send(&request.frame());
     let answer = Connected::parse(&connection.receive(TIMEOUT).ok()?).expect("a connect response");
-    (answer.session != 0).then_some((connection, Session { id: answer.session, password: answer.password }))
+    (answer.session != 0)
+        .then_some((connection, Session { id: answer.session, password: answer.password }))
 }
 
 /// Returns xid, zxid and error of a reply.
@@ -242,14 +257,22 @@ impl Client {
         }
         match self.random.below(100) {
             0..20 => Op::Create(format!("n{number}"), "x".repeat(self.random.below(300) as usize)),
-            20..50 => Op::Set(format!("set {number} {}", "y".repeat(self.random.below(500) as usize)), -1),
+            20..50 => {
+                Op::Set(format!("set {number} {}", "y".repeat(self.random.below(500) as usize)), -1)
+            }
             50..60 => Op::Set(format!("versioned {number}"), model.version),
             60..70 => Op::Sequential("s-".to_owned()),
             70..80 => Op::Ephemeral(format!("e{number}")),
-            80..86 => Op::Multi(vec![Op::Create(format!("m{number}"), "m".to_owned()), Op::Set(format!("multi {number}"), -1)]),
+            80..86 => Op::Multi(vec![
+                Op::Create(format!("m{number}"), "m".to_owned()),
+                Op::Set(format!("multi {number}"), -1),
+            ]),
             86..90 if !model.children.is_empty() => {
                 let there = any(&mut self.random, model);
-                Op::Multi(vec![Op::Set(format!("never {number}"), -1), Op::Create(there, "never".to_owned())])
+                Op::Multi(vec![
+                    Op::Set(format!("never {number}"), -1),
+                    Op::Create(there, "never".to_owned()),
+                ])
             }
             90..99 if !model.children.is_empty() => Op::Delete(any(&mut self.random, model)),
             // Closes are rare, since each is followed by a new session.
@@ -261,11 +284,20 @@ impl Client {
     fn request(&self, op: &Op) -> Request {
         match op {
             Op::Create(name, data) => request::create(&self.path(name), data),
-            Op::Ephemeral(name) => request::create_as(op::CREATE, &self.path(name), Some(b"d"), &open(), 1),
-            Op::Sequential(name) => request::create_as(op::CREATE, &self.path(name), Some(b"d"), &open(), 2),
-            Op::Set(data, version) => request::set_data(&self.name, Some(data.as_bytes()), *version),
+            Op::Ephemeral(name) => {
+                request::create_as(op::CREATE, &self.path(name), Some(b"d"), &open(), 1)
+            }
+            Op::Sequential(name) => {
+                request::create_as(op::CREATE, &self.path(name), Some(b"d"), &open(), 2)
+            }
+            Op::Set(data, version) => {
+                request::set_data(&self.name, Some(data.as_bytes()), *version)
+            }
             Op::Delete(name) => request::delete(&self.path(name), -1),
-            Op::Multi(parts) => request::multi(op::MULTI, &parts.iter().map(|part| self.request(part)).collect::<Vec<_>>()),
+            Op::Multi(parts) => request::multi(
+                op::MULTI,
+                &parts.iter().map(|part| self.request(part)).collect::<Vec<_>>(),
+            ),
             Op::CloseSession => request::bare(op::CLOSE_SESSION),
         }
     }
@@ -276,10 +308,15 @@ impl Client {
         self.projected = self.model.clone();
         while !stop.load(Ordering::Relaxed) {
             let known = self.session.clone();
-            let Some((mut connection, session)) = connect(address, known.as_ref(), LONG_TIMEOUT_MS) else {
+            let Some((mut connection, session)) = connect(address, known.as_ref(), LONG_TIMEOUT_MS)
+            else {
                 return self.note_lost_session(address, known.as_ref());
             };
-            assert!(known.is_none_or(|known| known == session), "{}: the server resumed another session", self.name);
+            assert!(
+                known.is_none_or(|known| known == session),
+                "{}: the server resumed another session",
+                self.name
+            );
             self.session = Some(session);
             self.next_xid = 1;
             if self.converse(&mut connection, depth, stop, progress).is_err() {
@@ -297,9 +334,15 @@ impl Client {
         }
     }
 
-    /// Sends writes until the session is closed (`Ok`), or until the connection ends or all replies have arrived after
-    /// `stop` (`Err`).
-    fn converse(&mut self, connection: &mut Connection, depth: usize, stop: &AtomicBool, progress: &AtomicU64) -> Result<(), ReceiveError> {
+    /// Sends writes until the session is closed (`Ok`), or until the connection ends or all replies
+    /// have arrived after `stop` (`Err`).
+    fn converse(
+        &mut self,
+        connection: &mut Connection,
+        depth: usize,
+        stop: &AtomicBool,
+        progress: &AtomicU64,
+    ) -> Result<(), ReceiveError> {
         let mut closing = false;
         loop {
             let mut bytes = Vec::new();
@@ -319,7 +362,9 @@ impl Client {
             }
             let payload = match connection.receive(TIMEOUT) {
                 Ok(payload) => payload,
-                Err(ReceiveError::Timeout) => panic!("{}: no reply to {:?}", self.name, self.unanswered.front()),
+                Err(ReceiveError::Timeout) => {
+                    panic!("{}: no reply to {:?}", self.name, self.unanswered.front())
+                }
                 Err(ReceiveError::Closed) => return Err(ReceiveError::Closed),
             };
             let closed = self.reply(&payload);
@@ -351,7 +396,11 @@ impl Client {
                 assert_eq!(failed, due != 0, "{}: {op:?}: {:?}", self.name, multi_errors(payload));
             }
             Op::Sequential(name) => {
-                let path = Reader::new(&payload[16..]).buffer().ok().flatten().map(|path| String::from_utf8_lossy(path).into_owned());
+                let path = Reader::new(&payload[16..])
+                    .buffer()
+                    .ok()
+                    .flatten()
+                    .map(|path| String::from_utf8_lossy(path).into_owned());
                 assert_eq!(path, Some(self.path(&format!("{name}{number:010}"))), "{}", self.name);
             }
             _ => assert_eq!(error, due, "{}: {op:?}", self.name),
@@ -375,7 +424,9 @@ impl Client {
             }
             let Some((_, op)) = self.unanswered.pop_front() else {
                 panic!(
-                    "{}: the subtree does not equal the acknowledged writes plus some of the {unanswered} without a reply.\nfound: {found:?}\nacknowledged: {acknowledged:?}",
+                    "{}: the subtree does not equal the acknowledged writes plus some of the \
+                     {unanswered} without a reply.\nfound: {found:?}\nacknowledged: \
+                     {acknowledged:?}",
                     self.name
                 );
             };
@@ -387,11 +438,20 @@ impl Client {
         }
         self.unanswered.clear();
         for (name, zxid) in &self.model.zxids {
-            assert_eq!(found.zxids.get(name), Some(zxid), "{}: zxid of the last write of {name:?}", self.name);
+            assert_eq!(
+                found.zxids.get(name),
+                Some(zxid),
+                "{}: zxid of the last write of {name:?}",
+                self.name
+            );
         }
         for (name, zxid) in &found.zxids {
             let is_acknowledged = self.model.zxids.contains_key(name);
-            assert!(is_acknowledged || *zxid > self.last_zxid, "{}: {name:?} was not acknowledged and has zxid {zxid:#x}", self.name);
+            assert!(
+                is_acknowledged || *zxid > self.last_zxid,
+                "{}: {name:?} was not acknowledged and has zxid {zxid:#x}",
+                self.name
+            );
         }
         self.model.zxids = found.zxids;
     }
@@ -459,7 +519,8 @@ impl ReadSession {
     /// # Panics
     /// If the server gives no session.
     pub fn open(address: SocketAddr) -> ReadSession {
-        let (connection, session) = connect(address, None, LONG_TIMEOUT_MS).expect("a session for reading");
+        let (connection, session) =
+            connect(address, None, LONG_TIMEOUT_MS).expect("a session for reading");
         ReadSession::from_connection(connection, session)
     }
 
@@ -520,26 +581,43 @@ impl ReadSession {
     }
 
     fn part(&mut self, base: &str, session: Option<i64>) -> Found {
-        let replies = self.ask(&[request::read(op::DATA, base, false), request::read(op::CHILDREN, base, false)]);
+        let replies = self
+            .ask(&[request::read(op::DATA, base, false), request::read(op::CHILDREN, base, false)]);
         if replies[0].0 == NO_NODE {
             return Found::default();
         }
         let mut body = Reader::new(&replies[0].1);
-        let mut found = Found { exists: true, data: body.buffer().expect("data").unwrap_or_default().to_vec(), ..Found::default() };
+        let mut found = Found {
+            exists: true,
+            data: body.buffer().expect("data").unwrap_or_default().to_vec(),
+            ..Found::default()
+        };
         let base_stat = stat(&mut body);
         (found.version, found.cversion) = (base_stat.version, base_stat.cversion);
         found.zxids.insert(String::new(), base_stat.mzxid);
         let names = Reader::new(&replies[1].1).strings().expect("children").unwrap_or_default();
-        let names: Vec<String> = names.into_iter().map(|name| String::from_utf8(name.expect("a name").to_vec()).expect("ASCII")).collect();
-        let requests: Vec<Request> = names.iter().map(|name| request::read(op::DATA, &format!("{base}/{name}"), false)).collect();
+        let names: Vec<String> = names
+            .into_iter()
+            .map(|name| String::from_utf8(name.expect("a name").to_vec()).expect("ASCII"))
+            .collect();
+        let requests: Vec<Request> = names
+            .iter()
+            .map(|name| request::read(op::DATA, &format!("{base}/{name}"), false))
+            .collect();
         for (name, (error, body)) in names.into_iter().zip(self.ask(&requests)) {
             assert_eq!(error, 0, "{base}/{name}");
             let mut body = Reader::new(&body);
             let data = body.buffer().expect("data").unwrap_or_default().to_vec();
             let stat = stat(&mut body);
-            assert!(stat.owner == 0 || Some(stat.owner) == session, "{base}/{name} belongs to {:#x}, not {session:x?}", stat.owner);
+            assert!(
+                stat.owner == 0 || Some(stat.owner) == session,
+                "{base}/{name} belongs to {:#x}, not {session:x?}",
+                stat.owner
+            );
             found.zxids.insert(name.clone(), stat.mzxid);
-            found.children.insert(name, Node { data, version: stat.version, is_ephemeral: stat.owner != 0 });
+            found
+                .children
+                .insert(name, Node { data, version: stat.version, is_ephemeral: stat.owner != 0 });
         }
         found
     }
@@ -579,7 +657,13 @@ impl Load {
             zxids: Vec::new(),
             can_close: index.is_multiple_of(2),
         };
-        Load { clients: (0..clients).map(client).collect(), abandoned: Vec::new(), highest: 0, every_zxid: BTreeSet::new(), depth }
+        Load {
+            clients: (0..clients).map(client).collect(),
+            abandoned: Vec::new(),
+            highest: 0,
+            every_zxid: BTreeSet::new(),
+            depth,
+        }
     }
 
     /// Writes acknowledged so far.
@@ -597,8 +681,8 @@ impl Load {
         self.abandoned.iter().filter(|abandoned| abandoned.has_expired).count()
     }
 
-    /// Writes on all connections while `meanwhile` runs, which gets the number of replies so far. Clients that are
-    /// still connected then wait for their remaining replies.
+    /// Writes on all connections while `meanwhile` runs, which gets the number of replies so far.
+    /// Clients that are still connected then wait for their remaining replies.
     pub fn run(&mut self, address: SocketAddr, meanwhile: impl FnOnce(&AtomicU64)) {
         let (stop, progress) = (AtomicBool::new(false), AtomicU64::new(0));
         let before = self.highest;
@@ -612,8 +696,16 @@ impl Load {
         });
         for client in &mut self.clients {
             for zxid in client.zxids.drain(..) {
-                assert!(zxid > before, "{}: zxid {zxid:#x} was assigned again after {before:#x}", client.name);
-                assert!(self.every_zxid.insert(zxid), "{}: zxid {zxid:#x} was assigned to two writes", client.name);
+                assert!(
+                    zxid > before,
+                    "{}: zxid {zxid:#x} was assigned again after {before:#x}",
+                    client.name
+                );
+                assert!(
+                    self.every_zxid.insert(zxid),
+                    "{}: zxid {zxid:#x} was assigned to two writes",
+                    client.name
+                );
                 self.highest = self.highest.max(zxid);
             }
         }
@@ -637,7 +729,9 @@ impl Load {
     pub fn verify(&mut self, address: SocketAddr) {
         let mut session = ReadSession::open(address);
         self.verify_with(&mut session);
-        session.connection.send(&frame(&Writer::new().int(session.xid + 1).int(op::CLOSE_SESSION).bytes));
+        session
+            .connection
+            .send(&frame(&Writer::new().int(session.xid + 1).int(op::CLOSE_SESSION).bytes));
     }
 
     /// As [`Load::verify`], with an open session.
@@ -650,10 +744,19 @@ impl Load {
         }
         for abandoned in &mut self.abandoned {
             let there = session.exists(&abandoned.path);
-            assert!(!(there && abandoned.has_expired), "{} was deleted and exists again", abandoned.path);
+            assert!(
+                !(there && abandoned.has_expired),
+                "{} was deleted and exists again",
+                abandoned.path
+            );
             abandoned.has_expired = !there;
         }
-        assert!(session.zxid >= self.highest, "the server is at {:#x}, but a reply had {:#x}", session.zxid, self.highest);
+        assert!(
+            session.zxid >= self.highest,
+            "the server is at {:#x}, but a reply had {:#x}",
+            session.zxid,
+            self.highest
+        );
         self.highest = session.zxid;
     }
 

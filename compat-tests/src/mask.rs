@@ -1,14 +1,16 @@
 //! The masks: a complete list of the values that may differ between Java and the server under test.
 //!
-//! 1. Times (`ctime`, `mtime`): a time inside the run's window reads `T`; when `mzxid == czxid` the two must be equal.
-//! 2. Session ids: replaced by the name the script gave to the session, where a session is meant (`ephemeralOwner`,
-//!    connect response); ids the script does not know are shown as they are.
-//! 3. Passwords: shown as `good` if they are the password that belongs to the session id, else as they are.
-//! 4. Zxids: counted from the zxid at which the script began, so that one difference does not drag all later
-//!    scripts with it. Within a script each is compared exactly.
+//! 1. Times (`ctime`, `mtime`): a time inside the run's window reads `T`; when `mzxid == czxid` the
+//!    two must be equal.
+//! 2. Session ids: replaced by the name the script gave to the session, where a session is meant
+//!    (`ephemeralOwner`, connect response); ids the script does not know are shown as they are.
+//! 3. Passwords: shown as `good` if they are the password that belongs to the session id, else as
+//!    they are.
+//! 4. Zxids: counted from the zxid at which the script began, so that one difference does not drag
+//!    all later scripts with it. Within a script each is compared exactly.
 //! 5. Unordered vectors (ephemerals, identities, more than 1,024 children): sorted (`wire`).
-//! 6. Events of one closeSession transaction: sorted among themselves, since Java deletes ephemerals in the order
-//!    of a hash set (`conversation`).
+//! 6. Events of one closeSession transaction: sorted among themselves, since Java deletes
+//!    ephemerals in the order of a hash set (`conversation`).
 //! 7. The text of four-letter words: values by `four_letter`.
 
 use std::collections::HashMap;
@@ -79,11 +81,16 @@ impl Names {
 
     fn time(&self, ms: i64) -> String {
         const SLACK_MS: i64 = 600_000;
-        if ms >= self.started_ms - SLACK_MS && ms <= wall_clock_ms() + SLACK_MS { "T".to_owned() } else { ms.to_string() }
+        if ms >= self.started_ms - SLACK_MS && ms <= wall_clock_ms() + SLACK_MS {
+            "T".to_owned()
+        } else {
+            ms.to_string()
+        }
     }
 }
 
-/// Derives a session's password as every ZooKeeper server does: `java.util.Random` seeded with the session id.
+/// Derives a session's password as every ZooKeeper server does: `java.util.Random` seeded with the
+/// session id.
 pub fn session_password(id: i64) -> [u8; 16] {
     const MASK: u64 = (1 << 48) - 1;
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;

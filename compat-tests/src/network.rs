@@ -1,8 +1,10 @@
-//! A network whose links can be cut. Each member runs in a network namespace behind one router, which drops packets
-//! from one member to another, each direction separately. Clients use a link that is never cut. Needs root.
+//! A network whose links can be cut. Each member runs in a network namespace behind one router,
+//! which drops packets from one member to another, each direction separately. Clients use a link
+//! that is never cut. Needs root.
 //!
-//! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random and rejects them with resets.
-//! `delay.py` makes links long. Neither needs netem, which not every kernel has.
+//! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random
+//! and rejects them with resets. `delay.py` makes links long. Neither needs netem, which not every
+//! kernel has.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -32,8 +34,15 @@ pub struct Network {
 /// # Panics
 /// If it fails.
 fn run(arguments: &[&str]) -> String {
-    let output = Command::new(arguments[0]).args(&arguments[1..]).output().unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
-    assert!(output.status.success(), "{arguments:?}: {} (root is needed)", String::from_utf8_lossy(&output.stderr).trim());
+    let output = Command::new(arguments[0])
+        .args(&arguments[1..])
+        .output()
+        .unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
+    assert!(
+        output.status.success(),
+        "{arguments:?}: {} (root is needed)",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -49,8 +58,8 @@ impl Network {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let process = std::process::id();
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        // The subnets are 10.128 to 10.227. Two processes choose the same one in one of a hundred cases, and `ip` then
-        // fails.
+        // The subnets are 10.128 to 10.227. Two processes choose the same one in one of a hundred
+        // cases, and `ip` then fails.
         let net = 128 + ((process + number * 37) % 100) as u8;
         let network = Network {
             name: format!("ox{process}x{number}"),
@@ -64,7 +73,15 @@ impl Network {
         let router = network.router();
         ip(&format!("netns add {router}"));
         ip(&format!("-n {router} link set lo up"));
-        run(&["ip", "netns", "exec", &router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]);
+        run(&[
+            "ip",
+            "netns",
+            "exec",
+            &router,
+            "sh",
+            "-c",
+            "echo 1 > /proc/sys/net/ipv4/ip_forward",
+        ]);
         // The link for clients. Device names are limited to 15 characters.
         let outside = format!("ox{net}out");
         ip(&format!("link add {outside} type veth peer name out netns {router}"));
@@ -110,7 +127,9 @@ impl Network {
 
     /// All links between members, one for each direction.
     pub fn links(members: usize) -> Vec<(usize, usize)> {
-        (0..members).flat_map(|from| (0..members).filter(move |to| *to != from).map(move |to| (from, to))).collect()
+        (0..members)
+            .flat_map(|from| (0..members).filter(move |to| *to != from).map(move |to| (from, to)))
+            .collect()
     }
 
     /// Cuts these links and restores all others.
@@ -136,19 +155,36 @@ impl Network {
         self.filter(&format!("-A FORWARD ! -s {clients} ! -d {clients} {chance} -j DROP"));
     }
 
-    /// Answers every packet on these links with a reset, as a firewall that rejects does. A member learns of it when it next sends.
+    /// Answers every packet on these links with a reset, as a firewall that rejects does. A member
+    /// learns of it when it next sends.
     pub fn reset(&mut self, links: &BTreeSet<(usize, usize)>) {
         for &(from, to) in links {
-            self.filter(&format!("-A FORWARD -s {} -d {} -p tcp -j REJECT --reject-with tcp-reset", self.host(from), self.host(to)));
+            self.filter(&format!(
+                "-A FORWARD -s {} -d {} -p tcp -j REJECT --reject-with tcp-reset",
+                self.host(from),
+                self.host(to)
+            ));
         }
     }
 
-    /// Drops the packets of the connections that are now open to a port of this member, as a firewall does that has forgotten them.
-    /// Other connections and later ones work. Returns the number of stalled connections.
+    /// Drops the packets of the connections that are now open to a port of this member, as a
+    /// firewall does that has forgotten them. Other connections and later ones work. Returns the
+    /// number of stalled connections.
     pub fn stall_connections(&mut self, index: usize, port: u16) -> usize {
-        let open = run(&["ss", "-N", &self.namespace(index), "-Htn", "state", "established", "sport", "=", &format!(":{port}")]);
+        let open = run(&[
+            "ss",
+            "-N",
+            &self.namespace(index),
+            "-Htn",
+            "state",
+            "established",
+            "sport",
+            "=",
+            &format!(":{port}"),
+        ]);
         for line in open.lines() {
-            let (_, peer_port) = line.trim_end().rsplit_once(':').expect("the peer's address ends the line");
+            let (_, peer_port) =
+                line.trim_end().rsplit_once(':').expect("the peer's address ends the line");
             self.filter(&format!("-A FORWARD -p tcp --sport {port} --dport {peer_port} -j DROP"));
             self.filter(&format!("-A FORWARD -p tcp --sport {peer_port} --dport {port} -j DROP"));
         }
@@ -164,11 +200,25 @@ impl Network {
         ip(&format!("-n {router} tuntap add far mode tun"));
         ip(&format!("-n {router} link set far txqueuelen 10000 up"));
         // Delayed packets come in through another device than the one that leads to their source.
-        run(&["ip", "netns", "exec", &router, "sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter"]);
+        run(&[
+            "ip",
+            "netns",
+            "exec",
+            &router,
+            "sh",
+            "-c",
+            "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter",
+        ]);
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &router, "python3"]).arg(workspace().join("compat-tests/src/delay.py"));
-        command.args(["far", &(round_trip_ms / 2).to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let output = self.delay.insert(command.spawn().expect("python3 runs")).stdout.take().expect("piped");
+        command
+            .args(["netns", "exec", &router, "python3"])
+            .arg(workspace().join("compat-tests/src/delay.py"));
+        command
+            .args(["far", &(round_trip_ms / 2).to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let output =
+            self.delay.insert(command.spawn().expect("python3 runs")).stdout.take().expect("piped");
         assert!(BufReader::new(output).lines().next().is_some(), "delay.py cannot open its device");
         ip(&format!("-n {router} route add default dev far table 100"));
         for (from, to) in Network::links(self.members) {
@@ -179,7 +229,10 @@ impl Network {
     /// Limits the rate at which each member sends, for the life of the network.
     pub fn set_bandwidth(&self, megabits_per_second: u32) {
         for space in (0..self.members).map(|index| self.namespace(index)) {
-            let line = format!("tc -n {space} qdisc add dev eth0 root tbf rate {megabits_per_second}mbit burst 32kb latency 100ms");
+            let line = format!(
+                "tc -n {space} qdisc add dev eth0 root tbf rate {megabits_per_second}mbit burst \
+                 32kb latency 100ms"
+            );
             run(&line.split(' ').collect::<Vec<_>>());
         }
     }
@@ -187,7 +240,10 @@ impl Network {
     fn filter(&mut self, line: &str) {
         self.is_filtering = true;
         let router = self.router();
-        run(&["ip", "netns", "exec", &router, "iptables"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
+        run(&["ip", "netns", "exec", &router, "iptables"]
+            .into_iter()
+            .chain(line.split(' '))
+            .collect::<Vec<_>>());
     }
 
     /// Restores all links, their speed and all packets.
@@ -198,36 +254,64 @@ impl Network {
             self.is_filtering = false;
         }
         for index in std::mem::take(&mut self.slow) {
-            run(&["tc", "-n", &self.router(), "qdisc", "del", "dev", &format!("to{}", index + 1), "root"]);
+            run(&[
+                "tc",
+                "-n",
+                &self.router(),
+                "qdisc",
+                "del",
+                "dev",
+                &format!("to{}", index + 1),
+                "root",
+            ]);
         }
     }
 
     fn rule(&self, what: &str, (from, to): (usize, usize)) {
-        ip(&format!("-n {} rule {what} from {} to {} blackhole", self.router(), self.host(from), self.host(to)));
+        ip(&format!(
+            "-n {} rule {what} from {} to {} blackhole",
+            self.router(),
+            self.host(from),
+            self.host(to)
+        ));
     }
 
-    /// Delays and drops packets to this member (netem), or limits their rate where the kernel has no netem. Returns
-    /// which one it was.
+    /// Delays and drops packets to this member (netem), or limits their rate where the kernel has
+    /// no netem. Returns which one it was.
     ///
     /// # Panics
     /// If the kernel has neither.
     pub fn slow_down(&mut self, index: usize) -> &'static str {
         let (router, device) = (self.router(), format!("to{}", index + 1));
         let begin = ["-n", &router, "qdisc", "replace", "dev", &device, "root"];
-        let try_to = |what: &[&str]| Command::new("tc").args(begin).args(what).output().is_ok_and(|output| output.status.success());
+        let try_to = |what: &[&str]| {
+            Command::new("tc")
+                .args(begin)
+                .args(what)
+                .output()
+                .is_ok_and(|output| output.status.success())
+        };
         self.slow.insert(index);
         if try_to(&["netem", "delay", "40ms", "30ms", "loss", "2%"]) {
             return "netem";
         }
-        assert!(try_to(&["tbf", "rate", "400kbit", "burst", "3000", "latency", "300ms"]), "tc: neither netem nor tbf");
+        assert!(
+            try_to(&["tbf", "rate", "400kbit", "burst", "3000", "latency", "300ms"]),
+            "tc: neither netem nor tbf"
+        );
         "tbf"
     }
 
     /// All sets of more than half of the members in which everyone reaches everyone else.
     pub fn majorities(members: usize, cut: &BTreeSet<(usize, usize)>) -> Vec<Vec<usize>> {
-        let sets = (0..1u32 << members).map(|bits| (0..members).filter(|index| bits & (1 << index) != 0).collect::<Vec<usize>>());
+        let sets = (0..1u32 << members).map(|bits| {
+            (0..members).filter(|index| bits & (1 << index) != 0).collect::<Vec<usize>>()
+        });
         let is_whole = |set: &Vec<usize>| {
-            set.len() > members / 2 && set.iter().all(|one| set.iter().all(|other| one == other || !cut.contains(&(*one, *other))))
+            set.len() > members / 2
+                && set.iter().all(|one| {
+                    set.iter().all(|other| one == other || !cut.contains(&(*one, *other)))
+                })
         };
         sets.filter(is_whole).collect()
     }
@@ -239,8 +323,8 @@ impl Drop for Network {
             let _ = delay.kill();
             let _ = delay.wait();
         }
-        // Deleting the namespaces deletes the devices. Errors are ignored, since a panic here would hide the first
-        // failure.
+        // Deleting the namespaces deletes the devices. Errors are ignored, since a panic here would
+        // hide the first failure.
         for name in (0..self.members).map(|index| self.namespace(index)).chain([self.router()]) {
             let _ = Command::new("ip").args(["netns", "del", &name]).output();
         }
@@ -264,7 +348,12 @@ mod tests {
         assert!(Network::majorities(3, &cut(&[(0, 1), (2, 0), (1, 2)])).is_empty());
         let masks = 0..64u32;
         let with_majority = masks.filter(|mask| {
-            let cut = Network::links(3).into_iter().enumerate().filter(|(at, _)| mask & (1 << at) != 0).map(|(_, line)| line).collect();
+            let cut = Network::links(3)
+                .into_iter()
+                .enumerate()
+                .filter(|(at, _)| mask & (1 << at) != 0)
+                .map(|(_, line)| line)
+                .collect();
             !Network::majorities(3, &cut).is_empty()
         });
         assert_eq!(with_majority.count(), 37);

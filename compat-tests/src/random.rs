@@ -1,15 +1,17 @@
-//! Compares random operations on several concurrent connections, although the order in which a server processes them
-//! is unknown.
+//! Compares random operations on several concurrent connections, although the order in which a
+//! server processes them is unknown.
 //!
-//! The zxids in the replies reveal the order: a write's reply has its own zxid, a read's reply that of the state it
-//! saw. One server (the free one) receives all connections at once, with 16 requests in flight on each, and its
-//! replies are sorted by zxid. The other server (the replaying one) receives the same requests one at a time in this
-//! order, and every reply and event must be equal, byte for byte. Zxids that do not describe one order, or a read of a
-//! state from the future or the past, are failures too.
+//! The zxids in the replies reveal the order: a write's reply has its own zxid, a read's reply that
+//! of the state it saw. One server (the free one) receives all connections at once, with 16
+//! requests in flight on each, and its replies are sorted by zxid. The other server (the replaying
+//! one) receives the same requests one at a time in this order, and every reply and event must be
+//! equal, byte for byte. Zxids that do not describe one order, or a read of a state from the future
+//! or the past, are failures too.
 //!
-//! Steps without a zxid happen between the phases, while nothing is in flight: new sessions, authentication, moved and
-//! expired sessions. So do changes of ACLs, because Java checks requests that follow a setACL against the old list
-//! until it is applied. Hard quotas are left to the scripts, because Java checks them against a tree that lags behind.
+//! Steps without a zxid happen between the phases, while nothing is in flight: new sessions,
+//! authentication, moved and expired sessions. So do changes of ACLs, because Java checks requests
+//! that follow a setACL against the old list until it is applied. Hard quotas are left to the
+//! scripts, because Java checks them against a tree that lags behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -18,7 +20,9 @@ use std::time::Duration;
 
 use crate::connection::{Connect, Connected, Connection};
 use crate::mask::{Names, session_password};
-use crate::wire::{self, Acl, Request, acl, multi_errors, op, op_name, open, render_reply, request};
+use crate::wire::{
+    self, Acl, Request, acl, multi_errors, op, op_name, open, render_reply, request,
+};
 
 /// Connections of a run: one anonymous, two with identities, one super user.
 pub const CONNECTIONS: usize = 4;
@@ -77,7 +81,18 @@ const HASHED_U: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 
 fn path(random: &mut Random) -> String {
     if random.chance(4) {
-        let odd = ["/none/x", "nonsense", "/r/a/", "/", "/r//a", "", "/zookeeper", "/r/\u{1}", "/r/a/.", "/r/e/x/y"];
+        let odd = [
+            "/none/x",
+            "nonsense",
+            "/r/a/",
+            "/",
+            "/r//a",
+            "",
+            "/zookeeper",
+            "/r/\u{1}",
+            "/r/a/.",
+            "/r/e/x/y",
+        ];
         return (*random.pick(&odd)).to_owned();
     }
     let mut path = "/r".to_owned();
@@ -95,7 +110,11 @@ fn access(random: &mut Random) -> Vec<Acl> {
         3 => vec![acl(31, "auth", "")],
         4 => vec![],
         5 => vec![acl(31, "nonsense", "x")],
-        6 => vec![acl(1, "world", "anyone"), acl(30, "digest", HASHED_U), acl(31, "ip", "10.0.0.0/8")],
+        6 => vec![
+            acl(1, "world", "anyone"),
+            acl(30, "digest", HASHED_U),
+            acl(31, "ip", "10.0.0.0/8"),
+        ],
         _ => vec![acl(29, "ip", "127.0.0.0/16"), acl(29, "ip", "127.0.0.0/16")],
     }
 }
@@ -120,15 +139,19 @@ fn create(random: &mut Random) -> Request {
         0 => request::create_as(op::CREATE, &path, data.as_deref(), &access, flags),
         1 => request::create_as(op::CREATE2, &path, data.as_deref(), &access, flags),
         2 => {
-            // An ephemeral mode creates a container, which Java deletes at the session's end if it has not been
-            // applied by then.
+            // An ephemeral mode creates a container, which Java deletes at the session's end if it
+            // has not been applied by then.
             let flags = if random.chance(80) || matches!(flags, 1 | 3) { 4 } else { flags };
             request::create_as(op::CREATE_CONTAINER, &path, data.as_deref(), &access, flags)
         }
         _ => {
             // A negative TTL with another mode crashes a Java server (`tests/hazards.rs`).
             let flags = [5, 6, 0, 9][random.weighted(&[8, 4, 1, 1])];
-            let ttl_ms = if flags == 5 || flags == 6 { [1_000_000, 1, 0, -1, 1 << 40][random.weighted(&[12, 0, 1, 1, 1])] } else { 5 };
+            let ttl_ms = if flags == 5 || flags == 6 {
+                [1_000_000, 1, 0, -1, 1 << 40][random.weighted(&[12, 0, 1, 1, 1])]
+            } else {
+                5
+            };
             request::create_ttl(&path, &access, flags, ttl_ms)
         }
     }
@@ -154,8 +177,11 @@ fn multi(random: &mut Random) -> Request {
 
 fn multi_read(random: &mut Random) -> Request {
     let count = random.below(4);
-    let mut parts: Vec<Request> =
-        (0..count).map(|_| request::read(*random.pick(&[op::DATA, op::CHILDREN]), &path(random), random.chance(30))).collect();
+    let mut parts: Vec<Request> = (0..count)
+        .map(|_| {
+            request::read(*random.pick(&[op::DATA, op::CHILDREN]), &path(random), random.chance(30))
+        })
+        .collect();
     if random.chance(4) {
         parts.push(change(random));
     }
@@ -164,8 +190,10 @@ fn multi_read(random: &mut Random) -> Request {
 
 fn set_watches(random: &mut Random) -> Request {
     let count = [3, 5][random.below(2)];
-    let lists: Vec<Vec<String>> = (0..count).map(|_| (0..random.below(3)).map(|_| path(random)).collect()).collect();
-    let lists: Vec<Vec<&str>> = lists.iter().map(|list| list.iter().map(String::as_str).collect()).collect();
+    let lists: Vec<Vec<String>> =
+        (0..count).map(|_| (0..random.below(3)).map(|_| path(random)).collect()).collect();
+    let lists: Vec<Vec<&str>> =
+        lists.iter().map(|list| list.iter().map(String::as_str).collect()).collect();
     let lists: Vec<&[&str]> = lists.iter().map(Vec::as_slice).collect();
     request::set_watches(*random.pick(&[0, i64::MAX]), &lists)
 }
@@ -228,7 +256,12 @@ fn directed_creates() -> Vec<Vec<Request>> {
                 ]
             };
             all.push(creates("alone"));
-            all.push(creates("part").into_iter().map(|part| request::multi(op::MULTI, &[part])).collect());
+            all.push(
+                creates("part")
+                    .into_iter()
+                    .map(|part| request::multi(op::MULTI, &[part]))
+                    .collect(),
+            );
             let behind = [request::check("/t/none", -1), create("/t/never", &open())];
             all.push(vec![request::multi(op::MULTI, &behind)]);
         }
@@ -236,21 +269,29 @@ fn directed_creates() -> Vec<Vec<Request>> {
     all
 }
 
-/// Sequences of requests for cases that random ones rarely reach: every operation and flag with every error. Each
-/// sequence stays in order on one connection and below `/t`, which random requests do not use.
+/// Sequences of requests for cases that random ones rarely reach: every operation and flag with
+/// every error. Each sequence stays in order on one connection and below `/t`, which random
+/// requests do not use.
 fn directed() -> Vec<Vec<Request>> {
     let mut all = directed_creates();
     for watch in [false, true] {
         for code in [op::EXISTS, op::DATA, op::CHILDREN, op::CHILDREN2] {
-            all.push(["/t/full", "/t/hidden", "/t/none"].map(|path| request::read(code, path, watch)).to_vec());
+            all.push(
+                ["/t/full", "/t/hidden", "/t/none"]
+                    .map(|path| request::read(code, path, watch))
+                    .to_vec(),
+            );
         }
         for code in [op::DATA, op::CHILDREN] {
-            let parts = ["/t/full", "/t/hidden", "/t/none"].map(|path| request::read(code, path, watch));
+            let parts =
+                ["/t/full", "/t/hidden", "/t/none"].map(|path| request::read(code, path, watch));
             all.push(vec![request::multi(op::MULTI_READ, &parts)]);
         }
     }
     for code in [op::ACL, op::ALL_CHILDREN_NUMBER] {
-        all.push(["/t/full", "/t/hidden", "/t/none"].map(|path| request::path(code, path)).to_vec());
+        all.push(
+            ["/t/full", "/t/hidden", "/t/none"].map(|path| request::path(code, path)).to_vec(),
+        );
     }
     let writes = vec![
         request::create("/t/written", ""),
@@ -271,7 +312,9 @@ fn directed() -> Vec<Vec<Request>> {
         request::delete("/", -1),
         request::delete("/t/written", 1),
     ];
-    all.push(writes.iter().map(|part| request::multi(op::MULTI, std::slice::from_ref(part))).collect());
+    all.push(
+        writes.iter().map(|part| request::multi(op::MULTI, std::slice::from_ref(part))).collect(),
+    );
     all.push(writes.into_iter().filter(|write| write.op != op::CHECK).collect());
     let lists = [("/t/closed", open()), ("/t/none", open()), ("/t/", open()), ("/t/full", vec![])];
     all.push(lists.iter().map(|(path, list)| request::set_acl(path, list, 77)).collect());
@@ -338,12 +381,16 @@ struct Line {
     text: String,
 }
 
-/// Returns whether a frame is a missed event of a node that exists. This is a known difference: 3.9.5 sends it to everybody, while 3.9.6
-/// and Oxkeeper ask the node's ACL. The scripts `watches: setWatches` and `tests/guards.rs` cover these events.
+/// Returns whether a frame is a missed event of a node that exists. This is a known difference:
+/// 3.9.5 sends it to everybody, while 3.9.6 and Oxkeeper ask the node's ACL. The scripts
+/// `watches: setWatches` and `tests/guards.rs` cover these events.
 fn depends_on_version(request: &Request, frame: &[u8]) -> bool {
     const NODE_DELETED: [u8; 4] = 2_i32.to_be_bytes();
-    let is_missed = wire::reply_header(frame).is_ok_and(|header| header.xid == -1 && header.zxid == -1);
-    matches!(request.op, op::SET_WATCHES | op::SET_WATCHES2) && is_missed && frame.get(16..20) != Some(&NODE_DELETED)
+    let is_missed =
+        wire::reply_header(frame).is_ok_and(|header| header.xid == -1 && header.zxid == -1);
+    matches!(request.op, op::SET_WATCHES | op::SET_WATCHES2)
+        && is_missed
+        && frame.get(16..20) != Some(&NODE_DELETED)
 }
 
 /// A server with its connections.
@@ -383,8 +430,10 @@ impl Side {
     fn connect(&mut self, at: usize, connect: &Connect) -> Result<Connected, Failure> {
         let mut connection = Connection::open(self.address).map_err(|error| error.to_string())?;
         connection.send(&connect.frame());
-        let payload = connection.receive(TIMEOUT).map_err(|failure| format!("connect: {failure:?}"))?;
-        let connected = Connected::parse(&payload).map_err(|short| format!("connect: {short:?}"))?;
+        let payload =
+            connection.receive(TIMEOUT).map_err(|failure| format!("connect: {failure:?}"))?;
+        let connected =
+            Connected::parse(&payload).map_err(|short| format!("connect: {short:?}"))?;
         self.connections[at] = Some(connection);
         self.next_xid[at] = 1;
         Ok(connected)
@@ -395,9 +444,14 @@ impl Side {
         loop {
             let connection = self.connections[at].as_mut().ok_or("no connection")?;
             let frame = connection.receive(TIMEOUT).map_err(|failure| {
-                format!("connection {at}: {failure:?} instead of the reply to {} {}", op_name(request.op), request.label)
+                format!(
+                    "connection {at}: {failure:?} instead of the reply to {} {}",
+                    op_name(request.op),
+                    request.label
+                )
             })?;
-            let header = wire::reply_header(&frame).map_err(|_| format!("short frame {}", wire::hex(&frame)))?;
+            let header = wire::reply_header(&frame)
+                .map_err(|_| format!("short frame {}", wire::hex(&frame)))?;
             let is_event = header.xid == -1;
             let text = render_reply(request.op, &frame, &self.names);
             if !depends_on_version(request, &frame) {
@@ -434,20 +488,25 @@ impl Side {
         match what.clone() {
             Quiet::Ask { connection, request } => return self.ask(connection, &request).map(Some),
             Quiet::Begin { connection, timeout_ms } => {
-                let connected = self.connect(connection, &Connect { timeout_ms, ..Connect::default() })?;
+                let connected =
+                    self.connect(connection, &Connect { timeout_ms, ..Connect::default() })?;
                 self.generation[connection] += 1;
                 self.sessions[connection] = connected.session;
                 let name = format!("session-{connection}.{}", self.generation[connection]);
                 self.names.name_session(connected.session, &name);
                 if connected.timeout_ms != timeout_ms {
-                    return Err(format!("timeout {timeout_ms} was granted as {}", connected.timeout_ms));
+                    return Err(format!(
+                        "timeout {timeout_ms} was granted as {}",
+                        connected.timeout_ms
+                    ));
                 }
             }
             Quiet::TakeOver { connection } => {
                 let session = self.sessions[connection];
                 let password = Some(session_password(session).to_vec());
                 self.connections[connection] = None;
-                let connected = self.connect(connection, &Connect { session, password, ..Connect::default() })?;
+                let connected =
+                    self.connect(connection, &Connect { session, password, ..Connect::default() })?;
                 if connected.session != session {
                     return Err(format!("session {session:x} could not be taken over"));
                 }
@@ -467,9 +526,11 @@ impl Side {
                     std::thread::sleep(Duration::from_millis(50));
                     let mark: Vec<usize> = self.streams.iter().map(Vec::len).collect();
                     let now = self.ping_all()?;
-                    // The number of pings depends on timing, so only the events of these rounds are kept.
+                    // The number of pings depends on timing, so only the events of these rounds are
+                    // kept.
                     for (stream, mark) in self.streams.iter_mut().zip(mark) {
-                        let events: Vec<Line> = stream.drain(mark..).filter(|line| line.is_event).collect();
+                        let events: Vec<Line> =
+                            stream.drain(mark..).filter(|line| line.is_event).collect();
                         stream.extend(events);
                     }
                     if now > before {
@@ -484,14 +545,18 @@ impl Side {
             }
             Quiet::Authenticate { connection, data } => {
                 let request = request::auth("digest", data.as_bytes());
-                self.connections[connection].as_mut().ok_or("no connection")?.send(&request.frame(-4));
+                self.connections[connection]
+                    .as_mut()
+                    .ok_or("no connection")?
+                    .send(&request.frame(-4));
                 self.reply(connection, &request)?;
             }
             Quiet::Clear => {
                 self.remove_below("/r")?;
                 self.remove_below("/t")?;
                 let top = CONNECTIONS - 1;
-                let everyone_without = |permissions: i32| vec![acl(31 & !permissions, "world", "anyone")];
+                let everyone_without =
+                    |permissions: i32| vec![acl(31 & !permissions, "world", "anyone")];
                 for create in [
                     request::create("/t", ""),
                     request::create("/t/full", ""),
@@ -507,8 +572,14 @@ impl Side {
                 for path in ["/r", "/r/a", "/r/b", "/zookeeper/quota/r"] {
                     self.ask(top, &request::create(path, ""))?;
                 }
-                self.ask(top, &request::create("/zookeeper/quota/r/zookeeper_limits", "count=50,bytes=5000"))?;
-                self.ask(top, &request::create("/zookeeper/quota/r/zookeeper_stats", "count=0,bytes=0"))?;
+                self.ask(
+                    top,
+                    &request::create("/zookeeper/quota/r/zookeeper_limits", "count=50,bytes=5000"),
+                )?;
+                self.ask(
+                    top,
+                    &request::create("/zookeeper/quota/r/zookeeper_stats", "count=0,bytes=0"),
+                )?;
             }
         }
         Ok(None)
@@ -517,7 +588,9 @@ impl Side {
     fn remove_below(&mut self, path: &str) -> Result<(), Failure> {
         let top = CONNECTIONS - 1;
         let frame = self.ask(top, &request::read(op::CHILDREN, path, false))?;
-        if let Ok(Some(mut children)) = wire::Reader::new(frame.get(16..).unwrap_or_default()).strings() {
+        if let Ok(Some(mut children)) =
+            wire::Reader::new(frame.get(16..).unwrap_or_default()).strings()
+        {
             children.sort();
             for child in children.into_iter().flatten() {
                 self.remove_below(&format!("{path}/{}", String::from_utf8_lossy(child)))?;
@@ -557,7 +630,9 @@ fn count(reached: &mut Reached, request: &Request, frame: &[u8]) {
     *reached.entry((op_name(request.op), request.flag, header.error)).or_default() += 1;
     if header.error == 0 && !request.parts.is_empty() {
         for ((code, flag), error) in request.parts.iter().zip(multi_errors(frame)) {
-            *reached.entry((format!("{}/{}", op_name(request.op), op_name(*code)), *flag, error)).or_default() += 1;
+            *reached
+                .entry((format!("{}/{}", op_name(request.op), op_name(*code)), *flag, error))
+                .or_default() += 1;
         }
     }
 }
@@ -569,8 +644,13 @@ struct Phase {
     streams: Vec<Vec<Line>>,
 }
 
-/// Sends `requests[at]` on connection `at`, all connections at once, and returns all requests in zxid order.
-fn run_freely(side: &mut Side, requests: &[Vec<Request>], reached: &mut Reached) -> Result<Vec<(usize, Request)>, Failure> {
+/// Sends `requests[at]` on connection `at`, all connections at once, and returns all requests in
+/// zxid order.
+fn run_freely(
+    side: &mut Side,
+    requests: &[Vec<Request>],
+    reached: &mut Reached,
+) -> Result<Vec<(usize, Request)>, Failure> {
     let mut replies: Vec<Vec<Vec<u8>>> = Vec::new();
     let first_xids = side.next_xid.clone();
     let names = &side.names;
@@ -580,9 +660,14 @@ fn run_freely(side: &mut Side, requests: &[Vec<Request>], reached: &mut Reached)
             .iter_mut()
             .zip(requests)
             .zip(first_xids)
-            .map(|((connection, requests), first_xid)| scope.spawn(move || run_connection(connection, requests, first_xid, names)))
+            .map(|((connection, requests), first_xid)| {
+                scope.spawn(move || run_connection(connection, requests, first_xid, names))
+            })
             .collect();
-        running.into_iter().map(|thread| thread.join().unwrap_or_else(|_| Err("a thread failed".to_owned()))).collect()
+        running
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|_| Err("a thread failed".to_owned())))
+            .collect()
     });
     for (at, one) in outcome.into_iter().enumerate() {
         let (lines, frames) = one.map_err(|reason| format!("connection {at}: {reason}"))?;
@@ -599,7 +684,8 @@ fn run_freely(side: &mut Side, requests: &[Vec<Request>], reached: &mut Reached)
             let key = (zxid, !takes_zxid(request));
             if key < last || (takes_zxid(request) && zxid == last.0) {
                 return Err(format!(
-                    "connection {at}, {} {}: zxid {zxid:x} after {:x}: the zxids of the replies are out of order",
+                    "connection {at}, {} {}: zxid {zxid:x} after {:x}: the zxids of the replies \
+                     are out of order",
                     op_name(request.op),
                     request.label,
                     last.0
@@ -620,7 +706,12 @@ fn run_freely(side: &mut Side, requests: &[Vec<Request>], reached: &mut Reached)
     Ok(keyed.into_iter().map(|(_, at, index)| (at, requests[at][index].clone())).collect())
 }
 
-fn run_connection(connection: &mut Option<Connection>, requests: &[Request], first_xid: i32, names: &Names) -> Result<Received, Failure> {
+fn run_connection(
+    connection: &mut Option<Connection>,
+    requests: &[Request],
+    first_xid: i32,
+    names: &Names,
+) -> Result<Received, Failure> {
     let connection = connection.as_mut().ok_or("no connection")?;
     let mut writer = connection.writer().map_err(|error| error.to_string())?;
     let frame = |at: usize| {
@@ -633,13 +724,18 @@ fn run_connection(connection: &mut Option<Connection>, requests: &[Request], fir
     let mut sent = requests.len().min(WINDOW);
     while frames.len() < requests.len() {
         let request = &requests[frames.len()];
-        let payload = connection
-            .receive(TIMEOUT)
-            .map_err(|failure| format!("{failure:?} instead of the reply to {} {}", op_name(request.op), request.label))?;
-        let header = wire::reply_header(&payload).map_err(|_| format!("short frame {}", wire::hex(&payload)))?;
+        let payload = connection.receive(TIMEOUT).map_err(|failure| {
+            format!("{failure:?} instead of the reply to {} {}", op_name(request.op), request.label)
+        })?;
+        let header = wire::reply_header(&payload)
+            .map_err(|_| format!("short frame {}", wire::hex(&payload)))?;
         let is_event = header.xid == -1;
         if !depends_on_version(request, &payload) {
-            lines.push(Line { zxid: header.zxid, is_event, text: render_reply(request.op, &payload, names) });
+            lines.push(Line {
+                zxid: header.zxid,
+                is_event,
+                text: render_reply(request.op, &payload, names),
+            });
         }
         if !is_event {
             frames.push(payload);
@@ -659,26 +755,40 @@ pub struct Outcome {
     pub reached: Reached,
 }
 
-/// Runs `operations` requests drawn from `seed`: concurrently on `free`, then in sequence on `replay`.
+/// Runs `operations` requests drawn from `seed`: concurrently on `free`, then in sequence on
+/// `replay`.
 ///
 /// # Errors
 /// The first difference, with the requests that led to it.
-pub fn compare(free: SocketAddr, replay: SocketAddr, seed: u64, operations: usize) -> Result<Outcome, String> {
-    let mut generator = Generator { random: Random::new(seed), directed: directed(), alive: [false; CONNECTIONS], phases: 0 };
+pub fn compare(
+    free: SocketAddr,
+    replay: SocketAddr,
+    seed: u64,
+    operations: usize,
+) -> Result<Outcome, String> {
+    let mut generator = Generator {
+        random: Random::new(seed),
+        directed: directed(),
+        alive: [false; CONNECTIONS],
+        phases: 0,
+    };
     let (mut free, mut replay) = (Side::new(free), Side::new(replay));
     let mut outcome = Outcome { operations: 0, events: 0, reached: Reached::new() };
     while outcome.operations < operations {
         let number = generator.phases;
-        let phase = free_phase(&mut free, generator.next_phase(), number == 0, &mut outcome.reached)
-            .map_err(|reason| format!("phase {number}, running freely: {reason}"))?;
+        let phase =
+            free_phase(&mut free, generator.next_phase(), number == 0, &mut outcome.reached)
+                .map_err(|reason| format!("phase {number}, running freely: {reason}"))?;
         outcome.operations += phase.order.len();
         outcome.events += phase.streams.iter().flatten().filter(|line| line.is_event).count();
-        replay_phase(&mut replay, &phase, number == 0).map_err(|reason| format!("seed {seed}, phase {number}, replaying: {reason}"))?;
+        replay_phase(&mut replay, &phase, number == 0)
+            .map_err(|reason| format!("seed {seed}, phase {number}, replaying: {reason}"))?;
         let theirs = replay.take_streams();
         for (at, (ours, theirs)) in phase.streams.iter().zip(&theirs).enumerate() {
             if let Some(difference) = first_difference(ours, theirs) {
                 return Err(format!(
-                    "seed {seed}, phase {number}, connection {at}:\n{difference}\nrequests of this phase in order:\n{}",
+                    "seed {seed}, phase {number}, connection {at}:\n{difference}\nrequests of \
+                     this phase in order:\n{}",
                     describe(&phase)
                 ));
             }
@@ -722,12 +832,17 @@ impl Generator {
         self.phases += 1;
         let quiet = self.quiet_steps(number);
         let random = &mut self.random;
-        let mut requests: Vec<Vec<Request>> = (0..CONNECTIONS).map(|_| (0..PHASE).map(|_| any(random)).collect()).collect();
+        let mut requests: Vec<Vec<Request>> =
+            (0..CONNECTIONS).map(|_| (0..PHASE).map(|_| any(random)).collect()).collect();
         for index in 0..DIRECTED {
-            // The sequence stays in one piece, and off the super user's connection, which no ACL restricts.
+            // The sequence stays in one piece, and off the super user's connection, which no ACL
+            // restricts.
             let list = &mut requests[random.below(CONNECTIONS - 1)];
             let at = random.below(list.len());
-            list.splice(at..at, self.directed[(number * DIRECTED + index) % self.directed.len()].iter().cloned());
+            list.splice(
+                at..at,
+                self.directed[(number * DIRECTED + index) % self.directed.len()].iter().cloned(),
+            );
         }
         let mut closing = Vec::new();
         for (connection, list) in requests.iter_mut().enumerate().take(CONNECTIONS - 1) {
@@ -774,14 +889,22 @@ impl Generator {
         }
         for _ in 0..6 {
             let request = request::set_acl(&path(random), &access(random), version(random));
-            quiet.push(Quiet::Ask { connection: random.below(CONNECTIONS), request: Box::new(request) });
+            quiet.push(Quiet::Ask {
+                connection: random.below(CONNECTIONS),
+                request: Box::new(request),
+            });
         }
         quiet
     }
 }
 
 /// Carries out a phase on the free server.
-fn free_phase(side: &mut Side, plan: Plan, is_first: bool, reached: &mut Reached) -> Result<Phase, String> {
+fn free_phase(
+    side: &mut Side,
+    plan: Plan,
+    is_first: bool,
+    reached: &mut Reached,
+) -> Result<Phase, String> {
     for what in &plan.quiet {
         let frame = side.quiet(what).map_err(|reason| format!("{what:?}: {reason}"))?;
         if let (Quiet::Ask { request, .. }, Some(frame)) = (what, frame) {
@@ -833,25 +956,32 @@ fn replay_phase(side: &mut Side, phase: &Phase, is_first: bool) -> Result<(), St
 }
 
 fn first_difference(free: &[Line], replay: &[Line]) -> Option<String> {
-    let text = |lines: &[Line], at: usize| lines.get(at).map_or("(nothing)".to_owned(), |line| line.text.clone());
+    let text = |lines: &[Line], at: usize| {
+        lines.get(at).map_or("(nothing)".to_owned(), |line| line.text.clone())
+    };
     let at = (0..free.len().max(replay.len())).find(|&at| text(free, at) != text(replay, at))?;
     let mut description = String::new();
     for before in at.saturating_sub(3)..at {
         description += &format!("         {}\n", text(free, before));
     }
     for after in at..at + 3 {
-        description += &format!("  free   {}\n  replay {}\n", text(free, after), text(replay, after));
+        description +=
+            &format!("  free   {}\n  replay {}\n", text(free, after), text(replay, after));
     }
     Some(description)
 }
 
 fn describe(phase: &Phase) -> String {
     let quiet = phase.quiet.iter().map(|what| format!("  {what:?}\n"));
-    let order = phase.order.iter().map(|(at, request)| format!("  {at}: {} {}\n", op_name(request.op), request.label));
+    let order = phase
+        .order
+        .iter()
+        .map(|(at, request)| format!("  {at}: {} {}\n", op_name(request.op), request.label));
     quiet.chain(order).collect()
 }
 
-/// Renders the reached combinations: one line per operation and flag, with the number of replies for each error.
+/// Renders the reached combinations: one line per operation and flag, with the number of replies
+/// for each error.
 pub fn table(reached: &Reached) -> String {
     let mut lines: BTreeMap<(&str, i32), String> = BTreeMap::new();
     for ((name, flag, error), times) in reached {

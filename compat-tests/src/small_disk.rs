@@ -15,7 +15,11 @@ impl SmallDisk {
     /// Without root.
     pub fn mount(path: PathBuf) -> SmallDisk {
         fs::create_dir_all(&path).expect("mount point");
-        let status = Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(&path).status().expect("mount runs");
+        let status = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"])
+            .arg(&path)
+            .status()
+            .expect("mount runs");
         assert!(status.success(), "this test mounts a tmpfs and needs root for it");
         SmallDisk { path }
     }
@@ -26,7 +30,8 @@ impl SmallDisk {
 
     /// Fills the disk completely.
     pub fn fill(&self) {
-        let mut file = File::options().create(true).append(true).open(self.ballast()).expect("ballast");
+        let mut file =
+            File::options().create(true).append(true).open(self.ballast()).expect("ballast");
         for size in [1 << 20, 1 << 12, 1] {
             let block = vec![1; size];
             loop {

@@ -1,5 +1,6 @@
-//! Runs one server: Java 3.8.0 (Debian), Java 3.9.5 (the reference) or ours. Each is started as its users start it, in
-//! a temporary directory on a free loopback port, and killed when the value is dropped.
+//! Runs one server: Java 3.8.0 (Debian), Java 3.9.5 (the reference) or ours. Each is started as its
+//! users start it, in a temporary directory on a free loopback port, and killed when the value is
+//! dropped.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -51,7 +52,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options of most tests: all four-letter words, short session timeouts, and the super user `super:secret`.
+    /// The options of most tests: all four-letter words, short session timeouts, and the super user
+    /// `super:secret`.
     pub fn usual() -> Options {
         Options::default()
             .line("4lw.commands.whitelist", "*")
@@ -73,12 +75,16 @@ impl Options {
     }
 }
 
-/// `super:` + base64(SHA-1("super:secret")): the digest of the super user that tests authenticate as.
+/// `super:` + base64(SHA-1("super:secret")): the digest of the super user that tests authenticate
+/// as.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 /// The workspace's root directory.
 pub fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("compat-tests lies in the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("compat-tests lies in the workspace")
+        .to_owned()
 }
 
 /// Cargo's target directory: `CARGO_TARGET_DIR` or `target`.
@@ -88,7 +94,8 @@ pub fn target_directory() -> PathBuf {
 
 /// Our server's program; `OXKEEPER_BIN` overrides it.
 pub fn oxkeeper_program() -> PathBuf {
-    std::env::var_os("OXKEEPER_BIN").map_or_else(|| target_directory().join("release/oxkeeper"), PathBuf::from)
+    std::env::var_os("OXKEEPER_BIN")
+        .map_or_else(|| target_directory().join("release/oxkeeper"), PathBuf::from)
 }
 
 /// The class path of a Java release, beginning with the configuration of its logger.
@@ -97,7 +104,11 @@ pub fn class_path(subject: Subject) -> String {
         Subject::Java38 => "/usr/share/java/zookeeper.jar".to_owned(),
         _ => {
             let jars = target_directory().join("compat-java/3.9.5");
-            assert!(jars.join("zookeeper-3.9.5.jar").exists(), "{} is missing: run `cargo xtask prerequisites`", jars.display());
+            assert!(
+                jars.join("zookeeper-3.9.5.jar").exists(),
+                "{} is missing: run `cargo xtask prerequisites`",
+                jars.display()
+            );
             format!("{}:{}/*", workspace().join("compat-tests/java").display(), jars.display())
         }
     }
@@ -112,7 +123,11 @@ pub struct TemporaryDirectory {
 impl TemporaryDirectory {
     pub fn new() -> TemporaryDirectory {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("oxkeeper-compat-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let name = format!(
+            "oxkeeper-compat-{}-{}",
+            std::process::id(),
+            NEXT.fetch_add(1, Ordering::Relaxed)
+        );
         let path = std::env::temp_dir().join(name);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("temporary directory");
@@ -182,7 +197,11 @@ impl Server {
     }
 
     /// Starts a server on a temporary directory that `prepare` has filled.
-    pub fn start_prepared(subject: Subject, options: &Options, prepare: impl FnOnce(&Path)) -> Server {
+    pub fn start_prepared(
+        subject: Subject,
+        options: &Options,
+        prepare: impl FnOnce(&Path),
+    ) -> Server {
         let owned = TemporaryDirectory::new();
         prepare(&owned.path);
         let mut server = Server::prepare(subject, options, &owned.path);
@@ -210,7 +229,14 @@ impl Server {
         fs::create_dir_all(directory).expect("server directory");
         let set_port = options.lines.iter().rev().find(|(key, _)| key == "clientPort");
         let port = set_port.map_or_else(free_port, |(_, port)| port.parse().unwrap_or(1));
-        let server = Server { subject, options: options.clone(), port, directory: directory.to_owned(), owned: None, child: None };
+        let server = Server {
+            subject,
+            options: options.clone(),
+            port,
+            directory: directory.to_owned(),
+            owned: None,
+            child: None,
+        };
         server.write_configuration();
         server
     }
@@ -223,8 +249,8 @@ impl Server {
             ("clientPort".to_owned(), self.port.to_string()),
             ("clientPortAddress".to_owned(), self.address().ip().to_string()),
             ("admin.enableServer".to_owned(), "false".to_owned()),
-            // Syncs are slow on virtual machines, and most tests do not need durability. Those with kill -9 switch
-            // them on again.
+            // Syncs are slow on virtual machines, and most tests do not need durability. Those with
+            // kill -9 switch them on again.
             ("forceSync".to_owned(), "no".to_owned()),
         ];
         for (key, value) in &self.options.lines {
@@ -249,7 +275,11 @@ impl Server {
 
     /// The command that starts this server, without the program's arguments.
     pub fn command(&self) -> Command {
-        let program = if self.subject == Subject::Oxkeeper { oxkeeper_program() } else { PathBuf::from("java") };
+        let program = if self.subject == Subject::Oxkeeper {
+            oxkeeper_program()
+        } else {
+            PathBuf::from("java")
+        };
         let mut command = match &self.options.namespace {
             // `ip` replaces itself by the program, so the process id stays.
             Some(namespace) => {
@@ -261,7 +291,13 @@ impl Server {
         };
         if self.subject != Subject::Oxkeeper {
             let heap = format!("-Xmx{}m", self.options.heap_mib.unwrap_or(512));
-            command.args([&heap, "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]);
+            command.args([
+                &heap,
+                "-Xms32m",
+                "-XX:+UseSerialGC",
+                "-XX:TieredStopAtLevel=1",
+                "-Xshare:auto",
+            ]);
         }
         for (key, value) in &self.options.properties {
             command.arg(format!("-D{key}={value}"));
@@ -273,12 +309,18 @@ impl Server {
                     class_path += LOGGER_JAR;
                 }
                 command.args(INFO_LOG);
-                command.arg(format!("-Dlogback.configurationFile={}", workspace().join("compat-tests/java/logback-info.xml").display()));
+                command.arg(format!(
+                    "-Dlogback.configurationFile={}",
+                    workspace().join("compat-tests/java/logback-info.xml").display()
+                ));
             }
             command.arg("-cp").arg(class_path);
             command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
         }
-        command.current_dir(&self.directory).stdin(Stdio::null()).envs(self.options.environment.iter().cloned());
+        command
+            .current_dir(&self.directory)
+            .stdin(Stdio::null())
+            .envs(self.options.environment.iter().cloned());
         command
     }
 
@@ -289,7 +331,8 @@ impl Server {
 
     /// Starts the process with these arguments, without waiting.
     pub fn spawn_with(&mut self, arguments: &[String]) {
-        let log = File::options().create(true).append(true).open(self.log_path()).expect("log file");
+        let log =
+            File::options().create(true).append(true).open(self.log_path()).expect("log file");
         let mut command = self.command();
         command.args(arguments).stdout(log.try_clone().expect("log")).stderr(log);
         let program = command.get_program().to_string_lossy().into_owned();
@@ -326,7 +369,12 @@ impl Server {
                 self.child = None;
                 return ended;
             }
-            assert!(start.elapsed() < TIMEOUT, "{} does not serve:\n{}", self.subject, self.log_tail());
+            assert!(
+                start.elapsed() < TIMEOUT,
+                "{} does not serve:\n{}",
+                self.subject,
+                self.log_tail()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }

@@ -1,4 +1,5 @@
-//! Runs Java's command line tools and ours with the same arguments, and keeps their output and exit code.
+//! Runs Java's command line tools and ours with the same arguments, and keeps their output and exit
+//! code.
 
 use std::io::Write;
 use std::path::Path;
@@ -15,21 +16,35 @@ pub struct Outcome {
 }
 
 /// Runs a main class of Java 3.9.5 (`server.SnapshotFormatter`), or our replacement for it.
-pub fn run_class(subject: Subject, class: &str, arguments: &[&str], directory: &Path, input: &str) -> Outcome {
+pub fn run_class(
+    subject: Subject,
+    class: &str,
+    arguments: &[&str],
+    directory: &Path,
+    input: &str,
+) -> Outcome {
     let mut command = match subject {
         Subject::Oxkeeper => Command::new(oxkeeper_program()),
         _ => {
             let mut command = Command::new("java");
-            command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-cp", &class_path(subject)]);
+            command.args([
+                "-XX:TieredStopAtLevel=1",
+                "-XX:+UseSerialGC",
+                "-Xshare:auto",
+                "-cp",
+                &class_path(subject),
+            ]);
             command
         }
     };
     command.arg(format!("org.apache.zookeeper.{class}")).args(arguments);
     let mut outcome = run(command, directory, input);
     if subject != Subject::Oxkeeper {
-        // Whether Java's logger writes to standard output, and what, is decided by its configuration.
+        // Whether Java's logger writes to standard output, and what, is decided by its
+        // configuration.
         let is_logged = |line: &str| line.get(23..).is_some_and(|rest| rest.starts_with(" [myid:"));
-        outcome.output = outcome.output.split_inclusive('\n').filter(|line| !is_logged(line)).collect();
+        outcome.output =
+            outcome.output.split_inclusive('\n').filter(|line| !is_logged(line)).collect();
     }
     outcome
 }

@@ -1,8 +1,9 @@
 //! Checks a history by two independent methods.
 //!
-//! `by_zxid` trusts the zxids as the order of all events, and checks this order against real time and every version
-//! and value that was read. `linearizable` ignores zxids: it searches (the algorithm of Wing and Gong, with Lowe's
-//! cache of states) for any order of each register's requests that agrees with real time and the replies.
+//! `by_zxid` trusts the zxids as the order of all events, and checks this order against real time
+//! and every version and value that was read. `linearizable` ignores zxids: it searches (the
+//! algorithm of Wing and Gong, with Lowe's cache of states) for any order of each register's
+//! requests that agrees with real time and the replies.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -20,9 +21,15 @@ pub enum Syncs {
 
 /// Describes every violation, up to 50.
 pub fn find_violations(history: &History, syncs: Syncs) -> Vec<String> {
-    let mut wrong: Vec<String> = history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
+    let mut wrong: Vec<String> =
+        history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
     for summary in &history.summaries {
-        wrong.extend(summary.expired.iter().map(|session| format!("client {}: session {session:#x} expired", summary.client)));
+        wrong.extend(
+            summary
+                .expired
+                .iter()
+                .map(|session| format!("client {}: session {session:#x} expired", summary.client)),
+        );
     }
     wrong.extend(by_zxid(history, syncs));
     wrong.extend(linearizable(history, syncs));
@@ -47,11 +54,14 @@ pub fn by_zxid(history: &History, syncs: Syncs) -> Vec<String> {
     wrong
 }
 
-/// Checks that no two writes share a zxid, and that a write has a higher zxid than those acknowledged before it began.
+/// Checks that no two writes share a zxid, and that a write has a higher zxid than those
+/// acknowledged before it began.
 fn real_time(history: &History) -> Vec<String> {
     let mut wrong = Vec::new();
     let zxid_of = |event: &Event| match event.outcome {
-        Outcome::Written { zxid, .. } | Outcome::Created { zxid } | Outcome::Refused { zxid } => Some(zxid),
+        Outcome::Written { zxid, .. } | Outcome::Created { zxid } | Outcome::Refused { zxid } => {
+            Some(zxid)
+        }
         _ => None,
     };
     let mut seen = BTreeSet::new();
@@ -84,25 +94,39 @@ fn real_time(history: &History) -> Vec<String> {
     wrong
 }
 
-/// Collects the acknowledged writes of a register by zxid, and the values whose writes got no reply.
-fn writes_of<'a>(history: &'a History, register: u32, wrong: &mut Vec<String>) -> (Vec<Effect<'a>>, BTreeSet<u64>) {
+/// Collects the acknowledged writes of a register by zxid, and the values whose writes got no
+/// reply.
+fn writes_of<'a>(
+    history: &'a History,
+    register: u32,
+    wrong: &mut Vec<String>,
+) -> (Vec<Effect<'a>>, BTreeSet<u64>) {
     let mut effects = Vec::new();
     // Writes without a reply: each may have taken effect once.
     let mut unknown = BTreeSet::new();
     for event in &history.events {
         match (&event.action, &event.outcome) {
-            (Action::Write { register: at, value, version }, outcome) if *at == register => match outcome {
-                Outcome::Written { zxid, version: written } => {
-                    if version.is_some_and(|version| version + 1 != *written) {
-                        wrong.push(format!("a conditional write returned another version: {event:?}"));
+            (Action::Write { register: at, value, version }, outcome) if *at == register => {
+                match outcome {
+                    Outcome::Written { zxid, version: written } => {
+                        if version.is_some_and(|version| version + 1 != *written) {
+                            wrong.push(format!(
+                                "a conditional write returned another version: {event:?}"
+                            ));
+                        }
+                        effects.push(Effect {
+                            zxid: *zxid,
+                            version: *written,
+                            value: *value,
+                            event,
+                        });
                     }
-                    effects.push(Effect { zxid: *zxid, version: *written, value: *value, event });
+                    Outcome::Unknown => {
+                        unknown.insert(*value);
+                    }
+                    _ => {}
                 }
-                Outcome::Unknown => {
-                    unknown.insert(*value);
-                }
-                _ => {}
-            },
+            }
             _ => {}
         }
     }
@@ -120,19 +144,26 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
         let between = effect.version - version - 1;
         unexplained -= between;
         if between < 0 || unexplained < 0 {
-            wrong.push(format!("register {register}: unexplained change from version {version}: {:?}", effect.event));
+            wrong.push(format!(
+                "register {register}: unexplained change from version {version}: {:?}",
+                effect.event
+            ));
         }
         version = effect.version;
     }
     // Value and version of each zxid. A read must return them together.
-    let mut values: BTreeMap<i64, (u64, i32)> = effects.iter().map(|effect| (effect.zxid, (effect.value, effect.version))).collect();
+    let mut values: BTreeMap<i64, (u64, i32)> =
+        effects.iter().map(|effect| (effect.zxid, (effect.value, effect.version))).collect();
     let mut last_of_client: BTreeMap<usize, i64> = BTreeMap::new();
     // Zxids that clients have seen, by time.
-    let mut shown: Vec<(Duration, i64)> = effects.iter().map(|effect| (effect.event.ended, effect.zxid)).collect();
+    let mut shown: Vec<(Duration, i64)> =
+        effects.iter().map(|effect| (effect.event.ended, effect.zxid)).collect();
     let mut reads = Vec::new();
     for event in &history.events {
         match (&event.action, &event.outcome) {
-            (Action::Read { register: at, is_synced }, Outcome::Seen { value, mzxid, version }) if *at == register => {
+            (Action::Read { register: at, is_synced }, Outcome::Seen { value, mzxid, version })
+                if *at == register =>
+            {
                 if *value == 0 {
                     if *version != 0 {
                         wrong.push(format!("the initial value has another version: {event:?}"));
@@ -145,13 +176,18 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
                         (*value, *version)
                     });
                     if *known != (*value, *version) {
-                        wrong.push(format!("value and version of {mzxid:#x} were {known:?}: {event:?}"));
+                        wrong.push(format!(
+                            "value and version of {mzxid:#x} were {known:?}: {event:?}"
+                        ));
                     }
                 }
                 let mzxid = if *value == 0 { 0 } else { *mzxid };
                 let last = last_of_client.entry(event.client).or_insert(0);
                 if mzxid < *last {
-                    wrong.push(format!("client {} had seen or written {last:#x}: {event:?}", event.client));
+                    wrong.push(format!(
+                        "client {} had seen or written {last:#x}: {event:?}",
+                        event.client
+                    ));
                 }
                 *last = mzxid.max(*last);
                 shown.push((event.ended, mzxid));
@@ -159,7 +195,9 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
                     reads.push((event, mzxid));
                 }
             }
-            (Action::Write { register: at, .. }, Outcome::Written { zxid, .. }) if *at == register => {
+            (Action::Write { register: at, .. }, Outcome::Written { zxid, .. })
+                if *at == register =>
+            {
                 last_of_client.insert(event.client, *zxid);
             }
             _ => {}
@@ -173,14 +211,19 @@ fn register_by_zxid(history: &History, register: u32, syncs: Syncs) -> Vec<Strin
             highest = highest.max(zxid);
         }
         if mzxid < highest {
-            wrong.push(format!("{highest:#x} was seen before this read with a sync began: {event:?}"));
+            wrong.push(format!(
+                "{highest:#x} was seen before this read with a sync began: {event:?}"
+            ));
         }
     }
     // A value with two zxids was written twice.
     let mut zxids: BTreeMap<u64, i64> = BTreeMap::new();
     for (zxid, (value, _)) in values {
         if let Some(other) = zxids.insert(value, zxid) {
-            wrong.push(format!("register {register}: value {value} was written with {other:#x} and again with {zxid:#x}"));
+            wrong.push(format!(
+                "register {register}: value {value} was written with {other:#x} and again with \
+                 {zxid:#x}"
+            ));
         }
     }
     wrong
@@ -219,7 +262,8 @@ fn apply(state: State, kind: Kind) -> Option<State> {
     match kind {
         Kind::Write { value, acknowledged, expected } => {
             let next = (value, state.1 + 1);
-            let is_allowed = expected.is_none_or(|expected| expected == state.1) && acknowledged.is_none_or(|version| version == next.1);
+            let is_allowed = expected.is_none_or(|expected| expected == state.1)
+                && acknowledged.is_none_or(|version| version == next.1);
             is_allowed.then_some(next)
         }
         Kind::Refused { expected } => (expected != state.1).then_some(state),
@@ -231,9 +275,14 @@ fn apply(state: State, kind: Kind) -> Option<State> {
 pub fn linearizable(history: &History, syncs: Syncs) -> Vec<String> {
     let mut wrong = Vec::new();
     for register in 0..history.registers {
-        let steps: Vec<Step> = history.events.iter().filter_map(|event| step_of(event, register, syncs)).collect();
+        let steps: Vec<Step> =
+            history.events.iter().filter_map(|event| step_of(event, register, syncs)).collect();
         if let Err(stuck) = search(&steps) {
-            wrong.push(format!("register {register} is not linearizable: no order of its {} requests gets past {stuck}", steps.len()));
+            wrong.push(format!(
+                "register {register} is not linearizable: no order of its {} requests gets past \
+                 {stuck}",
+                steps.len()
+            ));
         }
     }
     wrong
@@ -242,15 +291,22 @@ pub fn linearizable(history: &History, syncs: Syncs) -> Vec<String> {
 fn step_of(event: &Event, register: u32, syncs: Syncs) -> Option<Step> {
     let answered = |kind| Some(Step { begun: event.begun, ended: event.ended, kind });
     match (&event.action, &event.outcome) {
-        (Action::Write { register: at, value, version: expected }, outcome) if *at == register => match outcome {
-            Outcome::Written { version, .. } => answered(Kind::Write { value: *value, acknowledged: Some(*version), expected: *expected }),
-            Outcome::Refused { .. } => answered(Kind::Refused { expected: (*expected)? }),
-            Outcome::Unknown => {
-                let kind = Kind::Write { value: *value, acknowledged: None, expected: *expected };
-                Some(Step { begun: event.begun, ended: Duration::MAX, kind })
+        (Action::Write { register: at, value, version: expected }, outcome) if *at == register => {
+            match outcome {
+                Outcome::Written { version, .. } => answered(Kind::Write {
+                    value: *value,
+                    acknowledged: Some(*version),
+                    expected: *expected,
+                }),
+                Outcome::Refused { .. } => answered(Kind::Refused { expected: (*expected)? }),
+                Outcome::Unknown => {
+                    let kind =
+                        Kind::Write { value: *value, acknowledged: None, expected: *expected };
+                    Some(Step { begun: event.begun, ended: Duration::MAX, kind })
+                }
+                _ => None,
             }
-            _ => None,
-        },
+        }
         (Action::Read { register: at, is_synced: true }, Outcome::Seen { value, version, .. })
             if *at == register && syncs == Syncs::Linearizable =>
         {
@@ -272,10 +328,11 @@ struct Position {
     state: State,
 }
 
-/// Searches depth first. The next request may be any that began before the first remaining reply; states that led
-/// nowhere are cached.
+/// Searches depth first. The next request may be any that began before the first remaining reply;
+/// states that led nowhere are cached.
 fn search(steps: &[Step]) -> Result<(), String> {
-    let (mut unanswered, mut answered): (Vec<Step>, Vec<Step>) = steps.iter().partition(|step| step.ended == Duration::MAX);
+    let (mut unanswered, mut answered): (Vec<Step>, Vec<Step>) =
+        steps.iter().partition(|step| step.ended == Duration::MAX);
     answered.sort_by_key(|step| step.begun);
     unanswered.sort_by_key(|step| step.begun);
     // A read shows the version of a write without a reply.
@@ -287,7 +344,8 @@ fn search(steps: &[Step]) -> Result<(), String> {
             });
         }
     }
-    let mut position = Position { low: 0, ahead: Vec::new(), unanswered: Vec::new(), state: (0, 0) };
+    let mut position =
+        Position { low: 0, ahead: Vec::new(), unanswered: Vec::new(), state: (0, 0) };
     let mut tried: HashSet<Position> = HashSet::new();
     // States to return to, each with the first candidate to try there.
     let mut way: Vec<(Position, usize)> = Vec::new();
@@ -299,7 +357,10 @@ fn search(steps: &[Step]) -> Result<(), String> {
                 way.push((std::mem::replace(&mut position, next), candidate + 1));
                 from = 0;
                 if position.low > furthest.0 {
-                    furthest = (position.low, format!("{:?}, state {:?}", answered[position.low - 1], position.state));
+                    furthest = (
+                        position.low,
+                        format!("{:?}, state {:?}", answered[position.low - 1], position.state),
+                    );
                 }
             }
             None => (position, from) = way.pop().ok_or(furthest.1.clone())?,
@@ -308,8 +369,8 @@ fn search(steps: &[Step]) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds the first candidate from `from` on that leads to a new state. Answered requests are numbered first, then the
-/// others.
+/// Finds the first candidate from `from` on that leads to a new state. Answered requests are
+/// numbered first, then the others.
 fn next_position(
     answered: &[Step],
     unanswered: &[Step],
@@ -335,10 +396,18 @@ fn next_position(
     candidates.extend(others.map(|(at, _)| answered.len() + at));
     for candidate in candidates.into_iter().filter(|candidate| *candidate >= from) {
         let is_answered = candidate < answered.len();
-        let kind = if is_answered { answered[candidate].kind } else { unanswered[candidate - answered.len()].kind };
+        let kind = if is_answered {
+            answered[candidate].kind
+        } else {
+            unanswered[candidate - answered.len()].kind
+        };
         let Some(state) = apply(position.state, kind) else { continue };
         let mut next = Position { state, ..position.clone() };
-        let (set, member) = if is_answered { (&mut next.ahead, candidate) } else { (&mut next.unanswered, candidate - answered.len()) };
+        let (set, member) = if is_answered {
+            (&mut next.ahead, candidate)
+        } else {
+            (&mut next.unanswered, candidate - answered.len())
+        };
         let place = set.binary_search(&member).unwrap_err();
         set.insert(place, member);
         while next.ahead.first() == Some(&next.low) {
@@ -360,55 +429,110 @@ mod tests {
     use crate::chronicle::{Action, Event, History, Outcome};
 
     fn event(client: usize, begun: u64, ended: u64, action: Action, outcome: Outcome) -> Event {
-        Event { client, begun: Duration::from_millis(begun), ended: Duration::from_millis(ended), action, outcome }
+        Event {
+            client,
+            begun: Duration::from_millis(begun),
+            ended: Duration::from_millis(ended),
+            action,
+            outcome,
+        }
     }
 
     fn write(client: usize, begun: u64, ended: u64, value: u64, zxid: i64, version: i32) -> Event {
-        event(client, begun, ended, Action::Write { register: 0, value, version: None }, Outcome::Written { zxid, version })
+        event(
+            client,
+            begun,
+            ended,
+            Action::Write { register: 0, value, version: None },
+            Outcome::Written { zxid, version },
+        )
     }
 
     fn lost(client: usize, begun: u64, ended: u64, value: u64) -> Event {
-        event(client, begun, ended, Action::Write { register: 0, value, version: None }, Outcome::Unknown)
+        event(
+            client,
+            begun,
+            ended,
+            Action::Write { register: 0, value, version: None },
+            Outcome::Unknown,
+        )
     }
 
     fn read(client: usize, begun: u64, ended: u64, value: u64, mzxid: i64, version: i32) -> Event {
-        event(client, begun, ended, Action::Read { register: 0, is_synced: true }, Outcome::Seen { value, mzxid, version })
+        event(
+            client,
+            begun,
+            ended,
+            Action::Read { register: 0, is_synced: true },
+            Outcome::Seen { value, mzxid, version },
+        )
     }
 
     /// Whether the history passes each of the two methods.
     fn verdicts(events: Vec<Event>) -> (bool, bool) {
         let mut history = History { events, summaries: Vec::new(), registers: 1 };
         history.events.sort_by_key(|event| event.begun);
-        (by_zxid(&history, Syncs::Linearizable).is_empty(), linearizable(&history, Syncs::Linearizable).is_empty())
+        (
+            by_zxid(&history, Syncs::Linearizable).is_empty(),
+            linearizable(&history, Syncs::Linearizable).is_empty(),
+        )
     }
 
     #[test]
     fn valid_histories_pass_both() {
         assert_eq!(verdicts(vec![]), (true, true));
-        let overlapping = vec![write(0, 0, 10, 1, 5, 2), write(1, 0, 10, 2, 4, 1), read(2, 5, 12, 2, 4, 1), read(2, 13, 14, 1, 5, 2)];
+        let overlapping = vec![
+            write(0, 0, 10, 1, 5, 2),
+            write(1, 0, 10, 2, 4, 1),
+            read(2, 5, 12, 2, 4, 1),
+            read(2, 13, 14, 1, 5, 2),
+        ];
         assert_eq!(verdicts(overlapping), (true, true));
         // A write without a reply takes effect late, another never does.
-        let unknown = vec![lost(0, 0, 3, 1), lost(1, 0, 3, 2), write(2, 5, 6, 3, 4, 1), read(2, 7, 8, 1, 9, 2), write(2, 9, 10, 4, 11, 3)];
+        let unknown = vec![
+            lost(0, 0, 3, 1),
+            lost(1, 0, 3, 2),
+            write(2, 5, 6, 3, 4, 1),
+            read(2, 7, 8, 1, 9, 2),
+            write(2, 9, 10, 4, 11, 3),
+        ];
         assert_eq!(verdicts(unknown), (true, true));
         // A write takes effect unread; the next version shows it.
         assert_eq!(verdicts(vec![lost(0, 0, 3, 1), write(2, 5, 6, 3, 4, 2)]), (true, true));
-        let refused = event(1, 3, 4, Action::Write { register: 0, value: 9, version: Some(7) }, Outcome::Refused { zxid: 6 });
+        let refused = event(
+            1,
+            3,
+            4,
+            Action::Write { register: 0, value: 9, version: Some(7) },
+            Outcome::Refused { zxid: 6 },
+        );
         assert_eq!(verdicts(vec![write(0, 0, 1, 1, 5, 1), refused]), (true, true));
     }
 
     #[test]
     fn violations_fail_both() {
         // A lost write: the next one gets the same version.
-        assert_eq!(verdicts(vec![write(0, 0, 1, 1, 5, 1), write(0, 2, 3, 2, 6, 1)]), (false, false));
+        assert_eq!(
+            verdicts(vec![write(0, 0, 1, 1, 5, 1), write(0, 2, 3, 2, 6, 1)]),
+            (false, false)
+        );
         // A read after a sync misses a write.
         assert_eq!(verdicts(vec![write(0, 0, 1, 1, 5, 1), read(1, 2, 3, 0, 0, 0)]), (false, false));
         // A read returns an older value than the one before.
-        let back = vec![write(0, 0, 9, 1, 5, 1), write(2, 0, 9, 2, 6, 2), read(1, 2, 3, 2, 6, 2), read(1, 4, 5, 1, 5, 1)];
+        let back = vec![
+            write(0, 0, 9, 1, 5, 1),
+            write(2, 0, 9, 2, 6, 2),
+            read(1, 2, 3, 2, 6, 2),
+            read(1, 4, 5, 1, 5, 1),
+        ];
         assert_eq!(verdicts(back), (false, false));
         // A value that was never written.
         assert_eq!(verdicts(vec![write(0, 0, 1, 1, 5, 1), read(1, 2, 3, 7, 6, 2)]), (false, false));
         // A write that was applied twice.
-        assert_eq!(verdicts(vec![write(0, 0, 1, 1, 5, 1), write(0, 2, 3, 2, 6, 3)]), (false, false));
+        assert_eq!(
+            verdicts(vec![write(0, 0, 1, 1, 5, 1), write(0, 2, 3, 2, 6, 3)]),
+            (false, false)
+        );
     }
 
     #[test]
@@ -432,7 +556,14 @@ mod tests {
                 version += i32::from(at % 100 == 0);
             }
             version += 1;
-            events.push(write(1, at * 10 + 6, at * 10 + 9, at + 1, 2 * i64::from(version), version));
+            events.push(write(
+                1,
+                at * 10 + 6,
+                at * 10 + 9,
+                at + 1,
+                2 * i64::from(version),
+                version,
+            ));
         }
         assert_eq!(verdicts(events), (true, true));
     }

@@ -1,6 +1,6 @@
-//! Encodes and decodes the client protocol independently of the crates under test, so that a mistake in their codec
-//! cannot hide behind the same mistake here. Replies are rendered as text that keeps every byte except those that
-//! `mask` replaces.
+//! Encodes and decodes the client protocol independently of the crates under test, so that a
+//! mistake in their codec cannot hide behind the same mistake here. Replies are rendered as text
+//! that keeps every byte except those that `mask` replaces.
 
 use crate::mask::Names;
 
@@ -131,7 +131,9 @@ impl Writer {
 
     pub fn acls(self, acls: &[Acl]) -> Writer {
         let this = self.int(acls.len() as i32);
-        acls.iter().fold(this, |writer, acl| writer.int(acl.permissions).string(&acl.scheme).string(&acl.id))
+        acls.iter().fold(this, |writer, acl| {
+            writer.int(acl.permissions).string(&acl.scheme).string(&acl.id)
+        })
     }
 
     pub fn raw(mut self, bytes: &[u8]) -> Writer {
@@ -198,7 +200,13 @@ pub mod request {
     use super::{Acl, Request, Writer, op, op_name};
 
     /// create, create2 and createContainer, which differ by `code` only.
-    pub fn create_as(code: i32, path: &str, data: Option<&[u8]>, acls: &[Acl], flags: i32) -> Request {
+    pub fn create_as(
+        code: i32,
+        path: &str,
+        data: Option<&[u8]>,
+        acls: &[Acl],
+        flags: i32,
+    ) -> Request {
         let body = Writer::new().string(path).buffer(data).acls(acls).int(flags);
         let label = format!("{path:?} {:?} {} flags {flags}", data.map(show), show_acls(acls));
         Request { flag: flags, ..Request::raw(code, label, body) }
@@ -271,7 +279,9 @@ pub mod request {
     /// setWatches (three lists) or setWatches2 (five).
     pub fn set_watches(relative_zxid: i64, lists: &[&[&str]]) -> Request {
         let code = if lists.len() == 3 { op::SET_WATCHES } else { op::SET_WATCHES2 };
-        let body = lists.iter().fold(Writer::new().long(relative_zxid), |writer, list| writer.strings(list));
+        let body = lists
+            .iter()
+            .fold(Writer::new().long(relative_zxid), |writer, list| writer.strings(list));
         Request::raw(code, format!("{lists:?}"), body)
     }
 
@@ -280,9 +290,15 @@ pub mod request {
         Request::raw(op::AUTH, format!("{scheme} {:?}", show(data)), body)
     }
 
-    pub fn reconfig(joining: Option<&str>, leaving: Option<&str>, members: Option<&str>, version: i64) -> Request {
+    pub fn reconfig(
+        joining: Option<&str>,
+        leaving: Option<&str>,
+        members: Option<&str>,
+        version: i64,
+    ) -> Request {
         let string = |writer: Writer, value: Option<&str>| writer.buffer(value.map(str::as_bytes));
-        let body = [joining, leaving, members].into_iter().fold(Writer::new(), string).long(version);
+        let body =
+            [joining, leaving, members].into_iter().fold(Writer::new(), string).long(version);
         Request::raw(op::RECONFIG, format!("{joining:?} {leaving:?} {members:?} {version}"), body)
     }
 
@@ -316,7 +332,10 @@ pub mod request {
     }
 
     fn show_acls(acls: &[Acl]) -> String {
-        let entries: Vec<String> = acls.iter().map(|acl| format!("{}:{}:{}", acl.permissions, acl.scheme, acl.id)).collect();
+        let entries: Vec<String> = acls
+            .iter()
+            .map(|acl| format!("{}:{}:{}", acl.permissions, acl.scheme, acl.id))
+            .collect();
         format!("({})", entries.join(" "))
     }
 }
@@ -364,7 +383,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn vector<T>(&mut self, mut one: impl FnMut(&mut Self) -> Result<T, Short>) -> Result<Option<Vec<T>>, Short> {
+    fn vector<T>(
+        &mut self,
+        mut one: impl FnMut(&mut Self) -> Result<T, Short>,
+    ) -> Result<Option<Vec<T>>, Short> {
         match self.int()? {
             -1 => Ok(None),
             count if count < 0 => Err(Short),
@@ -391,8 +413,8 @@ pub fn reply_header(frame: &[u8]) -> Result<ReplyHeader, Short> {
     Ok(ReplyHeader { xid: reader.int()?, zxid: reader.long()?, error: reader.int()? })
 }
 
-/// Renders a reply as text that keeps every byte except the masked ones. `code` is the operation that it answers; an
-/// event is recognised by its xid -1.
+/// Renders a reply as text that keeps every byte except the masked ones. `code` is the operation
+/// that it answers; an event is recognised by its xid -1.
 pub fn render_reply(code: i32, frame: &[u8], names: &Names) -> String {
     let Ok(header) = reply_header(frame) else {
         return format!("short frame {}", hex(frame));
@@ -407,12 +429,18 @@ pub fn render_reply(code: i32, frame: &[u8], names: &Names) -> String {
         render_body(code, &mut reader, names)
     };
     let text = body.unwrap_or_else(|Short| " UNREADABLE".to_owned());
-    let tail = if reader.rest.is_empty() { String::new() } else { format!(" +{}", hex(reader.rest)) };
+    let tail =
+        if reader.rest.is_empty() { String::new() } else { format!(" +{}", hex(reader.rest)) };
     format!("{head}{text}{tail}")
 }
 
 fn render_event(reader: &mut Reader) -> Result<String, Short> {
-    Ok(format!(" EVENT type {} state {} path {}", reader.int()?, reader.int()?, text(reader.buffer()?)))
+    Ok(format!(
+        " EVENT type {} state {} path {}",
+        reader.int()?,
+        reader.int()?,
+        text(reader.buffer()?)
+    ))
 }
 
 fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, Short> {
@@ -427,7 +455,14 @@ fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, 
             format!(" data {data} {}", render_stat(reader, names)?)
         }
         op::ACL => {
-            let acls = reader.vector(|reader| Ok(format!("{}:{}:{}", reader.int()?, text(reader.buffer()?), text(reader.buffer()?))))?;
+            let acls = reader.vector(|reader| {
+                Ok(format!(
+                    "{}:{}:{}",
+                    reader.int()?,
+                    text(reader.buffer()?),
+                    text(reader.buffer()?)
+                ))
+            })?;
             format!(" acl {acls:?} {}", render_stat(reader, names)?)
         }
         op::CHILDREN => format!(" {}", render_children(reader)?),
@@ -444,7 +479,9 @@ fn render_body(code: i32, reader: &mut Reader, names: &Names) -> Result<String, 
         op::ALL_CHILDREN_NUMBER | op::ADD_WATCH => format!(" int {}", reader.int()?),
         op::WHO_AM_I => {
             // Java returns identities in the order of a hash set (`mask`, rule 5).
-            let mut ids = reader.vector(|reader| Ok(format!("{}:{}", text(reader.buffer()?), text(reader.buffer()?))))?;
+            let mut ids = reader.vector(|reader| {
+                Ok(format!("{}:{}", text(reader.buffer()?), text(reader.buffer()?)))
+            })?;
             if let Some(ids) = &mut ids {
                 ids.sort();
             }
@@ -501,16 +538,22 @@ fn render_children(reader: &mut Reader) -> Result<String, Short> {
 }
 
 fn render_names(list: Option<Vec<Option<&[u8]>>>) -> String {
-    list.map_or_else(|| "null".to_owned(), |list| format!("{{{}}}", list.into_iter().map(text).collect::<Vec<_>>().join(" ")))
+    list.map_or_else(
+        || "null".to_owned(),
+        |list| format!("{{{}}}", list.into_iter().map(text).collect::<Vec<_>>().join(" ")),
+    )
 }
 
 /// Renders a Stat with masked times, zxids and owner.
 pub fn render_stat(reader: &mut Reader, names: &Names) -> Result<String, Short> {
-    let (czxid, mzxid, ctime, mtime) = (reader.long()?, reader.long()?, reader.long()?, reader.long()?);
+    let (czxid, mzxid, ctime, mtime) =
+        (reader.long()?, reader.long()?, reader.long()?, reader.long()?);
     let (version, cversion, aversion) = (reader.int()?, reader.int()?, reader.int()?);
-    let (owner, length, children, pzxid) = (reader.long()?, reader.int()?, reader.int()?, reader.long()?);
+    let (owner, length, children, pzxid) =
+        (reader.long()?, reader.int()?, reader.int()?, reader.long()?);
     Ok(format!(
-        "stat(c {} m {} p {} {} v {version} cv {cversion} av {aversion} owner {} len {length} children {children})",
+        "stat(c {} m {} p {} {} v {version} cv {cversion} av {aversion} owner {} len {length} \
+         children {children})",
         names.zxid(czxid),
         names.zxid(mzxid),
         names.zxid(pzxid),
@@ -524,7 +567,9 @@ pub fn text(value: Option<&[u8]>) -> String {
     match value {
         None => "null".to_owned(),
         Some(bytes) if bytes.len() > 200 => {
-            let sum = bytes.iter().fold(0u64, |sum, &byte| sum.wrapping_mul(31).wrapping_add(u64::from(byte)));
+            let sum = bytes
+                .iter()
+                .fold(0u64, |sum, &byte| sum.wrapping_mul(31).wrapping_add(u64::from(byte)));
             format!("<{} bytes, sum {sum:x}>", bytes.len())
         }
         Some(bytes) => format!("'{}'", bytes.escape_ascii()),

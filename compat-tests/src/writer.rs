@@ -1,4 +1,5 @@
-//! Helpers of the ensemble tests: a client that creates numbered nodes, and the checks after a load.
+//! Helpers of the ensemble tests: a client that creates numbered nodes, and the checks after a
+//! load.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,8 @@ fn syncs(ensemble: &Ensemble) -> Syncs {
 /// # Panics
 /// At any violation.
 pub fn assert_consistent(ensemble: &Ensemble, load: RecordedLoad) {
-    let running: Vec<usize> = ensemble.all_members().into_iter().filter(|index| ensemble.is_running(*index)).collect();
+    let running: Vec<usize> =
+        ensemble.all_members().into_iter().filter(|index| ensemble.is_running(*index)).collect();
     assert_consistent_among(ensemble, load, &running);
 }
 
@@ -64,7 +66,12 @@ impl SequentialWriter {
             if let Some((connection, _)) = connect(ensemble.address(index), None, 30_000) {
                 return SequentialWriter { connection, xid: 0, prefix, acknowledged: Vec::new() };
             }
-            assert!(begun.elapsed() < TIMEOUT, "server {} accepts no session; {}", index + 1, ensemble.modes());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "server {} accepts no session; {}",
+                index + 1,
+                ensemble.modes()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -74,13 +81,22 @@ impl SequentialWriter {
     /// # Panics
     /// As [`SequentialWriter::open`].
     pub fn again(self, ensemble: &Ensemble, index: usize) -> SequentialWriter {
-        SequentialWriter { acknowledged: self.acknowledged, xid: self.xid, ..SequentialWriter::open(ensemble, index, self.prefix) }
+        SequentialWriter {
+            acknowledged: self.acknowledged,
+            xid: self.xid,
+            ..SequentialWriter::open(ensemble, index, self.prefix)
+        }
     }
 
     /// Sends `count` writes without waiting and returns their paths.
     pub fn send(&mut self, count: usize) -> Vec<String> {
-        let paths: Vec<String> = (0..count as i32).map(|at| format!("/{}{:04}", self.prefix, self.xid + 1 + at)).collect();
-        let frames: Vec<u8> = (self.xid + 1..).zip(&paths).flat_map(|(xid, path)| request::create(path, path).frame(xid)).collect();
+        let paths: Vec<String> = (0..count as i32)
+            .map(|at| format!("/{}{:04}", self.prefix, self.xid + 1 + at))
+            .collect();
+        let frames: Vec<u8> = (self.xid + 1..)
+            .zip(&paths)
+            .flat_map(|(xid, path)| request::create(path, path).frame(xid))
+            .collect();
         self.xid += count as i32;
         self.connection.send(&frames);
         paths
@@ -108,7 +124,8 @@ impl SequentialWriter {
         let first = self.xid + 1;
         self.xid += count as i32;
         let request = request::set_data(path, Some(b"again"), -1);
-        self.connection.send(&(first..=self.xid).flat_map(|xid| request.frame(xid)).collect::<Vec<u8>>());
+        self.connection
+            .send(&(first..=self.xid).flat_map(|xid| request.frame(xid)).collect::<Vec<u8>>());
         for xid in first..=self.xid {
             let payload = self.connection.receive(TIMEOUT).expect("an answer");
             let (found, _, error) = header(&payload);
@@ -137,7 +154,8 @@ pub struct Deposed {
     pub lost: Vec<String>,
 }
 
-/// Has the last one of three voters lead, log writes that nobody else gets, and die. The second one leads afterwards.
+/// Has the last one of three voters lead, log writes that nobody else gets, and die. The second one
+/// leads afterwards.
 ///
 /// Choose long ticks, so that a leader on ZooKeeper outlasts the silence of its followers.
 pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
@@ -146,14 +164,22 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     writer.write(20);
     // Part of its log precedes the point of truncation.
     ensemble.assert_same_everywhere();
-    // A leader of ours resigns as soon as its links are closed, so the followers are only paused until it has logged the writes.
+    // A leader of ours resigns as soon as its links are closed, so the followers are only paused
+    // until it has logged the writes.
     ensemble.pause(0);
     ensemble.pause(1);
     let lost = writer.send(5);
-    assert!(ensemble.logs_within(2, lost[4].as_bytes(), Duration::from_secs(5)), "the leader logs nothing: {}", ensemble.modes());
+    assert!(
+        ensemble.logs_within(2, lost[4].as_bytes(), Duration::from_secs(5)),
+        "the leader logs nothing: {}",
+        ensemble.modes()
+    );
     [2, 0, 1].into_iter().for_each(|index| ensemble.kill(index));
     let marker = lost[4].as_bytes();
-    assert!(!ensemble.has_logged(0, marker) && !ensemble.has_logged(1, marker), "no other member may have logged it");
+    assert!(
+        !ensemble.has_logged(0, marker) && !ensemble.has_logged(1, marker),
+        "no other member may have logged it"
+    );
     ensemble.spawn(0);
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_leader(), 1, "{}", ensemble.modes());

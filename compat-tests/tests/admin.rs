@@ -1,5 +1,6 @@
-//! Compares the AdminServers of Java 3.9.5 and ours after the same requests: every command under every name, methods,
-//! invalid requests, logins, snapshots. Also tests our own features: deadlines, limits, probes, security.
+//! Compares the AdminServers of Java 3.9.5 and ours after the same requests: every command under
+//! every name, methods, invalid requests, logins, snapshots. Also tests our own features:
+//! deadlines, limits, probes, security.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -46,8 +47,10 @@ const COMMANDS: &[&[&str]] = &[
 
 fn start(subject: Subject, options: Options) -> (Server, u16) {
     let port = free_port();
-    let options =
-        options.line("admin.enableServer", "true").line("admin.serverPort", &port.to_string()).line("admin.serverAddress", "127.0.0.1");
+    let options = options
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &port.to_string())
+        .line("admin.serverAddress", "127.0.0.1");
     (Server::start(subject, &options), port)
 }
 
@@ -70,8 +73,16 @@ fn history(client: &mut Conversation) {
 /// Masks values that differ between servers or runs.
 fn masked(key: &str, value: &Value) -> Value {
     /// Texts that differ between servers.
-    const OWN: &[&str] =
-        &["version", "data_dir", "data_log_dir", "remote_socket_address", "timestamp", "initial_configuration", "digest", "last_zxid"];
+    const OWN: &[&str] = &[
+        "version",
+        "data_dir",
+        "data_log_dir",
+        "remote_socket_address",
+        "timestamp",
+        "initial_configuration",
+        "digest",
+        "last_zxid",
+    ];
     /// Numbers that depend on timing or the layout of files.
     const VARYING: &[&str] = &[
         "client_port",
@@ -98,8 +109,9 @@ fn masked(key: &str, value: &Value) -> Value {
             // The keys are session ids and expiry times; Java also lists empty buckets.
             let is_expiry = key == "expiry_time_to_session_ids";
             let mut out = serde_json::Map::new();
-            for (name, member) in members.iter().filter(|(_, member)| !is_expiry || member.as_array().is_some_and(|list| !list.is_empty()))
-            {
+            for (name, member) in members.iter().filter(|(_, member)| {
+                !is_expiry || member.as_array().is_some_and(|list| !list.is_empty())
+            }) {
                 let shown = if name.parse::<i64>().is_ok() { "#".to_owned() } else { name.clone() };
                 let member = masked(name, member);
                 match (out.get_mut(&shown), &member) {
@@ -119,9 +131,13 @@ fn masked(key: &str, value: &Value) -> Value {
             list.sort_by_key(Value::to_string);
             Value::Array(list)
         }
-        _ if OWN.contains(&key) || VARYING.contains(&key) => Value::String(format!("({key}, {})", kind(value))),
+        _ if OWN.contains(&key) || VARYING.contains(&key) => {
+            Value::String(format!("({key}, {})", kind(value)))
+        }
         // Session ids in lists.
-        Value::Number(number) if number.as_i64().is_some_and(|number| number > 1 << 40) => Value::String("(id)".to_owned()),
+        Value::Number(number) if number.as_i64().is_some_and(|number| number > 1 << 40) => {
+            Value::String("(id)".to_owned())
+        }
         other => other.clone(),
     }
 }
@@ -142,7 +158,8 @@ fn keys(value: &Value) -> Value {
 }
 
 fn json(answer: &Answer) -> Value {
-    serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {}", answer.text()))
+    serde_json::from_slice(&answer.body)
+        .unwrap_or_else(|error| panic!("{error}: {}", answer.text()))
 }
 
 type Seen = BTreeMap<String, Value>;
@@ -208,7 +225,9 @@ fn observe(subject: Subject) -> Seen {
     history(&mut client);
     assert!(!client.is_lost());
     let mut seen = Seen::new();
-    let get = |target: &str| http::get(port, target).unwrap_or_else(|error| panic!("{subject} {target}: {error}"));
+    let get = |target: &str| {
+        http::get(port, target).unwrap_or_else(|error| panic!("{subject} {target}: {error}"))
+    };
     for target in ["/commands", "/commands/"] {
         let answer = get(target);
         // Java sends no content type here.
@@ -221,9 +240,14 @@ fn observe(subject: Subject) -> Seen {
             let shown = match names[0] {
                 "monitor" | "environment" => keys(&without_own(body)),
                 "system_properties" => Value::Bool(body.as_object().is_some_and(|members| {
-                    ["zookeeper.4lw.commands.whitelist", "zookeeper.admin.serverPort", "user.dir", "os.name"]
-                        .iter()
-                        .all(|key| members.contains_key(*key))
+                    [
+                        "zookeeper.4lw.commands.whitelist",
+                        "zookeeper.admin.serverPort",
+                        "user.dir",
+                        "os.name",
+                    ]
+                    .iter()
+                    .all(|key| members.contains_key(*key))
                 })),
                 // `srst` and `crst` run in between.
                 "server_stats" | "stats" if *name != names[0] => keys(&body["server_stats"]),
@@ -232,18 +256,30 @@ fn observe(subject: Subject) -> Seen {
             note(&mut seen, (*name).to_owned(), &answer, shown);
             if matches!(
                 names[0],
-                "leader" | "ruok" | "get_trace_mask" | "watch_summary" | "zabstate" | "observers" | "voting_view" | "set_trace_mask"
+                "leader"
+                    | "ruok"
+                    | "get_trace_mask"
+                    | "watch_summary"
+                    | "zabstate"
+                    | "observers"
+                    | "voting_view"
+                    | "set_trace_mask"
             ) {
                 seen.insert(format!("{name}, to the byte"), Value::String(answer.text()));
             }
         }
     }
     for (method, target, fields) in REQUESTS {
-        let answer = http::ask(port, method, target, fields, &[]).unwrap_or_else(|error| panic!("{subject} {method} {target}: {error}"));
+        let answer = http::ask(port, method, target, fields, &[])
+            .unwrap_or_else(|error| panic!("{subject} {method} {target}: {error}"));
         let name = format!("{method} {target} {fields:?}");
         if answer.field("content-type") == Some("application/json") {
             let mut shown = vec![Value::String(answer.text())];
-            shown.extend(["last_zxid", "snapshot_size"].iter().map(|field| Value::Bool(answer.field(field).is_some())));
+            shown.extend(
+                ["last_zxid", "snapshot_size"]
+                    .iter()
+                    .map(|field| Value::Bool(answer.field(field).is_some())),
+            );
             note(&mut seen, name, &answer, Value::Array(shown));
         } else {
             // Jetty's error pages are not compared.
@@ -263,7 +299,10 @@ fn compare(other: Subject) {
     let mut report = String::new();
     for (name, theirs) in &reference {
         let mine = &seen[name];
-        assert!(!KNOWN.contains(&name.as_str()) || theirs != mine, "{name} no longer differs: remove it from the list");
+        assert!(
+            !KNOWN.contains(&name.as_str()) || theirs != mine,
+            "{name} no longer differs: remove it from the list"
+        );
         if theirs != mine && !KNOWN.contains(&name.as_str()) {
             report += &format!("== {name}\n  reference {theirs}\n  subject   {mine}\n");
         }
@@ -293,21 +332,37 @@ fn a_streamed_snapshot_is_a_snapshot() {
         for number in 0..200 {
             client.ask("a", &request::create(&format!("/n{number}"), &"x".repeat(number * 10)));
         }
-        let answer = http::ask(port, "GET", "/commands/snapshot", &[("Authorization", "digest any:body")], &[]).expect("an answer");
+        let answer = http::ask(
+            port,
+            "GET",
+            "/commands/snapshot",
+            &[("Authorization", "digest any:body")],
+            &[],
+        )
+        .expect("an answer");
         assert_eq!(answer.status, 200, "{}", answer.text());
         assert_eq!(answer.field("content-type"), Some("application/octet-stream"));
         assert_eq!(answer.field("snapshot_size"), Some(answer.body.len().to_string().as_str()));
-        let zxid = answer.field("last_zxid").expect("a zxid").strip_prefix("0x").expect("hexadecimal").to_owned();
+        let zxid = answer
+            .field("last_zxid")
+            .expect("a zxid")
+            .strip_prefix("0x")
+            .expect("hexadecimal")
+            .to_owned();
         let restarted = Server::start_prepared(to, &Options::usual(), |directory| {
             let version_2 = directory.join("data/version-2");
             std::fs::create_dir_all(&version_2).expect("directory");
-            std::fs::write(version_2.join(format!("snapshot.{zxid}")), &answer.body).expect("snapshot");
+            std::fs::write(version_2.join(format!("snapshot.{zxid}")), &answer.body)
+                .expect("snapshot");
         });
         let mut client = Conversation::begin(restarted.address());
         client.connect("a");
         let reply = client.ask("a", &request::read(op::DATA, "/n199", false)).expect("a reply");
         assert_eq!(reply.header.error, 0, "{from} to {to}");
-        assert!(reply.frame.windows(1990).any(|bytes| bytes.iter().all(|byte| *byte == b'x')), "{from} to {to}");
+        assert!(
+            reply.frame.windows(1990).any(|bytes| bytes.iter().all(|byte| *byte == b'x')),
+            "{from} to {to}"
+        );
     }
 }
 
@@ -315,7 +370,8 @@ fn a_streamed_snapshot_is_a_snapshot() {
 #[test]
 fn the_acl_of_the_root_guards_snapshots() {
     for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let (server, port) = start(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+        let (server, port) =
+            start(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
         let mut client = Conversation::begin(server.address());
         client.connect("a");
         client.become_super("a");
@@ -325,14 +381,28 @@ fn the_acl_of_the_root_guards_snapshots() {
             "a",
             &request::set_acl(
                 "/",
-                &[oxkeeper_compat_tests::wire::acl(31, "digest", id), oxkeeper_compat_tests::wire::acl(1, "world", "anyone")],
+                &[
+                    oxkeeper_compat_tests::wire::acl(31, "digest", id),
+                    oxkeeper_compat_tests::wire::acl(1, "world", "anyone"),
+                ],
                 -1,
             ),
         );
-        for (login, status) in
-            [("digest user:password", 200), ("digest user:wrong", 403), ("ip", 403), ("digest super:secret", 200), ("x", 401)]
-        {
-            let answer = http::ask(port, "GET", "/commands/snapshot?streaming=false", &[("Authorization", login)], &[]).expect("an answer");
+        for (login, status) in [
+            ("digest user:password", 200),
+            ("digest user:wrong", 403),
+            ("ip", 403),
+            ("digest super:secret", 200),
+            ("x", 401),
+        ] {
+            let answer = http::ask(
+                port,
+                "GET",
+                "/commands/snapshot?streaming=false",
+                &[("Authorization", login)],
+                &[],
+            )
+            .expect("an answer");
             assert_eq!(answer.status, status, "{subject} {login}: {}", answer.text());
             // Java's rate limiter needs an interval of at least a millisecond.
             std::thread::sleep(Duration::from_millis(20));
@@ -347,17 +417,23 @@ fn a_port_in_use_ends_the_start() {
     let port = taken.local_addr().expect("bound").port().to_string();
     for subject in [Subject::Java39, Subject::Oxkeeper] {
         let directory = oxkeeper_compat_tests::subject::TemporaryDirectory::new();
-        let options = Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
+        let options =
+            Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
         let mut server = Server::spawn_in(subject, &options, &directory.path);
         assert_eq!(server.wait_for_exit().code(), Some(4), "{subject}: {}", server.log_tail());
-        assert!(server.log_tail().contains("Unable to start AdminServer, exiting abnormally"), "{subject}: {}", server.log_tail());
+        assert!(
+            server.log_tail().contains("Unable to start AdminServer, exiting abnormally"),
+            "{subject}: {}",
+            server.log_tail()
+        );
     }
 }
 
 /// Slow clients cannot block others, and requests that are too long or invalid are refused.
 #[test]
 fn slow_and_invalid_clients_do_no_harm() {
-    let (_server, port) = start(Subject::Oxkeeper, Options::usual().line("admin.idleTimeout", "1500"));
+    let (_server, port) =
+        start(Subject::Oxkeeper, Options::usual().line("admin.idleTimeout", "1500"));
     // More incomplete requests than allowed connections: newer ones replace older ones.
     let mut slow: Vec<TcpStream> = (0..200)
         .filter_map(|_| {
@@ -375,7 +451,11 @@ fn slow_and_invalid_clients_do_no_harm() {
     last.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
     let mut rest = Vec::new();
     let _ = last.read_to_end(&mut rest);
-    assert!(rest.is_empty() || rest.starts_with(b"HTTP/1.1 408"), "{}", String::from_utf8_lossy(&rest));
+    assert!(
+        rest.is_empty() || rest.starts_with(b"HTTP/1.1 408"),
+        "{}",
+        String::from_utf8_lossy(&rest)
+    );
     let long = "x".repeat(20_000);
     for (request, status) in [
         (format!("GET /{long} HTTP/1.1\r\nHost: h\r\n\r\n"), 431),
@@ -387,14 +467,35 @@ fn slow_and_invalid_clients_do_no_harm() {
         ("GET /%ff HTTP/1.1\r\nHost: h\r\n\r\n".to_owned(), 400),
         ("GET / HTTP/3.0\r\nHost: h\r\n\r\n".to_owned(), 505),
         ("\u{1}\u{2}\u{3}\r\n\r\n".to_owned(), 400),
-        ("POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx".to_owned(), 400),
-        ("POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n".to_owned(), 400),
-        ("POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: -1\r\n\r\n".to_owned(), 400),
-        ("POST /commands/restore HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip\r\n\r\n".to_owned(), 501),
+        (
+            "POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nContent-Length: \
+             2\r\n\r\nx"
+                .to_owned(),
+            400,
+        ),
+        (
+            "POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: \
+             1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"
+                .to_owned(),
+            400,
+        ),
+        (
+            "POST /commands/restore HTTP/1.1\r\nHost: h\r\nContent-Length: -1\r\n\r\n".to_owned(),
+            400,
+        ),
+        (
+            "POST /commands/restore HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip\r\n\r\n"
+                .to_owned(),
+            501,
+        ),
     ] {
         let answer = http::exchange(port, request.as_bytes()).and_then(|bytes| http::parse(&bytes));
         let shown = &request[..request.len().min(60)];
-        assert_eq!(answer.unwrap_or_else(|error| panic!("{shown:?}: {error}")).status, status, "{shown:?}");
+        assert_eq!(
+            answer.unwrap_or_else(|error| panic!("{shown:?}: {error}")).status,
+            status,
+            "{shown:?}"
+        );
     }
     // Two requests on one connection, the second in HTTP/1.0.
     let both = b"GET /commands/ruok HTTP/1.1\r\nHost: h\r\n\r\nGET /livez HTTP/1.0\r\n\r\n";
@@ -403,42 +504,62 @@ fn slow_and_invalid_clients_do_no_harm() {
     // An unexpected chunked body is skipped.
     let chunks =
         b"POST /commands/ruok HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\nGET /livez HTTP/1.0\r\n\r\n";
-    let text = String::from_utf8_lossy(&http::exchange(port, chunks).expect("answers")).into_owned();
+    let text =
+        String::from_utf8_lossy(&http::exchange(port, chunks).expect("answers")).into_owned();
     assert!(text.starts_with("HTTP/1.1 405") && text.ends_with("ok\n"), "{text}");
 }
 
 /// Security headers, requests of other sites, and secrets that are never shown.
 #[test]
 fn responses_are_secure() {
-    let options =
-        Options::usual().line("metricsProvider.ssl.keyStore.password", "hunter2").line("IPAuthenticationProvider.usexforwardedfor", "true");
+    let options = Options::usual()
+        .line("metricsProvider.ssl.keyStore.password", "hunter2")
+        .line("IPAuthenticationProvider.usexforwardedfor", "true");
     let (server, port) = start(Subject::Oxkeeper, options);
     for target in ["/", "/commands", "/commands/ruok", "/livez", "/nothing", "/api/node?path=/"] {
         let answer = http::get(port, target).expect("an answer");
         let policy = answer.field("content-security-policy").unwrap_or_default();
         assert!(
-            policy.starts_with("default-src 'none'") && policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"),
+            policy.starts_with("default-src 'none'")
+                && policy.contains("frame-ancestors 'none'")
+                && !policy.contains("unsafe"),
             "{target}: {policy}"
         );
-        for (field, value) in [("x-content-type-options", "nosniff"), ("x-frame-options", "DENY"), ("cache-control", "no-store")] {
+        for (field, value) in [
+            ("x-content-type-options", "nosniff"),
+            ("x-frame-options", "DENY"),
+            ("cache-control", "no-store"),
+        ] {
             assert_eq!(answer.field(field), Some(value), "{target}");
         }
         assert!(answer.field("content-type").is_some(), "{target}");
     }
     for names in COMMANDS {
         let text = http::get(port, &format!("/commands/{}", names[0])).expect("an answer").text();
-        assert!(!text.contains("hunter2") && !text.contains("lK75jTNcA"), "{names:?} shows a secret: {text}");
+        assert!(
+            !text.contains("hunter2") && !text.contains("lK75jTNcA"),
+            "{names:?} shows a secret: {text}"
+        );
     }
     let mut client = Conversation::begin(server.address());
     client.connect("a");
-    client.ask("a", &request::create_acl("/mine", &[oxkeeper_compat_tests::wire::acl(31, "ip", "10.1.2.3")]));
-    let forged: &[(&str, &str)] = &[("X-Forwarded-For", "10.1.2.3"), ("Forwarded", "for=10.1.2.3"), ("Authorization", "ip")];
-    let node = json(&http::ask(port, "GET", "/api/node?path=/mine", forged, &[]).expect("an answer"));
+    client.ask(
+        "a",
+        &request::create_acl("/mine", &[oxkeeper_compat_tests::wire::acl(31, "ip", "10.1.2.3")]),
+    );
+    let forged: &[(&str, &str)] =
+        &[("X-Forwarded-For", "10.1.2.3"), ("Forwarded", "for=10.1.2.3"), ("Authorization", "ip")];
+    let node =
+        json(&http::ask(port, "GET", "/api/node?path=/mine", forged, &[]).expect("an answer"));
     assert_eq!(node["may_read"], Value::Bool(false), "{node}");
     assert_eq!(node["data"], Value::Null);
     let other_site = &[("Sec-Fetch-Site", "cross-site")];
     for target in ["/commands/srst", "/commands/stmk?traceMask=1", "/api/overview"] {
-        assert_eq!(http::ask(port, "GET", target, other_site, &[]).expect("an answer").status, 403, "{target}");
+        assert_eq!(
+            http::ask(port, "GET", target, other_site, &[]).expect("an answer").status,
+            403,
+            "{target}"
+        );
     }
 }
 
@@ -446,7 +567,9 @@ fn responses_are_secure() {
 #[test]
 fn probes_answer() {
     let (_server, port) = start(Subject::Oxkeeper, Options::usual());
-    for (target, text) in [("/livez", "ok\n"), ("/readyz", "ok, standalone\n"), ("/quorumz", "ok, standalone\n")] {
+    for (target, text) in
+        [("/livez", "ok\n"), ("/readyz", "ok, standalone\n"), ("/quorumz", "ok, standalone\n")]
+    {
         let answer = http::get(port, target).expect("an answer");
         assert_eq!((answer.status, answer.text().as_str()), (200, text), "{target}");
     }
@@ -457,18 +580,22 @@ fn probes_answer() {
 fn the_console_changes_what_it_may() {
     let login = ("Authorization", "digest user:password");
     let (_closed, port) = start(Subject::Oxkeeper, Options::usual());
-    let answer = http::ask(port, "POST", "/api/node?do=create&path=/x", &[login], b"data").expect("an answer");
+    let answer = http::ask(port, "POST", "/api/node?do=create&path=/x", &[login], b"data")
+        .expect("an answer");
     assert_eq!(answer.status, 403, "{}", answer.text());
 
-    let (server, port) = start(Subject::Oxkeeper, Options::usual().line("oxkeeper.console.edit", "true"));
+    let (server, port) =
+        start(Subject::Oxkeeper, Options::usual().line("oxkeeper.console.edit", "true"));
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     let user = oxkeeper_compat_tests::wire::acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
-    let other = oxkeeper_compat_tests::wire::acl(31, "digest", "other:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
+    let other =
+        oxkeeper_compat_tests::wire::acl(31, "digest", "other:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=");
     client.ask("a", &request::create_acl("/users", &[user]));
     client.ask("a", &request::create_acl("/others", &[other]));
     let post = |target: &str, fields: &[(&str, &str)], body: &[u8]| {
-        let answer = http::ask(port, "POST", &format!("/api/node?{target}"), fields, body).expect("an answer");
+        let answer = http::ask(port, "POST", &format!("/api/node?{target}"), fields, body)
+            .expect("an answer");
         (answer.status, answer.text())
     };
     for (target, with_login, status) in [
@@ -494,7 +621,8 @@ fn the_console_changes_what_it_may() {
         assert_eq!(got, status, "{target}: {text}");
     }
     assert_eq!(post("do=set&path=/x", &[login], &vec![b'x'; 70_000]).0, 413);
-    let node = json(&http::ask(port, "GET", "/api/node?path=/users", &[login], &[]).expect("an answer"));
+    let node =
+        json(&http::ask(port, "GET", "/api/node?path=/users", &[login], &[]).expect("an answer"));
     assert_eq!(node["data"], Value::String("data".to_owned()));
     let node = json(&http::get(port, "/api/node?path=/users").expect("an answer"));
     assert_eq!((&node["data"], &node["children"]), (&Value::Null, &Value::Array(Vec::new())));
@@ -505,7 +633,8 @@ fn the_console_changes_what_it_may() {
 fn the_list_is_complete() {
     let (_server, port) = start(Subject::Oxkeeper, Options::usual());
     let text = http::get(port, "/commands").expect("an answer").text();
-    let listed: BTreeSet<&str> = text.split("\">").skip(1).filter_map(|rest| rest.split('<').next()).collect();
+    let listed: BTreeSet<&str> =
+        text.split("\">").skip(1).filter_map(|rest| rest.split('<').next()).collect();
     let known: BTreeSet<&str> = COMMANDS.iter().map(|names| names[0]).collect();
     assert_eq!(listed, known);
 }
@@ -518,10 +647,18 @@ fn members_know_their_ensemble() {
     let mut servers: Vec<Server> = (0..3)
         .map(|index| {
             let [client, _, _, admin] = ports[index];
-            let mut options = Options::usual().line("initLimit", "20").line("syncLimit", "10").line("clientPort", &client.to_string());
-            options = options.line("admin.enableServer", "true").line("admin.serverPort", &admin.to_string());
+            let mut options = Options::usual()
+                .line("initLimit", "20")
+                .line("syncLimit", "10")
+                .line("clientPort", &client.to_string());
+            options = options
+                .line("admin.enableServer", "true")
+                .line("admin.serverPort", &admin.to_string());
             for (number, [_, quorum, election, _]) in ports.iter().enumerate() {
-                options = options.line(&format!("server.{}", number + 1), &format!("127.0.0.1:{quorum}:{election}"));
+                options = options.line(
+                    &format!("server.{}", number + 1),
+                    &format!("127.0.0.1:{quorum}:{election}"),
+                );
             }
             let home = directory.path.join(format!("server-{}", index + 1));
             std::fs::create_dir_all(home.join("data")).expect("directory");
@@ -540,11 +677,22 @@ fn members_know_their_ensemble() {
     };
     until("all serve", &|| (0..3).all(|index| get(index, "/quorumz").status == 200));
     let leaders: Vec<Value> = (0..3).map(|index| json(&get(index, "/commands/leader"))).collect();
-    assert_eq!(leaders.iter().filter(|leader| leader["is_leader"] == Value::Bool(true)).count(), 1, "{leaders:?}");
-    assert!(leaders.iter().all(|leader| leader["leader_id"] == leaders[0]["leader_id"]), "{leaders:?}");
+    assert_eq!(
+        leaders.iter().filter(|leader| leader["is_leader"] == Value::Bool(true)).count(),
+        1,
+        "{leaders:?}"
+    );
+    assert!(
+        leaders.iter().all(|leader| leader["leader_id"] == leaders[0]["leader_id"]),
+        "{leaders:?}"
+    );
     for (index, leader) in leaders.iter().enumerate() {
         let state = json(&get(index, "/commands/zabstate"));
-        assert_eq!((&state["zabstate"], &state["voting"]), (&Value::String("broadcast".to_owned()), &Value::Bool(true)), "{state}");
+        assert_eq!(
+            (&state["zabstate"], &state["voting"]),
+            (&Value::String("broadcast".to_owned()), &Value::Bool(true)),
+            "{state}"
+        );
         assert_eq!(state["myid"], Value::from(index + 1));
         // A leader shows its epoch before its first write.
         assert!(leader["is_leader"] == Value::Bool(false) || state["zab_epoch"] != 0, "{state}");
@@ -554,15 +702,37 @@ fn members_know_their_ensemble() {
         assert!(peer_state.ends_with(" - broadcast\""), "{peer_state}");
         assert_eq!(json(&get(index, "/commands/icfg"))["initial_configuration"], Value::Null);
         let members = json(&get(index, "/api/overview"))["members"].clone();
-        assert_eq!(members.as_array().expect("members").iter().filter(|member| member["role"] == "leader").count(), 1, "{members}");
+        assert_eq!(
+            members
+                .as_array()
+                .expect("members")
+                .iter()
+                .filter(|member| member["role"] == "leader")
+                .count(),
+            1,
+            "{members}"
+        );
     }
     // A single member cannot be restored, since its data would differ from the others'.
-    let refused =
-        http::ask(ports[0][3], "POST", "/commands/restore", &[("Authorization", "digest super:secret")], b"x").expect("an answer");
+    let refused = http::ask(
+        ports[0][3],
+        "POST",
+        "/commands/restore",
+        &[("Authorization", "digest super:secret")],
+        b"x",
+    )
+    .expect("an answer");
     let why = json(&refused)["error"].to_string();
-    assert!(refused.status == 500 && why.contains("stop all of them") && why.contains("restore --member"), "{refused:?}");
+    assert!(
+        refused.status == 500
+            && why.contains("stop all of them")
+            && why.contains("restore --member"),
+        "{refused:?}"
+    );
     servers.drain(1..).for_each(drop);
-    until("the member reports its isolation", &|| get(0, "/quorumz").status == 503 && get(0, "/readyz").status == 503);
+    until("the member reports its isolation", &|| {
+        get(0, "/quorumz").status == 503 && get(0, "/readyz").status == 503
+    });
     assert_eq!(get(0, "/livez").status, 200);
     let refusal = json(&get(0, "/commands/ruok"));
     assert_eq!(refusal["error"], "This ZooKeeper instance is not currently serving requests");
@@ -571,10 +741,15 @@ fn members_know_their_ensemble() {
     let snapshot = get(0, "/commands/snapshot");
     assert_eq!((snapshot.status, &json(&snapshot)["error"]), (200, &refusal["error"]));
     let state = json(&get(0, "/commands/zabstate"));
-    assert_eq!((&state["zabstate"], &state["voting"]), (&Value::String(String::new()), &Value::Bool(false)), "{state}");
+    assert_eq!(
+        (&state["zabstate"], &state["voting"]),
+        (&Value::String(String::new()), &Value::Bool(false)),
+        "{state}"
+    );
 }
 
-/// Users with all permissions on `/` can change the log level at run time; the log is written to its file.
+/// Users with all permissions on `/` can change the log level at run time; the log is written to
+/// its file.
 #[test]
 fn the_log_level_can_be_changed() {
     let options = Options::usual()
@@ -583,14 +758,17 @@ fn the_log_level_can_be_changed() {
         .line("oxkeeper.log.format", "json");
     let (server, port) = start(Subject::Oxkeeper, options);
     let level = |method: &str, query: &str, fields: &[(&str, &str)]| {
-        let answer = http::ask(port, method, &format!("/api/log_level{query}"), fields, &[]).expect("an answer");
+        let answer = http::ask(port, method, &format!("/api/log_level{query}"), fields, &[])
+            .expect("an answer");
         (answer.status, json(&answer)["level"].as_str().unwrap_or_default().to_owned())
     };
     let login = &[("Authorization", "digest super:secret")];
     assert_eq!(level("GET", "", &[]), (200, "info".to_owned()));
     assert_eq!(level("POST", "?level=debug", &[]).0, 401);
     assert_eq!(level("POST", "?level=loud", login).0, 400);
-    let read = || std::fs::read_to_string(server.directory.join("logs/zookeeper.log")).expect("the log file");
+    let read = || {
+        std::fs::read_to_string(server.directory.join("logs/zookeeper.log")).expect("the log file")
+    };
     let disconnect = || {
         let mut client = Conversation::begin(server.address());
         client.connect("a");
@@ -606,29 +784,47 @@ fn the_log_level_can_be_changed() {
     }
     assert_eq!(level("POST", "", login), (200, "info".to_owned()));
     for line in read().lines() {
-        let entry: Value = serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        assert!(entry["time"].is_string() && entry["message"].is_string() && entry["thread"].is_string(), "{line}");
+        let entry: Value =
+            serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
+        assert!(
+            entry["time"].is_string()
+                && entry["message"].is_string()
+                && entry["thread"].is_string(),
+            "{line}"
+        );
     }
     // Standard error stays empty then.
     assert_eq!(server.log_tail(), "");
 }
 
-/// Each server restores the other's snapshot: the state equals the snapshot, later writes are kept, and a restart
-/// shows the same. An invalid snapshot changes nothing.
+/// Each server restores the other's snapshot: the state equals the snapshot, later writes are kept,
+/// and a restart shows the same. An invalid snapshot changes nothing.
 #[test]
 fn snapshots_are_restored() {
     let login = &[("Authorization", "digest super:secret")];
-    let post = |port: u16, bytes: &[u8]| http::ask(port, "POST", "/commands/restore", login, bytes).expect("an answer");
-    for (from, to) in [(Subject::Java39, Subject::Oxkeeper), (Subject::Oxkeeper, Subject::Java39), (Subject::Oxkeeper, Subject::Oxkeeper)] {
+    let post = |port: u16, bytes: &[u8]| {
+        http::ask(port, "POST", "/commands/restore", login, bytes).expect("an answer")
+    };
+    for (from, to) in [
+        (Subject::Java39, Subject::Oxkeeper),
+        (Subject::Oxkeeper, Subject::Java39),
+        (Subject::Oxkeeper, Subject::Oxkeeper),
+    ] {
         let (source, source_port) = start(from, Options::usual());
         let mut client = Conversation::begin(source.address());
         client.connect("a");
         client.ask("a", &request::create("/kept", "from the snapshot"));
         client.ask("a", &request::create_flags("/kept/e", 1));
-        let snapshot = http::ask(source_port, "GET", "/commands/snapshot", login, &[]).expect("an answer");
-        let zxid = u64::from_str_radix(snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"), 16).expect("a number");
+        let snapshot =
+            http::ask(source_port, "GET", "/commands/snapshot", login, &[]).expect("an answer");
+        let zxid = u64::from_str_radix(
+            snapshot.field("last_zxid").expect("a zxid").trim_start_matches("0x"),
+            16,
+        )
+        .expect("a number");
 
-        let (mut server, port) = start(to, Options::usual().line("admin.rateLimiterIntervalInMS", "1"));
+        let (mut server, port) =
+            start(to, Options::usual().line("admin.rateLimiterIntervalInMS", "1"));
         let mut client = Conversation::begin(server.address());
         client.connect("a");
         for number in 0..50 {
@@ -649,21 +845,34 @@ fn snapshots_are_restored() {
         assert_eq!(reply.header.error, 0, "{to} has lost data through a refused restore");
 
         let answer = post(port, &snapshot.body);
-        assert_eq!((answer.status, json(&answer)["last_zxid"].as_u64()), (200, Some(zxid)), "{from} to {to}: {}", answer.text());
+        assert_eq!(
+            (answer.status, json(&answer)["last_zxid"].as_u64()),
+            (200, Some(zxid)),
+            "{from} to {to}: {}",
+            answer.text()
+        );
         let look = |server: &Server, expect_last: bool| {
             let mut client = Conversation::begin(server.address());
             client.connect("b");
             let kept = client.ask("b", &request::read(op::DATA, "/kept", false)).expect("a reply");
-            assert!(kept.frame.windows(17).any(|bytes| bytes == b"from the snapshot"), "{from} to {to}");
-            let lost = client.ask("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
+            assert!(
+                kept.frame.windows(17).any(|bytes| bytes == b"from the snapshot"),
+                "{from} to {to}"
+            );
+            let lost =
+                client.ask("b", &request::read(op::EXISTS, "/lost7", false)).expect("a reply");
             assert_eq!(lost.header.error, -101, "{from} to {to}");
-            let after = client.ask("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
+            let after =
+                client.ask("b", &request::read(op::EXISTS, "/after", false)).expect("a reply");
             assert_eq!(after.header.error, if expect_last { 0 } else { -101 }, "{from} to {to}");
             client.ask("b", &request::create("/after", ""))
         };
         let created = look(&server, false).expect("a reply");
         // Zxids must not go back, since clients would refuse to connect.
-        assert!(created.header.error == 0 && created.header.zxid > reply.header.zxid, "{from} to {to}");
+        assert!(
+            created.header.error == 0 && created.header.zxid > reply.header.zxid,
+            "{from} to {to}"
+        );
         let status = json(&http::get(port, "/commands/srvr").expect("an answer"));
         assert_eq!(status["error"], Value::Null);
         if to == Subject::Oxkeeper {
@@ -673,7 +882,9 @@ fn snapshots_are_restored() {
             let _ = server.terminate();
             // A Java server starts on the resulting files.
             let data = server.data_directory();
-            let copy = |directory: &std::path::Path| oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"));
+            let copy = |directory: &std::path::Path| {
+                oxkeeper_compat_tests::subject::copy_directory(&data, &directory.join("data"))
+            };
             look(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
         }
     }

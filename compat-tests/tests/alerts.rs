@@ -1,13 +1,16 @@
-//! Lets Prometheus scrape an ensemble of ours and evaluate `packaging/prometheus/zookeeper.rules.yml`: no alert fires
-//! while all members serve, and exactly the expected ones when a member is killed. `vectors/alerts.test.yml` fires each
-//! alert by made-up values.
+//! Lets Prometheus scrape an ensemble of ours and evaluate
+//! `packaging/prometheus/zookeeper.rules.yml`: no alert fires while all members serve, and exactly
+//! the expected ones when a member is killed. `vectors/alerts.test.yml` fires each alert by made-up
+//! values.
 
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, workspace,
+};
 
 struct Prometheus {
     child: Child,
@@ -23,20 +26,31 @@ impl Drop for Prometheus {
 
 impl Prometheus {
     fn start(directory: &TemporaryDirectory, targets: &[u16]) -> Prometheus {
-        let rules = std::fs::read_to_string(workspace().join("packaging/prometheus/zookeeper.rules.yml")).expect("rules");
+        let rules =
+            std::fs::read_to_string(workspace().join("packaging/prometheus/zookeeper.rules.yml"))
+                .expect("rules");
         // Shortens the delays of the alerts.
         let rules: String = rules
             .lines()
-            .map(|line| if line.trim().starts_with("for: ") { "        for: 1s\n".to_owned() } else { format!("{line}\n") })
+            .map(|line| {
+                if line.trim().starts_with("for: ") {
+                    "        for: 1s\n".to_owned()
+                } else {
+                    format!("{line}\n")
+                }
+            })
             .collect();
         std::fs::write(directory.path.join("rules.yml"), rules).expect("rules");
-        let targets: Vec<String> = targets.iter().map(|port| format!("'127.0.0.1:{port}'")).collect();
+        let targets: Vec<String> =
+            targets.iter().map(|port| format!("'127.0.0.1:{port}'")).collect();
         let configuration = format!(
-            "global: {{ scrape_interval: 1s, evaluation_interval: 1s, scrape_timeout: 1s }}\nrule_files: [rules.yml]\nscrape_configs:\n  \
-             - {{ job_name: zookeeper, static_configs: [ {{ targets: [{}] }} ] }}\n",
+            "global: {{ scrape_interval: 1s, evaluation_interval: 1s, scrape_timeout: 1s \
+             }}\nrule_files: [rules.yml]\nscrape_configs:\n  - {{ job_name: zookeeper, \
+             static_configs: [ {{ targets: [{}] }} ] }}\n",
             targets.join(", ")
         );
-        std::fs::write(directory.path.join("prometheus.yml"), configuration).expect("configuration");
+        std::fs::write(directory.path.join("prometheus.yml"), configuration)
+            .expect("configuration");
         let port = free_port();
         let child = Command::new("prometheus")
             .arg(format!("--config.file={}", directory.path.join("prometheus.yml").display()))
@@ -53,8 +67,15 @@ impl Prometheus {
     fn firing(&self) -> Option<BTreeSet<String>> {
         let answer = http::get(self.port, "/api/v1/alerts").ok()?;
         let reported: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-        let alerts = reported["data"]["alerts"].as_array()?.iter().filter(|alert| alert["state"] == "firing");
-        Some(alerts.filter_map(|alert| Some(alert["labels"]["alertname"].as_str()?.to_owned())).collect())
+        let alerts = reported["data"]["alerts"]
+            .as_array()?
+            .iter()
+            .filter(|alert| alert["state"] == "firing");
+        Some(
+            alerts
+                .filter_map(|alert| Some(alert["labels"]["alertname"].as_str()?.to_owned()))
+                .collect(),
+        )
     }
 
     /// Returns the number of targets that answer.
@@ -63,7 +84,8 @@ impl Prometheus {
             .ok()
             .and_then(|answer| serde_json::from_slice::<serde_json::Value>(&answer.body).ok());
         let results = reported.as_ref().and_then(|reported| reported["data"]["result"].as_array());
-        results.map_or(0, |results| results.iter().filter(|result| result["value"][1] == "1").count())
+        results
+            .map_or(0, |results| results.iter().filter(|result| result["value"][1] == "1").count())
     }
 
     fn until(&self, what: &str, is_so: impl Fn(&Prometheus) -> bool) {
@@ -83,7 +105,8 @@ fn promtool(arguments: &[&str]) {
         .current_dir(directory)
         .output()
         .expect("promtool is there: run `cargo xtask prerequisites`");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {printed}");
 }
 
@@ -92,8 +115,12 @@ fn each_alert_fires() {
     promtool(&["check", "rules", "../../packaging/prometheus/zookeeper.rules.yml"]);
     promtool(&["test", "rules", "alerts.test.yml"]);
     let read = |path: &str| std::fs::read_to_string(workspace().join(path)).expect("a file");
-    let (rules, cases) = (read("packaging/prometheus/zookeeper.rules.yml"), read("compat-tests/vectors/alerts.test.yml"));
-    let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let (rules, cases) = (
+        read("packaging/prometheus/zookeeper.rules.yml"),
+        read("compat-tests/vectors/alerts.test.yml"),
+    );
+    let alerts: Vec<&str> =
+        rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 10, "{alerts:?}");
     for alert in alerts {
         assert!(cases.contains(&format!("alertname=\"{alert}\"")), "{alert} is fired by no case");
@@ -111,10 +138,16 @@ fn alerts_fire_when_a_member_is_killed() {
                 .line("initLimit", "20")
                 .line("syncLimit", "10")
                 .line("clientPort", &client.to_string())
-                .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+                .line(
+                    "metricsProvider.className",
+                    "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+                )
                 .line("metricsProvider.httpPort", &metrics.to_string());
             for (number, [_, quorum, election, _]) in ports.iter().enumerate() {
-                options = options.line(&format!("server.{}", number + 1), &format!("127.0.0.1:{quorum}:{election}"));
+                options = options.line(
+                    &format!("server.{}", number + 1),
+                    &format!("127.0.0.1:{quorum}:{election}"),
+                );
             }
             let home = directory.path.join(format!("server-{}", index + 1));
             std::fs::create_dir_all(home.join("data")).expect("directory");
@@ -126,17 +159,26 @@ fn alerts_fire_when_a_member_is_killed() {
     let metrics: Vec<u16> = ports.iter().map(|ports| ports[3]).collect();
     let prometheus = Prometheus::start(&directory, &metrics);
     prometheus.until("all targets answer", |prometheus| prometheus.up() == 3);
-    prometheus.until("no alert fires", |prometheus| prometheus.firing().is_some_and(|firing| firing.is_empty()));
+    prometheus.until("no alert fires", |prometheus| {
+        prometheus.firing().is_some_and(|firing| firing.is_empty())
+    });
     // The leader keeps running.
     let follower = servers
         .iter()
         .position(|server| {
-            oxkeeper_compat_tests::subject::four_letter(server.address(), b"srvr").expect("an answer").contains("Mode: follower")
+            oxkeeper_compat_tests::subject::four_letter(server.address(), b"srvr")
+                .expect("an answer")
+                .contains("Mode: follower")
         })
         .expect("a follower");
     servers[follower].kill();
-    let expected: BTreeSet<String> = ["ZooKeeperFollowersMissing", "ZooKeeperMemberDown"].map(str::to_owned).into();
-    prometheus.until("the alerts fire", |prometheus| prometheus.firing().is_some_and(|firing| firing == expected));
+    let expected: BTreeSet<String> =
+        ["ZooKeeperFollowersMissing", "ZooKeeperMemberDown"].map(str::to_owned).into();
+    prometheus.until("the alerts fire", |prometheus| {
+        prometheus.firing().is_some_and(|firing| firing == expected)
+    });
     servers[follower].restart();
-    prometheus.until("no alert fires again", |prometheus| prometheus.firing().is_some_and(|firing| firing.is_empty()));
+    prometheus.until("no alert fires again", |prometheus| {
+        prometheus.firing().is_some_and(|firing| firing.is_empty())
+    });
 }

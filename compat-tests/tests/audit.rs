@@ -29,7 +29,10 @@ fn history(client: &mut Conversation) {
     client.ask("a", &request::set_data("/audit", Some(b"x"), -1));
     client.ask("a", &request::set_data("/audit", Some(b"x"), 77));
     client.ask("a", &request::set_data("/none", None, -1));
-    client.ask("b", &request::set_acl("/audit/c", &[acl(31, "world", "anyone"), acl(3, "ip", "127.0.0.1")], -1));
+    client.ask(
+        "b",
+        &request::set_acl("/audit/c", &[acl(31, "world", "anyone"), acl(3, "ip", "127.0.0.1")], -1),
+    );
     client.ask("a", &request::set_acl("/none", &[acl(31, "world", "anyone")], -1));
     client.ask("b", &request::set_acl("/audit/c/child", &[acl(31, "auth", "")], -1));
     client.ask("a", &request::set_data("/audit/c/child", Some(b"x"), -1));
@@ -52,9 +55,16 @@ fn history(client: &mut Conversation) {
             ],
         ),
     );
-    client.ask("a", &request::multi(op::MULTI, &[request::create("/audit/m", "x"), request::check("/audit", 99)]));
+    client.ask(
+        "a",
+        &request::multi(
+            op::MULTI,
+            &[request::create("/audit/m", "x"), request::check("/audit", 99)],
+        ),
+    );
     client.ask("a", &request::multi(op::MULTI, &[]));
-    let many: Vec<_> = (0..20).map(|number| request::create(&format!("/audit/p{number}"), "")).collect();
+    let many: Vec<_> =
+        (0..20).map(|number| request::create(&format!("/audit/p{number}"), "")).collect();
     client.pipeline("a", &many);
     client.ask("a", &request::delete("/audit/two <é>\"\\", -1));
     client.ask("a", &request::bare(op::CLOSE_SESSION));
@@ -76,10 +86,13 @@ fn lines(subject: Subject) -> Vec<String> {
     log.lines()
         .filter(|line| line.contains("Slf4jAuditLogger"))
         .map(|line| {
-            let level = ["INFO", "ERROR"].into_iter().find(|level| line.contains(level)).unwrap_or("?");
+            let level =
+                ["INFO", "ERROR"].into_iter().find(|level| line.contains(level)).unwrap_or("?");
             let text = line.splitn(3, "] - ").nth(2).unwrap_or(line);
             let mut shown = format!("{level} {text}");
-            if let Some(session) = text.strip_prefix("session=").and_then(|rest| rest.split('\t').next()) {
+            if let Some(session) =
+                text.strip_prefix("session=").and_then(|rest| rest.split('\t').next())
+            {
                 if !names.iter().any(|name| name == session) {
                     names.push(session.to_owned());
                 }
@@ -92,12 +105,14 @@ fn lines(subject: Subject) -> Vec<String> {
 }
 
 fn options(subject: Subject) -> Options {
-    let options = Options::usual().line("audit.enable", "true").line("extendedTypesEnabled", "true");
+    let options =
+        Options::usual().line("audit.enable", "true").line("extendedTypesEnabled", "true");
     match subject {
         Subject::Oxkeeper => options,
         // This has priority over the configuration in the class path.
         _ => {
-            let file = oxkeeper_compat_tests::subject::workspace().join("compat-tests/java/logback-audit.xml");
+            let file = oxkeeper_compat_tests::subject::workspace()
+                .join("compat-tests/java/logback-audit.xml");
             options.property("logback.configurationFile", &file.display().to_string())
         }
     }
@@ -129,21 +144,30 @@ fn oxkeeper_is_like_java_39() {
 fn the_file_has_its_own_layout() {
     let server = Server::start(
         Subject::Oxkeeper,
-        &Options::usual().line("audit.enable", "true").line("auditlog.file", "zookeeper_audit.log").line("log.dir", "logs/deep"),
+        &Options::usual()
+            .line("audit.enable", "true")
+            .line("auditlog.file", "zookeeper_audit.log")
+            .line("log.dir", "logs/deep"),
     );
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     client.ask("a", &request::create("/x", ""));
-    let text = std::fs::read_to_string(server.directory.join("logs/deep/zookeeper_audit.log")).expect("the file");
-    let line = text.lines().find(|line| line.contains("znode=/x\t")).unwrap_or_else(|| panic!("{text}"));
+    let text = std::fs::read_to_string(server.directory.join("logs/deep/zookeeper_audit.log"))
+        .expect("the file");
+    let line =
+        text.lines().find(|line| line.contains("znode=/x\t")).unwrap_or_else(|| panic!("{text}"));
     let (time, rest) = line.split_at(23);
     assert!(
         time.chars()
             .enumerate()
-            .all(|(at, character)| character == "0000-00-00 00:00:00,000".chars().nth(at).unwrap() || character.is_ascii_digit())
+            .all(|(at, character)| character == "0000-00-00 00:00:00,000".chars().nth(at).unwrap()
+                || character.is_ascii_digit())
     );
     assert!(rest.starts_with(" INFO o.a.z.a.Slf4jAuditLogger: session=0x"), "{line}");
-    assert!(!std::fs::read_to_string(server.log_path()).expect("a log").contains("operation=create"), "the server's log contains it too");
+    assert!(
+        !std::fs::read_to_string(server.log_path()).expect("a log").contains("operation=create"),
+        "the server's log contains it too"
+    );
 
     let directory = oxkeeper_compat_tests::subject::TemporaryDirectory::new();
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
@@ -151,5 +175,9 @@ fn the_file_has_its_own_layout() {
     let options = Options::usual().line("audit.enable", "true").line("clientPort", &port);
     let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(1));
-    assert!(server.log_tail().contains("operation=serverStart\tresult=failure"), "{}", server.log_tail());
+    assert!(
+        server.log_tail().contains("operation=serverStart\tresult=failure"),
+        "{}",
+        server.log_tail()
+    );
 }

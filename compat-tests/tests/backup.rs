@@ -1,5 +1,5 @@
-//! Runs the commands of docs/backup.md literally, on directories of the test: for one server with a separate disk for
-//! its log, and for three members on their machines and on new ones.
+//! Runs the commands of docs/backup.md literally, on directories of the test: for one server with a
+//! separate disk for its log, and for three members on their machines and on new ones.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,17 +12,27 @@ use std::time::Duration;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, tree_of};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::{connect, header};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+};
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::request;
 
 /// Returns the commands of a section in order.
 fn commands(section: &str) -> Vec<String> {
     let page = fs::read_to_string(workspace().join("docs/backup.md")).expect("the page");
-    let begin = page.find(&format!("\n## {section}\n")).unwrap_or_else(|| panic!("{section} is gone")) + 4;
+    let begin =
+        page.find(&format!("\n## {section}\n")).unwrap_or_else(|| panic!("{section} is gone")) + 4;
     let end = page[begin..].find("\n## ").map_or(page.len(), |length| begin + length);
-    let lines = page[begin..end].lines().filter(|line| line.starts_with("    ")).map(|line| line.trim().to_owned());
-    lines.filter(|line| ["oxkeeper ", "systemctl ", "chown "].iter().any(|begin| line.starts_with(begin))).collect()
+    let lines = page[begin..end]
+        .lines()
+        .filter(|line| line.starts_with("    "))
+        .map(|line| line.trim().to_owned());
+    lines
+        .filter(|line| {
+            ["oxkeeper ", "systemctl ", "chown "].iter().any(|begin| line.starts_with(begin))
+        })
+        .collect()
 }
 
 /// Runs an `oxkeeper` command with the page's paths replaced by the test's, and returns its output.
@@ -54,7 +64,10 @@ fn write(server: &Server, name: &str, count: usize) -> i64 {
 /// Counts the nodes with each name.
 fn count(server: &Server, names: &[&str]) -> Vec<usize> {
     let tree = tree_of(server.address());
-    names.iter().map(|name| tree.keys().filter(|path| path.starts_with(&format!("/{name}"))).count()).collect()
+    names
+        .iter()
+        .map(|name| tree.keys().filter(|path| path.starts_with(&format!("/{name}"))).count())
+        .collect()
 }
 
 #[test]
@@ -82,8 +95,13 @@ fn the_manual_restores_one_server() {
     let printed = run_command(&ship, &server.configuration(), &backup, 0);
     assert!(printed.contains("earlier-1"), "{printed}");
     server.terminate();
-    for (from, expected) in [(backup.clone(), [20, 0, 10]), (backup.join("earlier-1"), [20, 30, 0])] {
-        let mut new = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path.join(format!("new{}", expected[1])));
+    for (from, expected) in [(backup.clone(), [20, 0, 10]), (backup.join("earlier-1"), [20, 30, 0])]
+    {
+        let mut new = Server::prepare(
+            Subject::Oxkeeper,
+            &Options::usual(),
+            &directory.path.join(format!("new{}", expected[1])),
+        );
         let restore = "oxkeeper restore --from /backup --config /etc/zookeeper/conf/zoo.cfg";
         run_command(restore, &new.configuration(), &from, 0);
         new.restart();
@@ -94,9 +112,15 @@ fn the_manual_restores_one_server() {
 /// Sends half of an upload and then stops.
 fn stall(port: u16, snapshot: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
-    let head =
-        format!("POST /commands/restore HTTP/1.1\r\nHost: h\r\nAuthorization: {SUPER}\r\nContent-Length: {}\r\n\r\n", snapshot.len());
-    stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(&snapshot[..snapshot.len() / 2])).expect("it reads");
+    let head = format!(
+        "POST /commands/restore HTTP/1.1\r\nHost: h\r\nAuthorization: {SUPER}\r\nContent-Length: \
+         {}\r\n\r\n",
+        snapshot.len()
+    );
+    stream
+        .write_all(head.as_bytes())
+        .and_then(|()| stream.write_all(&snapshot[..snapshot.len() / 2]))
+        .expect("it reads");
     stream
 }
 
@@ -113,7 +137,8 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
         .line("admin.rateLimiterIntervalInMS", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let ask = |method, command, body: &[u8]| {
-        let answer = http::ask(port, method, command, &[("Authorization", SUPER)], body).expect("an answer");
+        let answer =
+            http::ask(port, method, command, &[("Authorization", SUPER)], body).expect("an answer");
         assert_eq!(answer.status, 200, "{command}: {}", answer.text());
         answer.body
     };
@@ -131,15 +156,23 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
     }
     drop(stalled);
     // The second restore has not deleted logs that existed at the first one.
-    let names = fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
-    let kept: Vec<String> =
-        names.map(|entry| entry.file_name().to_string_lossy().into_owned()).filter(|name| name.contains(".given-up-")).collect();
-    let histories: BTreeSet<&str> = kept.iter().filter_map(|name| Some(name.rsplit_once('.')?.1)).collect();
-    assert!(histories.len() == 2 && kept.iter().any(|name| name.starts_with("oxkeeper.aside.log.1.")), "{kept:?}");
+    let names =
+        fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
+    let kept: Vec<String> = names
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .filter(|name| name.contains(".given-up-"))
+        .collect();
+    let histories: BTreeSet<&str> =
+        kept.iter().filter_map(|name| Some(name.rsplit_once('.')?.1)).collect();
+    assert!(
+        histories.len() == 2 && kept.iter().any(|name| name.starts_with("oxkeeper.aside.log.1.")),
+        "{kept:?}"
+    );
     let stalled = stall(port, &snapshots[0]);
     // The upload has begun when its file exists.
     let is_taken_in = || {
-        let mut names = fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
+        let mut names =
+            fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
         names.any(|entry| entry.file_name().to_string_lossy().starts_with("oxkeeper.tmp.restore."))
     };
     while !is_taken_in() {
@@ -147,7 +180,11 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
     }
     server.terminate();
     drop(stalled);
-    assert!(server.log_tail().contains("the server is being stopped"), "the stop waited for the upload: {}", server.log_tail());
+    assert!(
+        server.log_tail().contains("the server is being stopped"),
+        "the stop waited for the upload: {}",
+        server.log_tail()
+    );
 }
 
 #[test]
@@ -175,11 +212,20 @@ fn the_manual_restores_an_ensemble() {
                 _ if command.starts_with("chown ") => {}
                 _ => {
                     let printed = ensemble.all_members().into_iter().map(|index| {
-                        let printed = run_command(&command, &ensemble.members[index].server.configuration(), &backup, point);
+                        let printed = run_command(
+                            &command,
+                            &ensemble.members[index].server.configuration(),
+                            &backup,
+                            point,
+                        );
                         printed.lines().next().unwrap_or_default().to_owned()
                     });
                     let printed: Vec<String> = printed.collect();
-                    assert!(printed[0].starts_with("zxid") && printed.iter().all(|line| *line == printed[0]), "{printed:?}");
+                    assert!(
+                        printed[0].starts_with("zxid")
+                            && printed.iter().all(|line| *line == printed[0]),
+                        "{printed:?}"
+                    );
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! Large batches of writes on a standalone server, which a reactor commits while the log syncs the next one.
+//! Large batches of writes on a standalone server, which a reactor commits while the log syncs the
+//! next one.
 
 use oxkeeper_compat_tests::load::{Load, connect, header};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
@@ -19,17 +20,23 @@ fn start(reactors: &str, options: Options) -> Server {
 
 /// Returns the zxids in the names of the files with this prefix.
 fn zxids(server: &Server, prefix: &str) -> BTreeSet<u64> {
-    let names = fs::read_dir(server.data_directory().join("version-2")).expect("there").map(|entry| entry.expect("readable").file_name());
-    names.filter_map(|name| u64::from_str_radix(name.to_str()?.strip_prefix(prefix)?, 16).ok()).collect()
+    let names = fs::read_dir(server.data_directory().join("version-2"))
+        .expect("there")
+        .map(|entry| entry.expect("readable").file_name());
+    names
+        .filter_map(|name| u64::from_str_radix(name.to_str()?.strip_prefix(prefix)?, 16).ok())
+        .collect()
 }
 
-/// No later request or ping wakes a reactor here, so a batch that nobody commits stays without replies.
+/// No later request or ping wakes a reactor here, so a batch that nobody commits stays without
+/// replies.
 #[test]
 fn a_burst_is_answered_without_further_requests() {
     const BURST: i32 = 40;
     for reactors in ["1", "4"] {
         let server = start(reactors, Options::usual());
-        let mut connections: Vec<_> = (0..4).map(|_| connect(server.address(), None, 60_000).expect("a session").0).collect();
+        let mut connections: Vec<_> =
+            (0..4).map(|_| connect(server.address(), None, 60_000).expect("a session").0).collect();
         let set = request::set_data("/", Some(&[7; 1000]), -1);
         let burst: Vec<u8> = (1..=BURST).flat_map(|xid| set.frame(xid)).collect();
         let mut last_zxid = 4;
@@ -38,7 +45,9 @@ fn a_burst_is_answered_without_further_requests() {
             connection.send(&burst);
             for xid in 1..=BURST {
                 last_zxid += 1;
-                let reply = connection.receive(TIMEOUT).unwrap_or_else(|error| panic!("{reactors} reactors, round {round}: {error:?}"));
+                let reply = connection.receive(TIMEOUT).unwrap_or_else(|error| {
+                    panic!("{reactors} reactors, round {round}: {error:?}")
+                });
                 assert_eq!(header(&reply), (xid, last_zxid, 0));
             }
         }
@@ -52,14 +61,22 @@ fn a_snapshot_ends_where_the_next_log_begins() {
     load.run(server.address(), |progress| {
         let begun = Instant::now();
         while zxids(&server, "snapshot.").len() < 12 {
-            assert!(begun.elapsed() < 4 * TIMEOUT, "{} replies: {}", progress.load(Ordering::Relaxed), server.log_tail());
+            assert!(
+                begun.elapsed() < 4 * TIMEOUT,
+                "{} replies: {}",
+                progress.load(Ordering::Relaxed),
+                server.log_tail()
+            );
             thread::sleep(Duration::from_millis(10));
         }
     });
     // Its sessions are transactions, so that the last snapshot has a log behind it.
     load.verify(server.address());
     let (snapshots, logs) = (zxids(&server, "snapshot."), zxids(&server, "log."));
-    assert!(snapshots.iter().take(12).all(|zxid| logs.contains(&(zxid + 1))), "snapshots {snapshots:x?}, logs {logs:x?}");
+    assert!(
+        snapshots.iter().take(12).all(|zxid| logs.contains(&(zxid + 1))),
+        "snapshots {snapshots:x?}, logs {logs:x?}"
+    );
     assert!(server.terminate().success());
     server.restart();
     load.verify(server.address());

@@ -1,5 +1,5 @@
-//! Compares our C library with Debian's original: symbols, layouts, and the transcript of every function, with each
-//! library on each server.
+//! Compares our C library with Debian's original: symbols, layouts, and the transcript of every
+//! function, with each library on each server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,23 +7,33 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, compile_for_races, installed, on, output, output_within, run_with_race_detector, under_valgrind,
+    Implementation, Threading, compile, compile_for_races, installed, on, output, output_within,
+    run_with_race_detector, under_valgrind,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 
 /// Time limit of a program that takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What the original exports only if it is built with OpenSSL and Cyrus SASL, which Debian's is not.
-const SECURED: &[&str] =
-    &["zookeeper_init_ssl", "zookeeper_init_sasl", "zoo_sasl_make_basic_callbacks", "zoo_sasl_make_password_callbacks"];
+/// What the original exports only if it is built with OpenSSL and Cyrus SASL, which Debian's is
+/// not.
+const SECURED: &[&str] = &[
+    "zookeeper_init_ssl",
+    "zookeeper_init_sasl",
+    "zoo_sasl_make_basic_callbacks",
+    "zoo_sasl_make_password_callbacks",
+];
 
 /// Returns whether a name is an extension: from 3.10 or `zookeeper_ext.h`.
 fn is_extension(name: &str, threading: Threading) -> bool {
-    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper_ext.h")).expect("our header");
+    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper_ext.h"))
+        .expect("our header");
     let (common, threaded) = header.split_once("#ifdef THREADED").expect("two parts");
     let declares = |text: &str| text.contains(&format!(" {name}("));
-    SECURED.contains(&name) || name == "zoo_version_str" || declares(common) || (threading == Threading::Multi && declares(threaded))
+    SECURED.contains(&name)
+        || name == "zoo_version_str"
+        || declares(common)
+        || (threading == Threading::Multi && declares(threaded))
 }
 
 /// Returns the dynamic symbols of a library: name, kind, and the size of data.
@@ -48,34 +58,70 @@ fn symbols(library: &Path) -> BTreeMap<String, String> {
 #[test]
 fn the_shared_libraries_export_the_originals_names_and_nothing_unlisted() {
     for threading in Threading::BOTH {
-        let (original, ours) = (symbols(&Implementation::Original.library(threading)), symbols(&Implementation::Ours.library(threading)));
+        let (original, ours) = (
+            symbols(&Implementation::Original.library(threading)),
+            symbols(&Implementation::Ours.library(threading)),
+        );
         for (name, kind) in &original {
             assert_eq!(ours.get(name), Some(kind), "{threading:?}: {name}");
         }
         for name in ours.keys().filter(|name| !original.contains_key(*name)) {
-            assert!(is_extension(name, threading), "{threading:?}: {name} is exported without need");
+            assert!(
+                is_extension(name, threading),
+                "{threading:?}: {name} is exported without need"
+            );
         }
-        let kinds = output(Command::new("nm").args(["-D", "--defined-only"]).arg(Implementation::Ours.library(threading)));
-        assert_eq!(kinds.lines().filter(|line| line.contains(" R ")).count(), 30, "constants are read-only");
-        assert_eq!(kinds.lines().filter(|line| line.contains(" D ")).count(), 6, "variables are writable");
-        let dynamic = output(Command::new("readelf").args(["-W", "-d"]).arg(Implementation::Ours.library(threading)));
+        let kinds = output(
+            Command::new("nm")
+                .args(["-D", "--defined-only"])
+                .arg(Implementation::Ours.library(threading)),
+        );
+        assert_eq!(
+            kinds.lines().filter(|line| line.contains(" R ")).count(),
+            30,
+            "constants are read-only"
+        );
+        assert_eq!(
+            kinds.lines().filter(|line| line.contains(" D ")).count(),
+            6,
+            "variables are writable"
+        );
+        let dynamic = output(
+            Command::new("readelf").args(["-W", "-d"]).arg(Implementation::Ours.library(threading)),
+        );
         assert!(dynamic.contains(&format!("[lib{}.so.2]", threading.library())), "{dynamic}");
-        assert!(!dynamic.contains("SYMBOLIC"), "data copied to executables must be used: {dynamic}");
-        let versions = output(Command::new("readelf").args(["-W", "-V"]).arg(Implementation::Ours.library(threading)));
-        assert!(!versions.contains("Version definition"), "the original's symbols have no versions: {versions}");
+        assert!(
+            !dynamic.contains("SYMBOLIC"),
+            "data copied to executables must be used: {dynamic}"
+        );
+        let versions = output(
+            Command::new("readelf").args(["-W", "-V"]).arg(Implementation::Ours.library(threading)),
+        );
+        assert!(
+            !versions.contains("Version definition"),
+            "the original's symbols have no versions: {versions}"
+        );
     }
 }
 
 #[test]
 fn the_archives_have_what_only_archives_have() {
-    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h")).expect("our header");
+    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h"))
+        .expect("our header");
     let declared = functions_of_header(&header);
     assert!(declared.len() >= 230, "{}", declared.len());
     for threading in Threading::BOTH {
         let archive = installed().join(format!("lib/lib{}.a", threading.library()));
-        let text = Command::new("nm").args(["-g", "--defined-only"]).arg(&archive).output().expect("nm").stdout;
-        let defined: BTreeSet<String> =
-            String::from_utf8_lossy(&text).lines().filter_map(|line| Some(line.split_whitespace().nth(2)?.to_owned())).collect();
+        let text = Command::new("nm")
+            .args(["-g", "--defined-only"])
+            .arg(&archive)
+            .output()
+            .expect("nm")
+            .stdout;
+        let defined: BTreeSet<String> = String::from_utf8_lossy(&text)
+            .lines()
+            .filter_map(|line| Some(line.split_whitespace().nth(2)?.to_owned()))
+            .collect();
         let of_archives = [
             "create_buffer_oarchive",
             "close_buffer_oarchive",
@@ -93,16 +139,23 @@ fn the_archives_have_what_only_archives_have() {
 /// Returns the names before `(` in declarations at the beginning of a line.
 fn functions_of_header(text: &str) -> Vec<String> {
     let lines = text.lines().filter(|line| line.ends_with(");") && !line.starts_with(' '));
-    lines.filter_map(|line| Some(line.split('(').next()?.split([' ', '*']).next_back()?.to_owned())).collect()
+    lines
+        .filter_map(|line| Some(line.split('(').next()?.split([' ', '*']).next_back()?.to_owned()))
+        .collect()
 }
 
 /// Returns the prototypes of all functions in a header, as the compiler understands them.
 fn prototypes(implementation: Implementation, threading: Threading) -> BTreeMap<String, String> {
     let directory = TemporaryDirectory::new();
     let (source, list) = (directory.path.join("all.c"), directory.path.join("list"));
-    std::fs::write(&source, "#include <zookeeper.h>\n#include <zookeeper_log.h>\n").expect("written");
+    std::fs::write(&source, "#include <zookeeper.h>\n#include <zookeeper_log.h>\n")
+        .expect("written");
     let mut command = Command::new("gcc");
-    command.args(["-fsyntax-only", "-aux-info"]).arg(&list).arg("-I").arg(implementation.headers(threading));
+    command
+        .args(["-fsyntax-only", "-aux-info"])
+        .arg(&list)
+        .arg("-I")
+        .arg(implementation.headers(threading));
     if threading == Threading::Multi {
         command.arg("-DTHREADED");
     }
@@ -122,7 +175,10 @@ fn prototypes(implementation: Implementation, threading: Threading) -> BTreeMap<
 #[test]
 fn every_function_is_declared_as_the_original_declares_it() {
     for threading in Threading::BOTH {
-        let (original, ours) = (prototypes(Implementation::Original, threading), prototypes(Implementation::Ours, threading));
+        let (original, ours) = (
+            prototypes(Implementation::Original, threading),
+            prototypes(Implementation::Ours, threading),
+        );
         assert!(original.len() > 300, "{}", original.len());
         for (name, prototype) in &original {
             assert_eq!(ours.get(name), Some(prototype), "{threading:?}");
@@ -192,23 +248,27 @@ const STRUCTURES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Returns a program that prints sizes, offsets and values. Structures of records come from our generated header.
+/// Returns a program that prints sizes, offsets and values. Structures of records come from our
+/// generated header.
 fn layout_program() -> String {
     let mut text = String::from(
-        "#include <stddef.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n\
-         #define SIZE(t) printf(\"sizeof %s %zu\\n\", #t, sizeof(t))\n\
-         #define AT(t, m) printf(\"%s.%s %zu %zu\\n\", #t, #m, offsetof(t, m), sizeof(((t *)0)->m))\n\
-         #define VALUE(v) printf(\"%s %lld\\n\", #v, (long long)(v))\n\
-         static void acl(const char *n, struct ACL_vector *v) { printf(\"%s %d %d %s %s\\n\", n, v->count, v->data->perms, \
-         v->data->id.scheme, v->data->id.id); }\nint main(void) {\n",
+        "#include <stddef.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n#define SIZE(t) \
+         printf(\"sizeof %s %zu\\n\", #t, sizeof(t))\n#define AT(t, m) printf(\"%s.%s %zu \
+         %zu\\n\", #t, #m, offsetof(t, m), sizeof(((t *)0)->m))\n#define VALUE(v) printf(\"%s \
+         %lld\\n\", #v, (long long)(v))\nstatic void acl(const char *n, struct ACL_vector *v) { \
+         printf(\"%s %d %d %s %s\\n\", n, v->count, v->data->perms, v->data->id.scheme, \
+         v->data->id.id); }\nint main(void) {\n",
     );
-    let records = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h")).expect("our header");
+    let records = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h"))
+        .expect("our header");
     let mut open = String::new();
     for line in records.lines() {
         if let Some(name) = line.strip_prefix("struct ").and_then(|rest| rest.strip_suffix(" {")) {
             name.clone_into(&mut open);
             text += &format!("SIZE(struct {name});\n");
-        } else if let Some(field) = line.strip_prefix("    ").and_then(|rest| rest.strip_suffix(';')) {
+        } else if let Some(field) =
+            line.strip_prefix("    ").and_then(|rest| rest.strip_suffix(';'))
+        {
             let field = field.rsplit([' ', '*']).next().expect("a name");
             text += &format!("AT(struct {open}, {field});\n");
         }
@@ -219,26 +279,39 @@ fn layout_program() -> String {
             text += &format!("AT({kind}, {member});\n");
         }
     }
-    for kind in ["ZooLogLevel", "ZooWatcherType", "enum ZOO_ERRORS", "watcher_fn", "void_completion_t"] {
+    for kind in
+        ["ZooLogLevel", "ZooWatcherType", "enum ZOO_ERRORS", "watcher_fn", "void_completion_t"]
+    {
         text += &format!("SIZE({kind});\n");
     }
     // All names that our headers define as numbers.
-    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.h")).expect("our header");
-    let operations = std::fs::read_to_string(workspace().join("include/zookeeper/proto.h")).expect("our header");
+    let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.h"))
+        .expect("our header");
+    let operations =
+        std::fs::read_to_string(workspace().join("include/zookeeper/proto.h")).expect("our header");
     for line in header.lines().chain(operations.lines()) {
         let line = line.trim();
-        let constant = line.strip_prefix("extern ZOOAPI const int ").and_then(|rest| rest.strip_suffix(';'));
-        let code = line.split_once(" = ").map(|(name, _)| name).filter(|name| name.starts_with('Z') && !name.contains(' '));
-        let macro_ = line.strip_prefix("#define ").filter(|rest| rest.split(' ').count() == 2 && !rest.contains('"'));
+        let constant =
+            line.strip_prefix("extern ZOOAPI const int ").and_then(|rest| rest.strip_suffix(';'));
+        let code = line
+            .split_once(" = ")
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with('Z') && !name.contains(' '));
+        let macro_ = line
+            .strip_prefix("#define ")
+            .filter(|rest| rest.split(' ').count() == 2 && !rest.contains('"'));
         if let Some(name) = constant.or(code).or_else(|| macro_?.split(' ').next()) {
             text += &format!("VALUE({name});\n");
         }
     }
-    text += "acl(\"open\", &ZOO_OPEN_ACL_UNSAFE); acl(\"read\", &ZOO_READ_ACL_UNSAFE); acl(\"creator\", &ZOO_CREATOR_ALL_ACL);\n\
-             printf(\"%s %s %s %s %s\\n\", ZOO_ANYONE_ID_UNSAFE.scheme, ZOO_ANYONE_ID_UNSAFE.id, ZOO_AUTH_IDS.scheme, ZOO_AUTH_IDS.id, \
-             ZOO_CONFIG_NODE);\nVALUE(logLevel); zoo_set_debug_level(ZOO_LOG_LEVEL_DEBUG); VALUE(logLevel); \
-             zoo_set_debug_level((ZooLogLevel)0); VALUE(logLevel); zoo_set_debug_level((ZooLogLevel)9); VALUE(logLevel);\n\
-             VALUE(zoo_get_log_stream() == stderr);\nreturn 0;\n}\n";
+    text += "acl(\"open\", &ZOO_OPEN_ACL_UNSAFE); acl(\"read\", &ZOO_READ_ACL_UNSAFE); \
+             acl(\"creator\", &ZOO_CREATOR_ALL_ACL);\nprintf(\"%s %s %s %s %s\\n\", \
+             ZOO_ANYONE_ID_UNSAFE.scheme, ZOO_ANYONE_ID_UNSAFE.id, ZOO_AUTH_IDS.scheme, \
+             ZOO_AUTH_IDS.id, ZOO_CONFIG_NODE);\nVALUE(logLevel); \
+             zoo_set_debug_level(ZOO_LOG_LEVEL_DEBUG); VALUE(logLevel); \
+             zoo_set_debug_level((ZooLogLevel)0); VALUE(logLevel); \
+             zoo_set_debug_level((ZooLogLevel)9); VALUE(logLevel);\nVALUE(zoo_get_log_stream() == \
+             stderr);\nreturn 0;\n}\n";
     text
 }
 
@@ -250,11 +323,18 @@ fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
         for implementation in [Implementation::Original, Implementation::Ours] {
             for (compiler, extension) in [("gcc", "c"), ("g++", "cpp")] {
                 let directory = TemporaryDirectory::new();
-                let (source, built) = (directory.path.join(format!("layout.{extension}")), directory.path.join("layout"));
+                let (source, built) = (
+                    directory.path.join(format!("layout.{extension}")),
+                    directory.path.join("layout"),
+                );
                 std::fs::write(&source, &program).expect("written");
                 let mut command = Command::new(compiler);
                 // offsetof in an anonymous union is an extension of C++.
-                command.args(["-w", "-fpermissive"].iter().filter(|flag| compiler == "g++" || **flag == "-w"));
+                command.args(
+                    ["-w", "-fpermissive"]
+                        .iter()
+                        .filter(|flag| compiler == "g++" || **flag == "-w"),
+                );
                 command
                     .arg("-I")
                     .arg(implementation.headers(threading))
@@ -263,9 +343,16 @@ fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
                     .arg(&built)
                     .arg(implementation.library(threading));
                 output(&mut command);
-                printed.push(((implementation, compiler), output(&mut on(&built, threading, implementation))));
-                // Compiled with the original, run with ours: the program's copies of data come from our library.
-                printed.push(((implementation, "on ours"), output(&mut on(&built, threading, Implementation::Ours))));
+                printed.push((
+                    (implementation, compiler),
+                    output(&mut on(&built, threading, implementation)),
+                ));
+                // Compiled with the original, run with ours: the program's copies of data come from
+                // our library.
+                printed.push((
+                    (implementation, "on ours"),
+                    output(&mut on(&built, threading, Implementation::Ours)),
+                ));
             }
         }
         assert!(printed[0].1.lines().count() > 400, "{}", printed[0].1);
@@ -277,15 +364,36 @@ fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
 
 #[test]
 fn headers_compile_without_warnings_in_old_and_new_languages() {
-    for (compiler, language, standard) in [("gcc", "c", "gnu99"), ("gcc", "c", "c11"), ("g++", "c++", "c++11"), ("g++", "c++", "c++20")] {
-        for header in
-            ["zookeeper.h", "zookeeper_log.h", "zookeeper_ext.h", "recordio.h", "zookeeper.jute.h", "proto.h", "zookeeper_version.h"]
-        {
+    for (compiler, language, standard) in [
+        ("gcc", "c", "gnu99"),
+        ("gcc", "c", "c11"),
+        ("g++", "c++", "c++11"),
+        ("g++", "c++", "c++20"),
+    ] {
+        for header in [
+            "zookeeper.h",
+            "zookeeper_log.h",
+            "zookeeper_ext.h",
+            "recordio.h",
+            "zookeeper.jute.h",
+            "proto.h",
+            "zookeeper_version.h",
+        ] {
             let directory = TemporaryDirectory::new();
             let source = directory.path.join("one");
             std::fs::write(&source, format!("#include <{header}>\n")).expect("written");
             let mut command = Command::new(compiler);
-            command.args(["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE", "-x", language]).arg(format!("-std={standard}"));
+            command
+                .args([
+                    "-fsyntax-only",
+                    "-Wall",
+                    "-Wextra",
+                    "-Werror",
+                    "-D_GNU_SOURCE",
+                    "-x",
+                    language,
+                ])
+                .arg(format!("-std={standard}"));
             command.arg("-I").arg(Implementation::Ours.headers(Threading::Multi));
             output(command.arg("-DTHREADED").arg(&source));
         }
@@ -295,7 +403,8 @@ fn headers_compile_without_warnings_in_old_and_new_languages() {
 #[test]
 fn every_function_has_the_same_transcript_four_ways() {
     let options = Options::usual();
-    let servers = [Server::start(Subject::Java39, &options), Server::start(Subject::Oxkeeper, &options)];
+    let servers =
+        [Server::start(Subject::Java39, &options), Server::start(Subject::Oxkeeper, &options)];
     for threading in Threading::BOTH {
         let linked_with_original = compile("api.c", threading, Implementation::Original, &[]);
         let linked_with_ours = compile("api.c", threading, Implementation::Ours, &[]);
@@ -307,10 +416,16 @@ fn every_function_has_the_same_transcript_four_ways() {
                 (&linked_with_ours, Implementation::Ours),
             ] {
                 let mut command = on(&program.path, threading, implementation);
-                command.arg(server.address().to_string()).args((implementation == Implementation::Ours).then_some("exact"));
+                command
+                    .arg(server.address().to_string())
+                    .args((implementation == Implementation::Ours).then_some("exact"));
                 let (code, text) = output_within(&mut command, TIMEOUT);
                 assert_eq!(code, 0, "{threading:?} {implementation:?} {}:\n{text}", server.subject);
-                assert!(!text.contains("in vain"), "{threading:?} {implementation:?} {}:\n{text}", server.subject);
+                assert!(
+                    !text.contains("in vain"),
+                    "{threading:?} {implementation:?} {}:\n{text}",
+                    server.subject
+                );
                 transcripts.push((implementation, server.subject, text));
             }
         }
@@ -320,7 +435,11 @@ fn every_function_has_the_same_transcript_four_ways() {
             for (expected, line) in reference.lines().zip(text.lines()) {
                 assert_eq!(expected, line, "{threading:?} {implementation:?} {subject}");
             }
-            assert_eq!(reference.lines().count(), text.lines().count(), "{threading:?} {implementation:?} {subject}:\n{text}");
+            assert_eq!(
+                reference.lines().count(),
+                text.lines().count(),
+                "{threading:?} {implementation:?} {subject}:\n{text}"
+            );
         }
     }
 }
@@ -328,14 +447,23 @@ fn every_function_has_the_same_transcript_four_ways() {
 /// Removes dates, ids and times from the output of the original's programs.
 fn masked(text: &str) -> Vec<String> {
     let is_stable = |line: &&str| {
-        !["ctime", "mtime", "czxid", "mzxid", "time =", "Got a new session id", "Watcher SESSION_EVENT"]
-            .iter()
-            .any(|word| line.contains(word))
+        ![
+            "ctime",
+            "mtime",
+            "czxid",
+            "mzxid",
+            "time =",
+            "Got a new session id",
+            "Watcher SESSION_EVENT",
+        ]
+        .iter()
+        .any(|word| line.contains(word))
     };
     text.lines().filter(is_stable).map(str::to_owned).collect()
 }
 
-/// Runs Debian's shell and load generator with our library, without recompiling them, and our versions of both.
+/// Runs Debian's shell and load generator with our library, without recompiling them, and our
+/// versions of both.
 #[test]
 fn programs_of_the_package_run_on_ours() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
@@ -366,7 +494,8 @@ fn programs_of_the_package_run_on_ours() {
         let mut transcript = Vec::new();
         for command in script.iter().chain(&clean) {
             let mut cli = on(&program, threading, implementation);
-            let (code, text) = output_within(cli.arg(&address).arg(format!("cmd:{command}")), TIMEOUT);
+            let (code, text) =
+                output_within(cli.arg(&address).arg(format!("cmd:{command}")), TIMEOUT);
             assert_eq!(code, 0, "{} {command}: {text}", program.display());
             transcript.extend(masked(&text));
         }
@@ -377,7 +506,8 @@ fn programs_of_the_package_run_on_ours() {
     }
     for program in [debian.join("load_gen"), bin.join("load_gen")] {
         let mut load = on(&program, Threading::Multi, Implementation::Ours);
-        let (code, text) = output_within(load.args([&address, "/load", "40"]), Duration::from_secs(3));
+        let (code, text) =
+            output_within(load.args([&address, "/load", "40"]), Duration::from_secs(3));
         assert_eq!(code, -1, "it never ends by itself:\n{text}");
         assert!(!text.contains("ZOO_ERROR") && text.contains("ZOO_INFO@"), "{text}");
         let mut clean = on(&program, Threading::Multi, Implementation::Ours);
@@ -387,21 +517,29 @@ fn programs_of_the_package_run_on_ours() {
     }
 }
 
-/// Bugs of the original that our library does not have, and its extensions: null pointers, chroot of the
-/// configuration, containers in multis, local removal, fork, IPv6 in brackets, the log's format, `zookeeper_ext.h`.
+/// Bugs of the original that our library does not have, and its extensions: null pointers, chroot
+/// of the configuration, containers in multis, local removal, fork, IPv6 in brackets, the log's
+/// format, `zookeeper_ext.h`.
 #[test]
 fn ours_is_right_where_the_original_is_not() {
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
     for subject in [Subject::Java39, Subject::Oxkeeper] {
         let server = Server::start(subject, &options);
         for threading in Threading::BOTH {
-            let program =
-                compile("beyond.c", threading, Implementation::Ours, &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"]);
+            let program = compile(
+                "beyond.c",
+                threading,
+                Implementation::Ours,
+                &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
+            );
             let mut command = on(&program.path, threading, Implementation::Ours);
             let (code, text) = output_within(command.arg(server.address().to_string()), TIMEOUT);
             assert_eq!(code, 0, "{threading:?} {subject}:\n{text}");
             let last = text.lines().last().unwrap_or_default();
-            assert!(last.ends_with(" checks, 0 failures") && !last.starts_with("0 "), "{threading:?} {subject}:\n{text}");
+            assert!(
+                last.ends_with(" checks, 0 failures") && !last.starts_with("0 "),
+                "{threading:?} {subject}:\n{text}"
+            );
         }
     }
 }
@@ -414,16 +552,21 @@ fn foreign_function_interfaces_see_no_difference() {
     let go = directory.path.join("go-program");
     let mut build = Command::new("go");
     build.current_dir(sources.join("cgo")).args(["build", "-o"]).arg(&go).arg(".");
-    build.env("CGO_CFLAGS", format!("-I{}", Implementation::Ours.headers(Threading::Multi).display()));
+    build.env(
+        "CGO_CFLAGS",
+        format!("-I{}", Implementation::Ours.headers(Threading::Multi).display()),
+    );
     build.env("CGO_LDFLAGS", Implementation::Ours.library(Threading::Multi).display().to_string());
     build.env("GOFLAGS", "-mod=mod").env("CGO_ENABLED", "1");
     output(&mut build);
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    for (program, script) in [(Path::new("python3"), Some(sources.join("client.py"))), (&go, None)] {
+    for (program, script) in [(Path::new("python3"), Some(sources.join("client.py"))), (&go, None)]
+    {
         let mut transcripts = Vec::new();
         for implementation in [Implementation::Original, Implementation::Ours] {
             let mut command = on(program, Threading::Multi, implementation);
-            let (code, text) = output_within(command.args(&script).arg(server.address().to_string()), TIMEOUT);
+            let (code, text) =
+                output_within(command.args(&script).arg(server.address().to_string()), TIMEOUT);
             assert_eq!(code, 0, "{} {implementation:?}:\n{text}", program.display());
             transcripts.push(text);
         }
@@ -439,24 +582,30 @@ fn memory_is_clean_under_valgrind() {
     for threading in Threading::BOTH {
         let program = compile("api.c", threading, Implementation::Ours, &[]);
         let mut command = under_valgrind(&program.path, threading);
-        let (code, text) = output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
+        let (code, text) =
+            output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
         assert_eq!(code, 0, "{threading:?}:\n{text}");
     }
 }
 
-/// Runs every function, and `beyond.c` with its threads and fork, under ThreadSanitizer in program and library.
-/// `OXKEEPER_RACE_ROUNDS` sets the number of rounds.
+/// Runs every function, and `beyond.c` with its threads and fork, under ThreadSanitizer in program
+/// and library. `OXKEEPER_RACE_ROUNDS` sets the number of rounds.
 #[test]
 fn no_races_are_seen() {
-    let rounds: usize = std::env::var("OXKEEPER_RACE_ROUNDS").map_or(1, |text| text.parse().expect("a number"));
+    let rounds: usize =
+        std::env::var("OXKEEPER_RACE_ROUNDS").map_or(1, |text| text.parse().expect("a number"));
     let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
     let server = Server::start(Subject::Oxkeeper, &options);
     for (source, arguments) in [("api.c", &["exact"][..]), ("beyond.c", &[])] {
         let program = compile_for_races(source);
         for round in 0..rounds {
             let mut command = run_with_race_detector(&program.path);
-            let (code, text) = output_within(command.arg(server.address().to_string()).args(arguments), TIMEOUT);
-            assert!(code == 0 && !text.contains("ThreadSanitizer"), "{source}, round {round}: {code}\n{text}");
+            let (code, text) =
+                output_within(command.arg(server.address().to_string()).args(arguments), TIMEOUT);
+            assert!(
+                code == 0 && !text.contains("ThreadSanitizer"),
+                "{source}, round {round}: {code}\n{text}"
+            );
         }
     }
 }
@@ -466,9 +615,15 @@ fn no_races_are_seen() {
 fn memory_is_clean_under_address_sanitizer() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     for threading in Threading::BOTH {
-        let program = compile("api.c", threading, Implementation::Ours, &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"]);
+        let program = compile(
+            "api.c",
+            threading,
+            Implementation::Ours,
+            &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
+        );
         let mut command = on(&program.path, threading, Implementation::Ours);
-        let (code, text) = output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
+        let (code, text) =
+            output_within(command.arg(server.address().to_string()).arg("exact"), TIMEOUT);
         assert_eq!(code, 0, "{threading:?}:\n{text}");
         assert!(!text.contains("runtime error"), "{threading:?}:\n{text}");
     }

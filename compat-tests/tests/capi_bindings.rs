@@ -1,12 +1,15 @@
-//! Third-party bindings in C and C++, compiled with our headers: npm's `zookeeper`, with its bundled client replaced,
-//! and PyPI's `zkpython`. `cargo xtask prerequisites` downloads their sources. Each must behave the same with Debian's
-//! library and ours; `OXKEEPER_CASES=all` adds Java's servers.
+//! Third-party bindings in C and C++, compiled with our headers: npm's `zookeeper`, with its
+//! bundled client replaced, and PyPI's `zkpython`. `cargo xtask prerequisites` downloads their
+//! sources. Each must behave the same with Debian's library and ours; `OXKEEPER_CASES=all` adds
+//! Java's servers.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading, installed, on, output, output_within, prepared};
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, installed, on, output, output_within, prepared,
+};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -18,7 +21,11 @@ fn scripts(binding: &str) -> PathBuf {
 /// The servers to run the bindings on.
 fn servers() -> &'static [Subject] {
     let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-    if is_long { &[Subject::Oxkeeper, Subject::Java39, Subject::Java38] } else { &[Subject::Oxkeeper] }
+    if is_long {
+        &[Subject::Oxkeeper, Subject::Java39, Subject::Java38]
+    } else {
+        &[Subject::Oxkeeper]
+    }
 }
 
 /// Returns a program's output with one implementation's library.
@@ -33,35 +40,51 @@ fn node_headers() -> PathBuf {
     let node = PathBuf::from(output(Command::new("node").args(["-p", "process.execPath"])).trim());
     let beside = node.parent().and_then(Path::parent).map(|prefix| prefix.join("include/node"));
     let places = beside.into_iter().chain([PathBuf::from("/usr/include/node")]);
-    places.into_iter().find(|place| place.join("node.h").exists()).expect("node.h: run `cargo xtask prerequisites`")
+    places
+        .into_iter()
+        .find(|place| place.join("node.h").exists())
+        .expect("node.h: run `cargo xtask prerequisites`")
 }
 
-/// Builds the addon as its own build does, but with our client: once from the archive, and once with the shared
-/// library, which Debian's can replace.
+/// Builds the addon as its own build does, but with our client: once from the archive, and once
+/// with the shared library, which Debian's can replace.
 #[test]
 fn the_node_addon_sees_no_difference() {
     let modules = prepared("capi-node").join("node_modules");
     let directory = TemporaryDirectory::new();
     let object = directory.path.join("addon.o");
     let mut compile = Command::new("g++");
-    compile.args(["-std=c++20", "-O0", "-w", "-fPIC", "-c", "-DNODE_GYP_MODULE_NAME=zookeeper", "-DBUILDING_NODE_EXTENSION"]);
+    compile.args([
+        "-std=c++20",
+        "-O0",
+        "-w",
+        "-fPIC",
+        "-c",
+        "-DNODE_GYP_MODULE_NAME=zookeeper",
+        "-DBUILDING_NODE_EXTENSION",
+    ]);
     compile.arg("-I").arg(node_headers()).arg("-I").arg(modules.join("nan"));
     compile.arg("-I").arg(Implementation::Ours.headers(Threading::Single));
     output(compile.arg(modules.join("zookeeper/src/node-zk.cpp")).arg("-o").arg(&object));
 
     let mut transcripts = Vec::new();
     let archive = installed().join("lib/libzookeeper_st.a");
-    for (name, library) in [("shared", Implementation::Ours.library(Threading::Single)), ("archive", archive)] {
+    for (name, library) in
+        [("shared", Implementation::Ours.library(Threading::Single)), ("archive", archive)]
+    {
         let place = directory.path.join(name).join("build/Release");
         std::fs::create_dir_all(&place).expect("a directory");
         let mut link = Command::new("g++");
         link.arg("-shared").arg(&object).arg(library).arg("-o").arg(place.join("zookeeper.node"));
         output(link.args(["-lpthread", "-ldl", "-lm", "-lgcc_s"]));
-        let makers: &[Implementation] =
-            if name == "shared" { &[Implementation::Original, Implementation::Ours] } else { &[Implementation::Ours] };
-        for (implementation, subject) in
-            makers.iter().flat_map(|implementation| servers().iter().map(move |subject| (implementation, subject)))
-        {
+        let makers: &[Implementation] = if name == "shared" {
+            &[Implementation::Original, Implementation::Ours]
+        } else {
+            &[Implementation::Ours]
+        };
+        for (implementation, subject) in makers.iter().flat_map(|implementation| {
+            servers().iter().map(move |subject| (implementation, subject))
+        }) {
             let server = Server::start(*subject, &Options::usual());
             let mut node = on(Path::new("node"), Threading::Single, *implementation);
             node.env("ZOOKEEPER_PREBUILD", directory.path.join(name));
@@ -76,8 +99,8 @@ fn the_node_addon_sees_no_difference() {
     }
 }
 
-/// zkpython uses int for lengths of strings, as before Python 3.10: the text to replace, its replacement, and the
-/// number of occurrences.
+/// zkpython uses int for lengths of strings, as before Python 3.10: the text to replace, its
+/// replacement, and the number of occurrences.
 const LENGTHS: &[(&str, &str, usize)] = &[
     ("int valuelen;", "Py_ssize_t valuelen;", 2),
     ("int buflen;", "Py_ssize_t buflen;", 3),
@@ -89,7 +112,8 @@ const LENGTHS: &[(&str, &str, usize)] = &[
 #[test]
 fn the_python_module_sees_no_difference() {
     let package = prepared("capi-python").join("zkpython");
-    let mut source = std::fs::read_to_string(package.join("zookeeper.c")).expect("zkpython's source");
+    let mut source =
+        std::fs::read_to_string(package.join("zookeeper.c")).expect("zkpython's source");
     for (old, new, count) in LENGTHS {
         assert_eq!(source.matches(old).count(), *count, "{old}");
         source = source.replace(old, new);
@@ -97,11 +121,24 @@ fn the_python_module_sees_no_difference() {
     let directory = TemporaryDirectory::new();
     let patched = directory.path.join("zkpython.c");
     std::fs::write(&patched, source).expect("written");
-    let headers = output(Command::new("python3").args(["-c", "import sysconfig; print(sysconfig.get_paths()['include'])"]));
+    let headers = output(
+        Command::new("python3")
+            .args(["-c", "import sysconfig; print(sysconfig.get_paths()['include'])"]),
+    );
     let mut compile = Command::new("gcc");
-    compile.args(["-O0", "-w", "-fPIC", "-shared", "-DTHREADED"]).arg(format!("-DBINDING=\"{}\"", patched.display()));
-    compile.arg("-I").arg(headers.trim()).arg("-I").arg(&package).arg("-I").arg(Implementation::Ours.headers(Threading::Multi));
-    compile.arg(scripts("python").join("module.c")).arg(Implementation::Ours.library(Threading::Multi));
+    compile
+        .args(["-O0", "-w", "-fPIC", "-shared", "-DTHREADED"])
+        .arg(format!("-DBINDING=\"{}\"", patched.display()));
+    compile
+        .arg("-I")
+        .arg(headers.trim())
+        .arg("-I")
+        .arg(&package)
+        .arg("-I")
+        .arg(Implementation::Ours.headers(Threading::Multi));
+    compile
+        .arg(scripts("python").join("module.c"))
+        .arg(Implementation::Ours.library(Threading::Multi));
     output(compile.arg("-o").arg(directory.path.join("zookeeper.so")));
 
     let mut transcripts = Vec::new();

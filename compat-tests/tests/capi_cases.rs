@@ -1,5 +1,6 @@
-//! Runs the C library against a simulated server that sends split replies, garbage, floods and refusals, or nothing.
-//! Each case lists the server's behaviour, the program's actions, and the expected output.
+//! Runs the C library against a simulated server that sends split replies, garbage, floods and
+//! refusals, or nothing. Each case lists the server's behaviour, the program's actions, and the
+//! expected output.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -11,7 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Program, Threading, compile, compile_for_races, on, output_within, run_with_race_detector, under_valgrind,
+    Implementation, Program, Threading, compile, compile_for_races, on, output_within,
+    run_with_race_detector, under_valgrind,
 };
 use oxkeeper_compat_tests::load::Random;
 
@@ -103,7 +105,8 @@ fn good_data() -> Vec<u8> {
     body
 }
 
-/// Starts a simulated server and returns its address. `part` handles each connection, numbered from 0, on a thread.
+/// Starts a simulated server and returns its address. `part` handles each connection, numbered from
+/// 0, on a thread.
 fn play(part: impl Fn(usize, &mut Peer) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
@@ -120,12 +123,13 @@ fn play(part: impl Fn(usize, &mut Peer) + Send + Sync + 'static) -> String {
     address
 }
 
-/// Libraries that must produce the expected output. `docs/c-library.md` lists where the original does not.
+/// Libraries that must produce the expected output. `docs/c-library.md` lists where the original
+/// does not.
 const BOTH: &[Implementation] = &[Implementation::Original, Implementation::Ours];
 const OURS: &[Implementation] = &[Implementation::Ours];
 
-/// Runs the program with both libraries of each implementation against a simulated server, and compares its output
-/// line by line.
+/// Runs the program with both libraries of each implementation against a simulated server, and
+/// compares its output line by line.
 fn case(
     name: &str,
     implementations: &[Implementation],
@@ -141,23 +145,40 @@ fn case(
                 command.args([&address, &timeout_ms.to_string(), &flags.to_string()]).args(actions);
                 let (code, text) = output_within(&mut command, TIMEOUT);
                 assert_eq!(code, 0, "{name} {threading:?} {implementation:?} {way}:\n{text}");
-                assert_eq!(text.lines().collect::<Vec<_>>(), expected, "{name} {threading:?} {implementation:?} {way}");
+                assert_eq!(
+                    text.lines().collect::<Vec<_>>(),
+                    expected,
+                    "{name} {threading:?} {implementation:?} {way}"
+                );
             }
         }
     }
 }
 
-/// Returns the ways to run the program: directly and, with `OXKEEPER_CASES=all`, with our library also under each
-/// checker of memory and threads. valgrind is thirty times slower, so cases with timeouts below two seconds omit it.
-fn ways(threading: Threading, implementation: Implementation, timeout_ms: u32) -> Vec<(&'static str, Command)> {
+/// Returns the ways to run the program: directly and, with `OXKEEPER_CASES=all`, with our library
+/// also under each checker of memory and threads. valgrind is thirty times slower, so cases with
+/// timeouts below two seconds omit it.
+fn ways(
+    threading: Threading,
+    implementation: Implementation,
+    timeout_ms: u32,
+) -> Vec<(&'static str, Command)> {
     let mut ways = vec![("as it is", on(&program(threading), threading, implementation))];
-    if implementation == Implementation::Ours && std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
-        ways.push(("with AddressSanitizer", on(&watched_program(Sanitizer::Address, threading), threading, implementation)));
+    if implementation == Implementation::Ours
+        && std::env::var("OXKEEPER_CASES").as_deref() == Ok("all")
+    {
+        ways.push((
+            "with AddressSanitizer",
+            on(&watched_program(Sanitizer::Address, threading), threading, implementation),
+        ));
         if timeout_ms >= 2_000 {
             ways.push(("under valgrind", under_valgrind(&program(threading), threading)));
         }
         if threading == Threading::Multi {
-            ways.push(("with ThreadSanitizer", run_with_race_detector(&watched_program(Sanitizer::Races, threading))));
+            ways.push((
+                "with ThreadSanitizer",
+                run_with_race_detector(&watched_program(Sanitizer::Races, threading)),
+            ));
         }
     }
     ways
@@ -185,9 +206,12 @@ fn watched_program(sanitizer: Sanitizer, threading: Threading) -> PathBuf {
     }
     let program = match sanitizer {
         Sanitizer::None => compile("cases.c", threading, Implementation::Ours, &[]),
-        Sanitizer::Address => {
-            compile("cases.c", threading, Implementation::Ours, &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"])
-        }
+        Sanitizer::Address => compile(
+            "cases.c",
+            threading,
+            Implementation::Ours,
+            &["-fsanitize=address,undefined", "-fno-omit-frame-pointer"],
+        ),
         Sanitizer::Races => compile_for_races("cases.c"),
     };
     let path = program.path.clone();
@@ -354,13 +378,31 @@ fn invalid_frames_end_the_connection() {
 #[test]
 fn invalid_replies_fail_one_request_each() {
     for (what, bodies) in [
-        ("get", &[&[][..], &[0, 0], &[0x7f, 0xff, 0xff, 0xff, 1], &[0x80, 0, 0, 0], &[0, 0, 0, 1, b'x', 0]][..]),
+        (
+            "get",
+            &[
+                &[][..],
+                &[0, 0],
+                &[0x7f, 0xff, 0xff, 0xff, 1],
+                &[0x80, 0, 0, 0],
+                &[0, 0, 0, 1, b'x', 0],
+            ][..],
+        ),
         ("exists", &[&[][..], &[0; 67]]),
         (
             "children",
-            &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 2, 0, 0, 0, 1, b'a'], &[0x80, 0, 0, 1], &[0, 0, 0, 1, 0x7f, 0, 0, 0]],
+            &[
+                &[][..],
+                &[0x7f, 0xff, 0xff, 0xff],
+                &[0, 0, 0, 2, 0, 0, 0, 1, b'a'],
+                &[0x80, 0, 0, 1],
+                &[0, 0, 0, 1, 0x7f, 0, 0, 0],
+            ],
         ),
-        ("children2", &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 0], &[0, 0, 0, 1, 0, 0, 0, 9]]),
+        (
+            "children2",
+            &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 0], &[0, 0, 0, 1, 0, 0, 0, 9]],
+        ),
         ("acl", &[&[][..], &[0x7f, 0xff, 0xff, 0xff], &[0, 0, 0, 1, 0, 0, 0, 1], &[0, 0, 0, 0]]),
         ("create", &[&[][..], &[0, 0, 0, 9, b'/'], &[0x7f, 0xff, 0xff, 0xff]]),
         (
@@ -383,7 +425,9 @@ fn invalid_replies_fail_one_request_each() {
             |_, peer| {
                 peer.welcome(5, Some(false));
                 let mut bodies = BODIES.lock().expect("ours").clone().into_iter();
-                peer.serve(|peer, xid, _| peer.reply(xid, 0, &bodies.next().unwrap_or_else(good_data)));
+                peer.serve(|peer, xid, _| {
+                    peer.reply(xid, 0, &bodies.next().unwrap_or_else(good_data))
+                });
             },
             (10_000, 0),
             &["event", &format!("{what}:{count}"), "all", "get", "all", "state"],
@@ -399,7 +443,11 @@ fn silence_is_a_timeout() {
         BOTH,
         |number, peer| {
             peer.welcome(5, Some(false));
-            if number == 0 { peer.be_silent() } else { peer.serve(|peer, xid, _| peer.reply(xid, 0, &good_data())) }
+            if number == 0 {
+                peer.be_silent()
+            } else {
+                peer.serve(|peer, xid, _| peer.reply(xid, 0, &good_data()))
+            }
         },
         (900, 0),
         &["event", "get:5", "all", "event", "event", "get", "all"],
@@ -478,7 +526,14 @@ fn refused_credentials_end_the_handle() {
         },
         (10_000, 0),
         &["event", "auth:2", "event", "state", "get", "close"],
-        &["session 3", "rc -115 x 2", "session -113", "state -113", "get refused: -9", "closed: 0, completions 2 of 2"],
+        &[
+            "session 3",
+            "rc -115 x 2",
+            "session -113",
+            "state -113",
+            "get refused: -9",
+            "closed: 0, completions 2 of 2",
+        ],
     );
 }
 
@@ -509,12 +564,14 @@ fn closing_completes_what_is_outstanding() {
 
 #[test]
 fn closing_within_a_completion() {
-    for (threading, implementation) in
-        Threading::BOTH.into_iter().flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
+    for (threading, implementation) in Threading::BOTH
+        .into_iter()
+        .flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
     {
         let address = play(|_, peer| {
             peer.welcome(5, Some(false));
-            // The first is answered when all are under way: the program does not use a handle that it has closed.
+            // The first is answered when all are under way: the program does not use a handle that
+            // it has closed.
             let mut waiting = Vec::new();
             peer.serve(|peer, xid, _| {
                 waiting.push(xid);
@@ -527,9 +584,18 @@ fn closing_within_a_completion() {
         command.args([&address, "10000", "0", "event", "closing:100"]);
         let (code, text) = output_within(&mut command, TIMEOUT);
         assert_eq!(code, 0, "{threading:?} {implementation:?}:\n{text}");
-        let expected = ["session 3", "rc 0 x 1", "rc -116 x 99", "completions: 100 of 100", "close within a completion: 0"];
+        let expected = [
+            "session 3",
+            "rc 0 x 1",
+            "rc -116 x 99",
+            "completions: 100 of 100",
+            "close within a completion: 0",
+        ];
         for line in expected {
-            assert!(text.lines().any(|printed| printed == line), "{threading:?} {implementation:?}: no {line:?} in\n{text}");
+            assert!(
+                text.lines().any(|printed| printed == line),
+                "{threading:?} {implementation:?}: no {line:?} in\n{text}"
+            );
         }
     }
 }
@@ -538,13 +604,17 @@ fn closing_within_a_completion() {
 fn a_flood_of_events_does_not_starve_the_pings() {
     static PINGS: AtomicUsize = AtomicUsize::new(0);
     PINGS.store(0, Ordering::Relaxed);
-    for (threading, implementation) in
-        Threading::BOTH.into_iter().flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
+    for (threading, implementation) in Threading::BOTH
+        .into_iter()
+        .flat_map(|threading| BOTH.iter().map(move |implementation| (threading, *implementation)))
     {
         let before = PINGS.load(Ordering::Relaxed);
         let address = play(|_, peer| {
             peer.welcome(5, Some(false));
-            let mut writer = Peer { stream: peer.stream.try_clone().expect("a second handle"), piece: usize::MAX };
+            let mut writer = Peer {
+                stream: peer.stream.try_clone().expect("a second handle"),
+                piece: usize::MAX,
+            };
             let flood = thread::spawn(move || {
                 let mut event = (-1_i32).to_be_bytes().to_vec();
                 event.extend_from_slice(&[0; 12]);
@@ -568,8 +638,15 @@ fn a_flood_of_events_does_not_starve_the_pings() {
         let mut command = on(&program(threading), threading, implementation);
         command.args([&address, "1500", "0", "event", "linger:3000", "state", "close"]);
         let (code, text) = output_within(&mut command, TIMEOUT);
-        assert_eq!((code, text.as_str()), (0, "session 3\nstate 3\nclosed: 0, completions 0 of 0\n"), "{threading:?} {implementation:?}");
-        assert!(PINGS.load(Ordering::Relaxed) - before >= 2, "{threading:?} {implementation:?}: no pings under the flood");
+        assert_eq!(
+            (code, text.as_str()),
+            (0, "session 3\nstate 3\nclosed: 0, completions 0 of 0\n"),
+            "{threading:?} {implementation:?}"
+        );
+        assert!(
+            PINGS.load(Ordering::Relaxed) - before >= 2,
+            "{threading:?} {implementation:?}: no pings under the flood"
+        );
     }
 }
 
@@ -589,7 +666,8 @@ fn all_servers_of_a_list_are_tried_and_none_in_a_hot_loop() {
         let (code, text) = output_within(&mut command, TIMEOUT);
         assert_eq!(code, 0, "{text}");
         let counts = [attempts[0].load(Ordering::Relaxed), attempts[1].load(Ordering::Relaxed)];
-        // Each pass over the list is followed by a delay of 6000 / 60 ms, so there are at most 15 passes in that time.
+        // Each pass over the list is followed by a delay of 6000 / 60 ms, so there are at most 15
+        // passes in that time.
         assert!(counts.iter().all(|count| (1..=20).contains(count)), "{threading:?}: {counts:?}");
     }
 }
@@ -597,12 +675,25 @@ fn all_servers_of_a_list_are_tried_and_none_in_a_hot_loop() {
 #[test]
 fn clients_spread_evenly_when_servers_come_and_go() {
     let program = compile("balance.c", Threading::Single, Implementation::Ours, &[]);
-    let list = |from: usize, to: usize| (from..=to).map(|last| format!("127.0.0.{last}:1")).collect::<Vec<_>>().join(",");
+    let list = |from: usize, to: usize| {
+        (from..=to).map(|last| format!("127.0.0.{last}:1")).collect::<Vec<_>>().join(",")
+    };
     const CLIENTS: usize = 10_000;
-    for (before, after) in [((1, 9), (1, 10)), ((1, 9), (1, 18)), ((1, 10), (1, 5)), ((1, 5), (6, 10)), ((1, 6), (4, 9))] {
+    for (before, after) in [
+        ((1, 9), (1, 10)),
+        ((1, 9), (1, 18)),
+        ((1, 10), (1, 5)),
+        ((1, 5), (6, 10)),
+        ((1, 6), (4, 9)),
+    ] {
         let spread = |implementation: Implementation| {
             let mut command = on(&program.path, Threading::Single, implementation);
-            command.args([CLIENTS.to_string(), "1".to_owned(), list(before.0, before.1), list(after.0, after.1)]);
+            command.args([
+                CLIENTS.to_string(),
+                "1".to_owned(),
+                list(before.0, before.1),
+                list(after.0, after.1),
+            ]);
             let (code, text) = output_within(&mut command, 5 * TIMEOUT);
             assert_eq!(code, 0, "{implementation:?}: {text}");
             text
@@ -618,9 +709,15 @@ fn clients_spread_evenly_when_servers_come_and_go() {
             let counts: Vec<(usize, f64)> = text
                 .lines()
                 .filter_map(|line| line.split_once(' '))
-                .map(|(server, count)| (server.parse().expect("a number"), count.parse().expect("a number")))
+                .map(|(server, count)| {
+                    (server.parse().expect("a number"), count.parse().expect("a number"))
+                })
                 .collect();
-            assert_eq!(counts.len(), servers, "{implementation:?} {before:?} -> {after:?}:\n{text}");
+            assert_eq!(
+                counts.len(),
+                servers,
+                "{implementation:?} {before:?} -> {after:?}:\n{text}"
+            );
             for (server, count) in counts {
                 assert!(
                     (after.0..=after.1).contains(&server) && (count - expected).abs() < slack,
@@ -631,12 +728,14 @@ fn clients_spread_evenly_when_servers_come_and_go() {
     }
 }
 
-/// Sends random bytes, or valid replies with changed bytes. The program must end, with one completion for each
-/// request. `OXKEEPER_HOSTILE_ROUNDS` sets the number of rounds.
+/// Sends random bytes, or valid replies with changed bytes. The program must end, with one
+/// completion for each request. `OXKEEPER_HOSTILE_ROUNDS` sets the number of rounds.
 #[test]
 fn a_hostile_server_does_no_harm() {
-    let rounds: u64 = std::env::var("OXKEEPER_HOSTILE_ROUNDS").map_or(20, |text| text.parse().expect("a number"));
-    let mut ways: Vec<(Sanitizer, Threading)> = Threading::BOTH.map(|threading| (Sanitizer::Address, threading)).to_vec();
+    let rounds: u64 =
+        std::env::var("OXKEEPER_HOSTILE_ROUNDS").map_or(20, |text| text.parse().expect("a number"));
+    let mut ways: Vec<(Sanitizer, Threading)> =
+        Threading::BOTH.map(|threading| (Sanitizer::Address, threading)).to_vec();
     if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
         ways.push((Sanitizer::Races, Threading::Multi));
     }
@@ -646,7 +745,8 @@ fn a_hostile_server_does_no_harm() {
             let address = play(move |number, peer| {
                 let mut random = Random(seed * 1000 + number as u64 + 1);
                 if seed % 4 == 0 {
-                    let bytes: Vec<u8> = (0..random.below(5000)).map(|_| random.below(256) as u8).collect();
+                    let bytes: Vec<u8> =
+                        (0..random.below(5000)).map(|_| random.below(256) as u8).collect();
                     let _ = peer.frame();
                     peer.raw(&bytes);
                     return;
@@ -674,13 +774,27 @@ fn a_hostile_server_does_no_harm() {
             } else {
                 on(&program, threading, Implementation::Ours)
             };
-            command.args([&address, "300", "0", "get:20", "children:20", "acl:20", "multi:20", "children2:20", "watch:20", "auth:2"]);
+            command.args([
+                &address,
+                "300",
+                "0",
+                "get:20",
+                "children:20",
+                "acl:20",
+                "multi:20",
+                "children2:20",
+                "watch:20",
+                "auth:2",
+            ]);
             command.args(["linger:150", "exists:20", "create:20", "get:20", "linger:150", "close"]);
             let (code, text) = output_within(&mut command, TIMEOUT);
             assert_eq!(code, 0, "{threading:?} {sanitizer:?} seed {seed}:\n{text}");
             let last = text.lines().last().unwrap_or_default();
             let counts: Vec<&str> = last.rsplit(' ').collect();
-            assert!(last.starts_with("closed: 0") && counts[0] == counts[2], "{threading:?} {sanitizer:?} seed {seed}:\n{text}");
+            assert!(
+                last.starts_with("closed: 0") && counts[0] == counts[2],
+                "{threading:?} {sanitizer:?} seed {seed}:\n{text}"
+            );
         }
     }
 }
@@ -694,7 +808,13 @@ fn body_of(op: i32) -> Vec<u8> {
         8 => [&[0, 0, 0, 2][..], &name, &name].concat(),
         12 => [&[0, 0, 0, 2][..], &name, &name, &stat].concat(),
         6 => [&[0, 0, 0, 1, 0, 0, 0, 31][..], &name, &name, &stat].concat(),
-        14 => [&[0, 0, 0, 1, 0, 0, 0, 0, 0][..], &name, &[0, 0, 0, 2, 0, 0, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0]].concat(),
+        14 => [
+            &[0, 0, 0, 1, 0, 0, 0, 0, 0][..],
+            &name,
+            &[0, 0, 0, 2, 0, 0, 0, 0, 0],
+            &[0xff, 0xff, 0xff, 0xff, 1, 0, 0, 0, 0],
+        ]
+        .concat(),
         3 => stat.to_vec(),
         100 => Vec::new(),
         _ => good_data(),

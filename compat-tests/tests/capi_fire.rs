@@ -1,10 +1,13 @@
-//! Runs the C library while servers are killed and restarted at random: no completion is lost or repeated, and no
-//! watch or memory is lost. `OXKEEPER_FIRE_SECONDS` and `OXKEEPER_FIRE_HANDLES` set duration and size.
+//! Runs the C library while servers are killed and restarted at random: no completion is lost or
+//! repeated, and no watch or memory is lost. `OXKEEPER_FIRE_SECONDS` and `OXKEEPER_FIRE_HANDLES`
+//! set duration and size.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, compile_for_races, on, run_with_race_detector};
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, compile, compile_for_races, on, run_with_race_detector,
+};
 use oxkeeper_compat_tests::load::Random;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 
@@ -14,8 +17,16 @@ fn number(variable: &str, otherwise: u64) -> u64 {
 
 #[test]
 fn clients_survive_kills_of_servers() {
-    let program = compile("fire.c", Threading::Multi, Implementation::Ours, &["-fsanitize=address", "-fno-omit-frame-pointer"]);
-    run_during_kills(on(&program.path, Threading::Multi, Implementation::Ours), number("OXKEEPER_FIRE_SECONDS", 8));
+    let program = compile(
+        "fire.c",
+        Threading::Multi,
+        Implementation::Ours,
+        &["-fsanitize=address", "-fno-omit-frame-pointer"],
+    );
+    run_during_kills(
+        on(&program.path, Threading::Multi, Implementation::Ours),
+        number("OXKEEPER_FIRE_SECONDS", 8),
+    );
 }
 
 #[test]
@@ -30,8 +41,14 @@ fn run_during_kills(mut fire: Command, seconds: u64) {
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let mut random = Random(number("OXKEEPER_SEED", 7));
     // An unused port, so that the list always contains another server.
-    fire.arg(format!("{},127.0.0.1:1", server.address())).args([handles.to_string(), seconds.to_string()]);
-    let child = fire.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program runs");
+    fire.arg(format!("{},127.0.0.1:1", server.address()))
+        .args([handles.to_string(), seconds.to_string()]);
+    let child = fire
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the program runs");
     let over = Instant::now() + Duration::from_secs(seconds);
     let mut kills = 0;
     while Instant::now() < over {
@@ -43,7 +60,11 @@ fn run_during_kills(mut fire: Command, seconds: u64) {
         kills += 1;
     }
     let output = child.wait_with_output().expect("waitable");
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     println!("{kills} kills, {handles} handles: {text}");
     assert!(output.status.success(), "{}:\n{text}", output.status);
     assert!(kills >= 2 && text.contains(" lost 0"), "{kills} kills:\n{text}");

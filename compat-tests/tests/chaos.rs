@@ -1,10 +1,10 @@
-//! Disturbs three members in every way: links cut in each direction and every combination, slow and lossy links,
-//! SIGSTOP, kill -9, full disks. The clients' history must be linearizable, and a majority of members that reach each
-//! other must commit again.
+//! Disturbs three members in every way: links cut in each direction and every combination, slow and
+//! lossy links, SIGSTOP, kill -9, full disks. The clients' history must be linearizable, and a
+//! majority of members that reach each other must commit again.
 //!
-//! The tests print this time in ticks and the documented bound, 2 * initLimit + syncLimit + 5. Only a missing commit
-//! fails a test, not a late one. Namespaces and mounts need root. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! The tests print this time in ticks and the documented bound, 2 * initLimit + syncLimit + 5. Only
+//! a missing commit fails a test, not a late one. Namespaces and mounts need root. For
+//! `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -31,14 +31,21 @@ fn bound_ticks(plan: &Plan) -> u32 {
 }
 
 fn shape(seed: u64) -> Shape {
-    Shape { clients: 5, seed, timeout: Duration::from_secs(2), pause: Duration::from_millis(8), ..Shape::default() }
+    Shape {
+        clients: 5,
+        seed,
+        timeout: Duration::from_secs(2),
+        pause: Duration::from_millis(8),
+        ..Shape::default()
+    }
 }
 
 fn syncs() -> Syncs {
     if ours() == Subject::Oxkeeper { Syncs::Linearizable } else { Syncs::AsJava }
 }
 
-/// Writes the same node through these members until it succeeds, and returns how many ticks that took.
+/// Writes the same node through these members until it succeeds, and returns how many ticks that
+/// took.
 fn ticks_to_commit(ensemble: &Ensemble, members: &BTreeSet<usize>, why: &str) -> f64 {
     let begun = Instant::now();
     let timeout = Duration::from_secs(2);
@@ -80,7 +87,11 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
     }
     assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
     let nodes = ensemble.assert_same_everywhere();
-    let unknown = history.events.iter().filter(|event| event.outcome == oxkeeper_compat_tests::chronicle::Outcome::Unknown).count();
+    let unknown = history
+        .events
+        .iter()
+        .filter(|event| event.outcome == oxkeeper_compat_tests::chronicle::Outcome::Unknown)
+        .count();
     println!(
         "  {} writes acknowledged, {unknown} without a reply, {} requests, {nodes} nodes",
         history.acknowledged(),
@@ -89,7 +100,12 @@ fn assert_consistent(ensemble: &mut Ensemble, load: RecordedLoad) {
 }
 
 fn cut_of(mask: u64) -> BTreeSet<(usize, usize)> {
-    Network::links(3).into_iter().enumerate().filter(|(at, _)| mask & (1 << at) != 0).map(|(_, line)| line).collect()
+    Network::links(3)
+        .into_iter()
+        .enumerate()
+        .filter(|(at, _)| mask & (1 << at) != 0)
+        .map(|(_, line)| line)
+        .collect()
 }
 
 fn show(cut: &BTreeSet<(usize, usize)>) -> String {
@@ -99,7 +115,8 @@ fn show(cut: &BTreeSet<(usize, usize)>) -> String {
 /// Tries every combination of cut links, each on a restored network.
 #[test]
 fn a_connected_majority_commits_whichever_links_are_cut() {
-    let cases: Vec<(String, u64)> = (1..64).map(|mask| (format!("mask {mask} [{}]", show(&cut_of(mask))), mask)).collect();
+    let cases: Vec<(String, u64)> =
+        (1..64).map(|mask| (format!("mask {mask} [{}]", show(&cut_of(mask))), mask)).collect();
     let mut network = Network::new(3);
     let plan = plan();
     let mut ensemble = Ensemble::at("chaos of lines", &plan, network.site());
@@ -110,8 +127,8 @@ fn a_connected_majority_commits_whichever_links_are_cut() {
         let cut = cut_of(mask);
         network.cut_only(&cut);
         let members: BTreeSet<usize> = Network::majorities(3, &cut).into_iter().flatten().collect();
-        // Measures at once, and again after all time limits of leader and followers, since packets already in flight
-        // can hide a problem.
+        // Measures at once, and again after all time limits of leader and followers, since packets
+        // already in flight can hide a problem.
         for when in ["at once", "later"] {
             if members.is_empty() {
                 println!("  no majority");
@@ -123,13 +140,18 @@ fn a_connected_majority_commits_whichever_links_are_cut() {
                     late.push(format!("{name}, {when}: {ticks:.1}"));
                 }
             }
-            std::thread::sleep(Duration::from_millis(u64::from(plan.tick_ms * (plan.sync_limit + 1))));
+            std::thread::sleep(Duration::from_millis(u64::from(
+                plan.tick_ms * (plan.sync_limit + 1),
+            )));
         }
         network.heal();
         let ticks = ticks_to_commit(&ensemble, &(0..3).collect(), "healed");
         println!("  restored: {ticks:.1} ticks");
     });
-    println!("  slowest {slowest:.1} ticks, documented bound {} ticks, exceeded by: {late:?}", bound_ticks(&plan));
+    println!(
+        "  slowest {slowest:.1} ticks, documented bound {} ticks, exceeded by: {late:?}",
+        bound_ticks(&plan)
+    );
     assert_consistent(&mut ensemble, load);
 }
 
@@ -194,9 +216,14 @@ fn a_paused_leader_leads_no_more() {
         let leader = ensemble.wait_for_leader();
         load.wait_for(50, "awake");
         ensemble.pause(leader);
-        let others: BTreeSet<usize> = ensemble.all_members().into_iter().filter(|index| *index != leader).collect();
+        let others: BTreeSet<usize> =
+            ensemble.all_members().into_iter().filter(|index| *index != leader).collect();
         let ticks = ticks_to_commit(&ensemble, &others, "the leader is paused");
-        println!("  round {round}: {ticks:.1} ticks without server {}, bound {}", leader + 1, bound_ticks(&plan));
+        println!(
+            "  round {round}: {ticks:.1} ticks without server {}, bound {}",
+            leader + 1,
+            bound_ticks(&plan)
+        );
         load.wait_for(50, "another one leads");
         ensemble.resume(leader);
         load.wait_for(50, "the old leader is resumed");
@@ -211,13 +238,21 @@ struct SmallDisk {
 
 impl SmallDisk {
     fn mount(path: PathBuf) -> SmallDisk {
-        let status = Command::new("mount").args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(&path).status().expect("mount runs");
+        let status = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
+            .arg(&path)
+            .status()
+            .expect("mount runs");
         assert!(status.success(), "this test mounts a tmpfs and needs root for it");
         SmallDisk { path }
     }
 
     fn fill(&self) {
-        let mut file = File::options().create(true).append(true).open(self.path.join("ballast")).expect("ballast");
+        let mut file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.path.join("ballast"))
+            .expect("ballast");
         for size in [1 << 20, 1 << 12, 1] {
             let block = vec![1; size];
             loop {
@@ -244,13 +279,17 @@ impl Drop for SmallDisk {
 /// Returns whether a member has logged that its disk is full, or has ended.
 fn has_noticed(ensemble: &mut Ensemble, victim: usize, mark: &LogPositions) -> bool {
     let logged = ensemble.log_since(victim, mark).to_lowercase();
-    logged.contains("no space left") || logged.contains("disk is full") || ensemble.members[victim].server.ended().is_some()
+    logged.contains("no space left")
+        || logged.contains("disk is full")
+        || ensemble.members[victim].server.ended().is_some()
 }
 
 /// Writes half a megabyte of nodes and ignores failures.
 fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
     for index in members {
-        let Some((mut connection, _)) = connect(ensemble.address(*index), None, 4000) else { continue };
+        let Some((mut connection, _)) = connect(ensemble.address(*index), None, 4000) else {
+            continue;
+        };
         let data = "x".repeat(50_000);
         for xid in 1..=10 {
             connection.send(&request::create(&format!("/feed{number}-{xid}"), &data).frame(xid));
@@ -261,7 +300,8 @@ fn write_nodes(ensemble: &Ensemble, members: &BTreeSet<usize>, number: u64) {
     }
 }
 
-/// Fills a follower's disk, then the leader's: the others continue, and the member returns when there is space again.
+/// Fills a follower's disk, then the leader's: the others continue, and the member returns when
+/// there is space again.
 #[test]
 fn a_member_with_a_full_disk_does_not_stop_the_others() {
     for leads in [false, true] {
@@ -277,10 +317,15 @@ fn a_member_with_a_full_disk_does_not_stop_the_others() {
         let begun = Instant::now();
         // More than the preallocated space of any file.
         let mut numbers = Random(5);
-        let others: BTreeSet<usize> = ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
+        let others: BTreeSet<usize> =
+            ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
         while !has_noticed(&mut ensemble, victim, &mark) {
             write_nodes(&ensemble, &others, numbers.below(1 << 40));
-            assert!(begun.elapsed() < TIMEOUT, "the member does not report its full disk; {}", ensemble.modes());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "the member does not report its full disk; {}",
+                ensemble.modes()
+            );
         }
         load.wait_for(100, "one disk is full");
         ticks_to_commit(&ensemble, &others, "one disk is full");
@@ -292,10 +337,18 @@ fn a_member_with_a_full_disk_does_not_stop_the_others() {
             if ended.is_some() || ensemble.mode(victim).is_some() {
                 break ended;
             }
-            assert!(begun.elapsed() < TIMEOUT, "the member neither serves nor ends; {}", ensemble.modes());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "the member neither serves nor ends; {}",
+                ensemble.modes()
+            );
             std::thread::sleep(Duration::from_millis(100));
         };
-        println!("  the server with the full disk led: {leads}; with space again it is {:?}, ended: {ended:?}", ensemble.mode(victim));
+        println!(
+            "  the server with the full disk led: {leads}; with space again it is {:?}, ended: \
+             {ended:?}",
+            ensemble.mode(victim)
+        );
         if ended.is_some() {
             ensemble.kill(victim);
             ensemble.start(victim);

@@ -1,8 +1,9 @@
-//! The command line: runs the same commands in Java's zkCli 3.9.5 and `oxkeeper cli`, each on a new server. Both
-//! output streams, their order and the exit codes must be equal. Also tests our own features.
+//! The command line: runs the same commands in Java's zkCli 3.9.5 and `oxkeeper cli`, each on a new
+//! server. Both output streams, their order and the exit codes must be equal. Also tests our own
+//! features.
 //!
-//! Times, session ids and the server's port are masked. Events are compared separately, since Java prints them from
-//! another thread.
+//! Times, session ids and the server's port are masked. Events are compared separately, since Java
+//! prints them from another thread.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +16,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
+    workspace,
+};
 
 /// Time limit of a program.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -52,7 +56,13 @@ fn script(name: &str) -> String {
 
 fn java(class: &str, classes: Option<&Path>) -> Command {
     let mut command = Command::new("java");
-    command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Dfile.encoding=UTF-8"]);
+    command.args([
+        "-Xmx256m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-XX:-UsePerfData",
+        "-Dfile.encoding=UTF-8",
+    ]);
     command.arg(format!("-Dlogback.configurationFile={}", sources().join("logback.xml").display()));
     let classes = classes.map(|path| format!("{}:", path.display())).unwrap_or_default();
     command.arg("-cp").arg(format!("{classes}{}", class_path(Subject::Java39))).arg(class);
@@ -61,7 +71,10 @@ fn java(class: &str, classes: Option<&Path>) -> Command {
 
 fn server(subject: Subject) -> Server {
     // Each run of Java keeps its connection until the JVM ends.
-    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true").line("tickTime", "2000").line("maxClientCnxns", "0");
+    let options = Options::usual()
+        .property("zookeeper.extendedTypesEnabled", "true")
+        .line("tickTime", "2000")
+        .line("maxClientCnxns", "0");
     Server::start(subject, &options)
 }
 
@@ -86,7 +99,11 @@ fn masked(line: &str, server: &str) -> String {
 
 /// Returns whether a line belongs to Java's stack traces, or is empty, as between events.
 fn is_noise(line: &str) -> bool {
-    line.is_empty() || line == "WATCHER::" || line.starts_with("\tat ") || line.starts_with("\t... ") || line.starts_with("Caused by: ")
+    line.is_empty()
+        || line == "WATCHER::"
+        || line.starts_with("\tat ")
+        || line.starts_with("\t... ")
+        || line.starts_with("Caused by: ")
 }
 
 /// The output of a run.
@@ -100,8 +117,11 @@ struct Printed {
 
 impl Printed {
     fn new(out: &str, err: &str, code: Option<i32>, server: &str) -> Printed {
-        let lines = |text: &str| -> Vec<String> { text.lines().map(|line| masked(line, server)).filter(|line| !is_noise(line)).collect() };
-        let (events, out) = lines(out).into_iter().partition(|line| line.starts_with("WatchedEvent "));
+        let lines = |text: &str| -> Vec<String> {
+            text.lines().map(|line| masked(line, server)).filter(|line| !is_noise(line)).collect()
+        };
+        let (events, out) =
+            lines(out).into_iter().partition(|line| line.starts_with("WatchedEvent "));
         Printed { out, err: lines(err), events, code }
     }
 }
@@ -130,12 +150,22 @@ fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     lines
 }
 
-/// Sends a script to a program's input. `@until TEXT` waits for a line of output that begins with the text.
+/// Sends a script to a program's input. `@until TEXT` waits for a line of output that begins with
+/// the text.
 fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
-    let mut child =
-        Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("start a command line"));
+    let mut child = Running(
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("start a command line"),
+    );
     let mut input = child.0.stdin.take().expect("input");
-    let (out, err) = (lines_of(child.0.stdout.take().expect("output")), lines_of(child.0.stderr.take().expect("errors")));
+    let (out, err) = (
+        lines_of(child.0.stdout.take().expect("output")),
+        lines_of(child.0.stderr.take().expect("errors")),
+    );
     let end = Instant::now() + DEADLINE;
     let mut printed = Vec::new();
     for line in script.lines() {
@@ -164,7 +194,10 @@ fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
             Ok(line) => printed.push(line),
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                panic!("{command:?} does not end; it printed last:\n{}", printed[printed.len().saturating_sub(25)..].join("\n"))
+                panic!(
+                    "{command:?} does not end; it printed last:\n{}",
+                    printed[printed.len().saturating_sub(25)..].join("\n")
+                )
             }
         }
     }
@@ -191,7 +224,8 @@ fn words(line: &str) -> Vec<String> {
 /// Runs zkCli once for each line and returns the output of each run.
 fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
     let address = host_port(server);
-    // Waits for the connection: otherwise a command without a request may end before the session is open.
+    // Waits for the connection: otherwise a command without a request may end before the session is
+    // open.
     let with_options = |line: &str| {
         let options = ["-server", &address, "-timeout", "60000", "-waitforconnection"];
         options.iter().map(|word| (*word).to_owned()).chain(words(line)).collect::<Vec<String>>()
@@ -199,23 +233,49 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
     match cli {
         Cli::Ours => {
             let run = |line: &&str| {
-                let output = cli.command().args(with_options(line)).stdin(Stdio::null()).output().expect("run oxkeeper cli");
+                let output = cli
+                    .command()
+                    .args(with_options(line))
+                    .stdin(Stdio::null())
+                    .output()
+                    .expect("run oxkeeper cli");
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                Printed::new(&text(&output.stdout), &text(&output.stderr), output.status.code(), &address)
+                Printed::new(
+                    &text(&output.stdout),
+                    &text(&output.stderr),
+                    output.status.code(),
+                    &address,
+                )
             };
             lines.iter().map(run).collect()
         }
         Cli::Java => {
             let directory = TemporaryDirectory::new();
             let mut compile = Command::new("javac");
-            compile.arg("-nowarn").arg("-d").arg(&directory.path).arg("-cp").arg(class_path(Subject::Java39));
+            compile
+                .arg("-nowarn")
+                .arg("-d")
+                .arg(&directory.path)
+                .arg("-cp")
+                .arg(class_path(Subject::Java39));
             let output = compile.arg(sources().join("OneShots.java")).output().expect("javac");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            let input: String = lines.iter().map(|line| with_options(line).join("\t") + "\n").collect();
+            let input: String =
+                lines.iter().map(|line| with_options(line).join("\t") + "\n").collect();
             let mut command = java("OneShots", Some(&directory.path));
-            let mut child = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("java"));
+            let mut child = Running(
+                command
+                    .stdin(Stdio::piped())
+                    .stdout(Stdio::piped())
+                    .stderr(Stdio::piped())
+                    .spawn()
+                    .expect("java"),
+            );
             let mut stdin = child.0.stdin.take().expect("input");
-            let (out, err) = (lines_of(child.0.stdout.take().expect("output")), lines_of(child.0.stderr.take().expect("errors")));
+            let (out, err) = (
+                lines_of(child.0.stdout.take().expect("output")),
+                lines_of(child.0.stderr.take().expect("errors")),
+            );
             stdin.write_all(input.as_bytes()).expect("lines for java");
             drop(stdin);
             let end = Instant::now() + DEADLINE;
@@ -223,7 +283,9 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
                 let mut text = String::new();
                 loop {
                     let left = end.saturating_duration_since(Instant::now());
-                    let line = stream.recv_timeout(left).unwrap_or_else(|_| panic!("java stops at {:?} after:\n{text}", lines[number]));
+                    let line = stream.recv_timeout(left).unwrap_or_else(|_| {
+                        panic!("java stops at {:?} after:\n{text}", lines[number])
+                    });
                     match line.strip_prefix(&format!("== {number} ")) {
                         Some(code) => return (text, code.parse().expect("an exit code")),
                         None => text += &(line + "\n"),
@@ -245,18 +307,34 @@ fn rank_zxids(printed: &mut [Printed]) {
         let (label, zxid) = line.split_once("Zxid = 0x")?;
         Some((label.to_owned(), u64::from_str_radix(zxid, 16).ok()?))
     };
-    let shown: BTreeSet<u64> = printed.iter().flat_map(|printed| &printed.out).filter_map(|line| Some(zxid(line)?.1)).collect();
+    let shown: BTreeSet<u64> = printed
+        .iter()
+        .flat_map(|printed| &printed.out)
+        .filter_map(|line| Some(zxid(line)?.1))
+        .collect();
     for line in printed.iter_mut().flat_map(|printed| &mut printed.out) {
         if let Some((label, zxid)) = zxid(line) {
-            *line = format!("{label}Zxid is number {} of those shown", shown.range(..=zxid).count());
+            *line =
+                format!("{label}Zxid is number {} of those shown", shown.range(..=zxid).count());
         }
     }
 }
 
 fn assert_equal(what: &str, reference: &[String], ours: &[String]) {
-    let Some(at) = (0..reference.len().max(ours.len())).find(|&at| reference.get(at) != ours.get(at)) else { return };
-    let around = |lines: &[String]| lines[at.saturating_sub(6).min(lines.len())..(at + 4).min(lines.len())].join("\n");
-    panic!("{what} differs at line {}\n- Java:\n{}\n+ ours:\n{}", at + 1, around(reference), around(ours));
+    let Some(at) =
+        (0..reference.len().max(ours.len())).find(|&at| reference.get(at) != ours.get(at))
+    else {
+        return;
+    };
+    let around = |lines: &[String]| {
+        lines[at.saturating_sub(6).min(lines.len())..(at + 4).min(lines.len())].join("\n")
+    };
+    panic!(
+        "{what} differs at line {}\n- Java:\n{}\n+ ours:\n{}",
+        at + 1,
+        around(reference),
+        around(ours)
+    );
 }
 
 fn commands(script: &str) -> Vec<&str> {
@@ -284,7 +362,11 @@ fn every_command_alone() {
     }
     assert!(differences.is_empty(), "{differences}");
     let failed = reference.iter().filter(|printed| printed.code != Some(0)).count();
-    assert!(lines.len() > 250 && failed > 100, "{} commands, {failed} refused: the script has become too short", lines.len());
+    assert!(
+        lines.len() > 250 && failed > 100,
+        "{} commands, {failed} refused: the script has become too short",
+        lines.len()
+    );
 }
 
 /// Runs one script in both shells, on a server of each kind.
@@ -302,10 +384,17 @@ fn same_shell(name: &str, exit_code: i32) {
         assert_equal(&on("standard output"), &reference.out, &ours.out);
         assert_equal(&on("standard error"), &reference.err, &ours.err);
         assert_equal(&on("events"), &reference.events, &ours.events);
-        assert_eq!((reference.code, ours.code), (Some(exit_code), Some(exit_code)), "{name} on {subject}");
+        assert_eq!(
+            (reference.code, ours.code),
+            (Some(exit_code), Some(exit_code)),
+            "{name} on {subject}"
+        );
         all.push(reference);
     }
-    assert!(all.iter().all(|printed| printed.out.len() > 50 && printed.err.len() > 5), "{name}: too little output");
+    assert!(
+        all.iter().all(|printed| printed.out.len() > 50 && printed.err.len() > 5),
+        "{name}: too little output"
+    );
 }
 
 #[test]
@@ -328,7 +417,14 @@ fn an_exception_ends_a_shell_without_a_terminal() {
         let printed = run_script(command, script, &host_port(&server));
         assert_eq!(printed.code, Some(1), "{cli:?}");
         let last = printed.err.last().map(String::as_str);
-        assert_eq!(last, Some("Exception in thread \"main\" java.lang.NumberFormatException: For input string: \"x\""), "{cli:?}");
+        assert_eq!(
+            last,
+            Some(
+                "Exception in thread \"main\" java.lang.NumberFormatException: For input string: \
+                 \"x\""
+            ),
+            "{cli:?}"
+        );
         // The last line was not executed.
         let output = run(&server, &["delete", "/x"]);
         assert_eq!(output.code, Some(0), "{cli:?}: {output:?}");
@@ -338,9 +434,15 @@ fn an_exception_ends_a_shell_without_a_terminal() {
 #[test]
 fn connection_and_input_errors_take_one_line() {
     let alone = |cli: Cli, words: &[&str]| {
-        let output = cli.command().args(words).stdin(Stdio::null()).output().expect("run a command line");
+        let output =
+            cli.command().args(words).stdin(Stdio::null()).output().expect("run a command line");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Printed::new(&text(&output.stdout), &text(&output.stderr), output.status.code(), "no server")
+        Printed::new(
+            &text(&output.stdout),
+            &text(&output.stderr),
+            output.status.code(),
+            "no server",
+        )
     };
     // Arguments, and whether the server is unreachable: then our message also contains the reason.
     let cases: &[(&[&str], bool)] = &[
@@ -369,7 +471,13 @@ fn connection_and_input_errors_take_one_line() {
 
 fn run(server: &Server, words: &[&str]) -> Printed {
     let address = host_port(server);
-    let output = Cli::Ours.command().args(["-server", &address]).args(words).stdin(Stdio::null()).output().expect("run oxkeeper cli");
+    let output = Cli::Ours
+        .command()
+        .args(["-server", &address])
+        .args(words)
+        .stdin(Stdio::null())
+        .output()
+        .expect("run oxkeeper cli");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Printed::new(&text(&output.stdout), &text(&output.stderr), output.status.code(), &address)
 }
@@ -384,7 +492,10 @@ fn json_in_place_of_text() {
         (&["get", "/j"], r#"{"dataBase64":"/w==","path":"/j"}"#),
         (&["get", "/j/ü"], r#"{"data":"grüße \"x\"","path":"/j/ü"}"#),
         (&["ls", "/j"], r#"{"children":["ü"],"path":"/j"}"#),
-        (&["getAcl", "/j"], r#"{"acl":[{"id":"anyone","perms":"cdrwa","scheme":"world"}],"path":"/j"}"#),
+        (
+            &["getAcl", "/j"],
+            r#"{"acl":[{"id":"anyone","perms":"cdrwa","scheme":"world"}],"path":"/j"}"#,
+        ),
         (&["getAllChildrenNumber", "/j"], r#"{"number":1,"path":"/j"}"#),
         (&["getEphemerals"], r#"{"ephemerals":[],"prefix":"/"}"#),
         (&["sync", "/j"], r#"{"path":"/j","rc":0}"#),
@@ -392,14 +503,21 @@ fn json_in_place_of_text() {
         (&["deleteall", "/j"], r#"{"complete":true,"count":2,"deleted":"/j"}"#),
     ] {
         let printed = run(&server, &[&["--json"], words].concat());
-        assert_eq!((printed.code, printed.err.as_slice()), (Some(0), &[] as &[String]), "{words:?}");
+        assert_eq!(
+            (printed.code, printed.err.as_slice()),
+            (Some(0), &[] as &[String]),
+            "{words:?}"
+        );
         assert_eq!(printed.out.len(), 1, "{words:?}: {printed:?}");
         let value = &printed.out[0];
         assert!(line.is_empty() || value == line, "{words:?}: {value}");
     }
     let failed = run(&server, &["--json", "get", "/none"]);
     assert_eq!(failed.code, Some(1));
-    assert_eq!(failed.err, [r#"{"code":-101,"error":"NoNode","message":"Node does not exist: /none","path":"/none"}"#]);
+    assert_eq!(
+        failed.err,
+        [r#"{"code":-101,"error":"NoNode","message":"Node does not exist: /none","path":"/none"}"#]
+    );
 }
 
 #[test]
@@ -409,10 +527,18 @@ fn a_value_is_printed_alone() {
     assert_eq!(run(&server, &["set", "-b", "/v", "AP+ACg=="]).code, Some(0));
     let get = |words: &[&str]| {
         let mut command = Cli::Ours.command();
-        command.arg(format!("--server={}", host_port(&server))).args(words).stdin(Stdio::null()).output().expect("run oxkeeper cli")
+        command
+            .arg(format!("--server={}", host_port(&server)))
+            .args(words)
+            .stdin(Stdio::null())
+            .output()
+            .expect("run oxkeeper cli")
     };
     let found = get(&["get", "--value", "/v"]);
-    assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(0), &[0, 0xff, 0x80, b'\n'][..]));
+    assert_eq!(
+        (found.status.code(), found.stdout.as_slice()),
+        (Some(0), &[0, 0xff, 0x80, b'\n'][..])
+    );
     assert_eq!(get(&["get", "/v", "-b", "--value"]).stdout, b"AP+ACg==");
     let missing = get(&["get", "--value", "/none"]);
     assert_eq!((missing.status.code(), missing.stdout.len()), (Some(1), 0));
@@ -438,7 +564,12 @@ fn the_reason_for_a_missing_session_is_named() {
         thread::sleep(Duration::from_millis(20));
     }
     for (address, reason) in [(web, "does not speak ZooKeeper"), (lonely, "is up, ")] {
-        let output = Cli::Ours.command().args(["-server", &address, "get", "/a"]).stdin(Stdio::null()).output().expect("run oxkeeper cli");
+        let output = Cli::Ours
+            .command()
+            .args(["-server", &address, "get", "/a"])
+            .stdin(Stdio::null())
+            .output()
+            .expect("run oxkeeper cli");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(errors.contains(&format!("oxkeeper cli: {address} {reason}")), "{errors}");
     }
@@ -464,26 +595,56 @@ fn a_subtree_is_shown_exported_and_imported() {
         assert_eq!(run(&from, words).code, Some(0), "{words:?}");
     }
     let drawn = run(&from, &["tree", "/s"]);
-    let tree = ["/s", "├── box", "│   └── in", "├── bytes", "├── empty", "├── eph", "├── null", "├── ttl", "└── ümlaut", "9 znodes"];
+    let tree = [
+        "/s",
+        "├── box",
+        "│   └── in",
+        "├── bytes",
+        "├── empty",
+        "├── eph",
+        "├── null",
+        "├── ttl",
+        "└── ümlaut",
+        "9 znodes",
+    ];
     assert_eq!(drawn.out[1..], tree);
     assert_eq!(run(&from, &["tree", "-d", "1", "/s"]).out.len(), tree.len());
 
     let exported = run(&from, &["export", "/s", &file("a")]);
-    assert_eq!((exported.code, exported.out.last()), (Some(0), Some(&format!("Exported 8 znodes of /s to {}", file("a")))));
+    assert_eq!(
+        (exported.code, exported.out.last()),
+        (Some(0), Some(&format!("Exported 8 znodes of /s to {}", file("a"))))
+    );
     let imported = run(&to, &["import", &file("a"), "/copy"]);
-    assert_eq!(imported.out.last().map(String::as_str), Some("Imported 8 znodes into /copy, replaced 0, left out 0 ephemeral ones"));
+    assert_eq!(
+        imported.out.last().map(String::as_str),
+        Some("Imported 8 znodes into /copy, replaced 0, left out 0 ephemeral ones")
+    );
     let again = run(&to, &["export", "/copy", &file("b")]);
     assert_eq!(again.code, Some(0));
-    let lines = |name| fs::read_to_string(file(name)).expect("an export").lines().skip(1).map(str::to_owned).collect::<Vec<_>>();
+    let lines = |name| {
+        fs::read_to_string(file(name))
+            .expect("an export")
+            .lines()
+            .skip(1)
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(lines("a"), lines("b"));
     assert_eq!(lines("a").len(), 9);
 
     // Existing nodes are kept unless replacement is requested.
     assert_eq!(run(&to, &["set", "/copy/empty", "changed"]).code, Some(0));
     let refused = run(&to, &["import", &file("a"), "/copy"]);
-    assert_eq!((refused.code, refused.err), (Some(1), vec!["Node already exists: /copy".to_owned()]));
+    assert_eq!(
+        (refused.code, refused.err),
+        (Some(1), vec!["Node already exists: /copy".to_owned()])
+    );
     let replaced = run(&to, &["import", "-f", &file("a"), "/copy"]);
-    assert_eq!(replaced.out.last().map(String::as_str), Some("Imported 0 znodes into /copy, replaced 8, left out 0 ephemeral ones"));
+    assert_eq!(
+        replaced.out.last().map(String::as_str),
+        Some("Imported 0 znodes into /copy, replaced 8, left out 0 ephemeral ones")
+    );
     assert_eq!(run(&to, &["get", "/copy/empty"]).out.get(1).map(String::as_str), None);
 
     fs::write(directory.path.join("no-export"), "{}\n").expect("a file");
@@ -497,7 +658,10 @@ fn a_subtree_is_shown_exported_and_imported() {
         (["export", "/s", "/no/such/directory/file"], "No such file or directory"),
     ] {
         let printed = run(&to, &words);
-        assert!(printed.code == Some(1) && printed.err.len() == 1 && printed.err[0].contains(reason), "{words:?}: {printed:?}");
+        assert!(
+            printed.code == Some(1) && printed.err.len() == 1 && printed.err[0].contains(reason),
+            "{words:?}: {printed:?}"
+        );
     }
     // Nothing has been changed.
     assert_eq!(run(&to, &["stat", "/x"]).code, Some(1));
@@ -509,7 +673,9 @@ fn a_persistent_watch() {
     assert_eq!(run(&server, &["create", "/w"]).code, Some(0));
     let mut command = Cli::Ours.command();
     command.args(["-server", &host_port(&server), "--json", "watch", "-d", "-n", "4", "/w"]);
-    let mut child = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("start a watch"));
+    let mut child = Running(
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("start a watch"),
+    );
     let lines = lines_of(child.0.stdout.take().expect("output"));
     // Waits until the server counts the watch.
     let end = Instant::now() + DEADLINE;
@@ -517,28 +683,45 @@ fn a_persistent_watch() {
         assert!(Instant::now() < end, "nobody watches: {}", four_letters(&server, "wchs"));
         thread::sleep(Duration::from_millis(20));
     }
-    for words in
-        [&["set", "/w", "one"][..], &["create", "/w/a", "two"], &["create", "/other"], &["set", "/w/a", "three"], &["delete", "/w/a"]]
-    {
+    for words in [
+        &["set", "/w", "one"][..],
+        &["create", "/w/a", "two"],
+        &["create", "/other"],
+        &["set", "/w/a", "three"],
+        &["delete", "/w/a"],
+    ] {
         assert_eq!(run(&server, words).code, Some(0), "{words:?}");
     }
     let mut seen = Vec::new();
     while let Ok(line) = lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
-        let parts =
-            ["event", "path"].map(|key| line.split(&format!("\"{key}\":")).nth(1).expect(key).split(',').next().expect(key).to_owned());
+        let parts = ["event", "path"].map(|key| {
+            line.split(&format!("\"{key}\":"))
+                .nth(1)
+                .expect(key)
+                .split(',')
+                .next()
+                .expect(key)
+                .to_owned()
+        });
         if parts[0] != "\"None\"" {
             seen.push(parts.join(" "));
         }
     }
     assert_eq!(
         seen,
-        ["\"NodeDataChanged\" \"/w\"", "\"NodeCreated\" \"/w/a\"", "\"NodeDataChanged\" \"/w/a\"", "\"NodeDeleted\" \"/w/a\""]
+        [
+            "\"NodeDataChanged\" \"/w\"",
+            "\"NodeCreated\" \"/w/a\"",
+            "\"NodeDataChanged\" \"/w/a\"",
+            "\"NodeDeleted\" \"/w/a\""
+        ]
     );
     assert_eq!(child.0.wait().expect("wait").code(), Some(0));
 }
 
 fn four_letters(server: &Server, word: &str) -> String {
-    oxkeeper_compat_tests::subject::four_letter(server.address(), word.as_bytes()).expect("a four-letter word")
+    oxkeeper_compat_tests::subject::four_letter(server.address(), word.as_bytes())
+        .expect("a four-letter word")
 }
 
 #[test]
@@ -546,25 +729,42 @@ fn top_shows_two_servers() {
     let servers = [server(Subject::Oxkeeper), server(Subject::Java39)];
     let list = servers.each_ref().map(host_port).join(",");
     let picture = |list: &str| {
-        let output = Cli::Ours.command().args(["-server", list, "top", "-b", "-n", "2", "-i", "0.2"]).output().expect("run top");
-        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
+        let output = Cli::Ours
+            .command()
+            .args(["-server", list, "top", "-b", "-n", "2", "-i", "0.2"])
+            .output()
+            .expect("run top");
+        (
+            output.status.code(),
+            String::from_utf8_lossy(&output.stdout).into_owned(),
+            String::from_utf8_lossy(&output.stderr).into_owned(),
+        )
     };
     // A client to be shown.
     let mut shell = Cli::Ours.command();
     shell.args(["-server", &host_port(&servers[0])]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut shell = Running(shell.spawn().expect("start a shell"));
     let lines = lines_of(shell.0.stdout.take().expect("output"));
-    while !lines.recv_timeout(DEADLINE).expect("the shell connects").starts_with("WatchedEvent state:SyncConnected") {}
+    while !lines
+        .recv_timeout(DEADLINE)
+        .expect("the shell connects")
+        .starts_with("WatchedEvent state:SyncConnected")
+    {}
     let mut input = shell.0.stdin.take().expect("input");
-    input.write_all(format!("create /somewhere x\n{}delete /somewhere\n", "get /somewhere\n".repeat(50)).as_bytes()).expect("a pipe");
+    input
+        .write_all(
+            format!("create /somewhere x\n{}delete /somewhere\n", "get /somewhere\n".repeat(50))
+                .as_bytes(),
+        )
+        .expect("a pipe");
     let begun = Instant::now();
     // Waits until the screen shows the change.
     let (code, text) = loop {
         let (code, text, _) = picture(&list);
-        let rates: Vec<f64> = text
-            .lines()
-            .rfind(|line| line.starts_with("/somewhere "))
-            .map_or(Vec::new(), |line| line.split_whitespace().skip(1).filter_map(|rate| rate.parse().ok()).collect());
+        let rates: Vec<f64> =
+            text.lines().rfind(|line| line.starts_with("/somewhere ")).map_or(Vec::new(), |line| {
+                line.split_whitespace().skip(1).filter_map(|rate| rate.parse().ok()).collect()
+            });
         if rates.len() == 2 && rates.iter().all(|rate| *rate > 0.0) {
             assert!(rates[0] > rates[1], "fifty reads and two writes: {text}");
             break (code, text);
@@ -574,10 +774,16 @@ fn top_shows_two_servers() {
     assert_eq!(code, Some(0), "{text}");
     assert!(text.starts_with("2 of 2 servers answer"), "{text}");
     for server in &servers {
-        let row = text.lines().rfind(|line| line.starts_with(&host_port(server))).expect("a row for each server");
+        let row = text
+            .lines()
+            .rfind(|line| line.starts_with(&host_port(server)))
+            .expect("a row for each server");
         assert!(row.contains("standalone") && row.contains("3.9.5"), "{row}");
     }
-    assert!(text.lines().any(|line| line.contains("0x1") && line.contains("127.0.0.1:")), "no client is shown:\n{text}");
+    assert!(
+        text.lines().any(|line| line.contains("0x1") && line.contains("127.0.0.1:")),
+        "no client is shown:\n{text}"
+    );
     let (code, _, reason) = picture("127.0.0.1:1");
     assert_eq!(code, Some(1));
     assert_eq!(reason, "top: no server answers (127.0.0.1:1: Connection refused)\n");
@@ -591,30 +797,56 @@ fn top_asks_the_admin_server() {
         .line("4lw.commands.whitelist", "srvr")
         .line("admin.enableServer", "true")
         .line("admin.serverPort", &admin_port.to_string())
-        .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+        .line(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        )
         .line("metricsProvider.httpPort", &metrics_port.to_string());
     let server = Server::start(Subject::Oxkeeper, &options);
     assert_eq!(run(&server, &["create", "/data", &"x".repeat(3000)]).code, Some(0));
     let list = host_port(&server);
-    let output = Cli::Ours.command().args(["-server", &list, "top", "-b", "-a", &admin_port.to_string()]).output().expect("run top");
+    let output = Cli::Ours
+        .command()
+        .args(["-server", &list, "top", "-b", "-a", &admin_port.to_string()])
+        .output()
+        .expect("run top");
     let text = String::from_utf8_lossy(&output.stdout);
-    let titles: Vec<&str> = text.lines().find(|line| line.starts_with("SERVER ")).expect("titles").split_whitespace().collect();
-    let row: Vec<&str> = text.lines().find(|line| line.starts_with(&list)).expect("a row").split_whitespace().collect();
+    let titles: Vec<&str> = text
+        .lines()
+        .find(|line| line.starts_with("SERVER "))
+        .expect("titles")
+        .split_whitespace()
+        .collect();
+    let row: Vec<&str> = text
+        .lines()
+        .find(|line| line.starts_with(&list))
+        .expect("a row")
+        .split_whitespace()
+        .collect();
     // `LAT avg` and `max ms` are two words each.
     let data = titles.iter().position(|title| *title == "DATA").expect("a column") - 2;
     assert!(row[data].parse::<u64>().is_ok_and(|bytes| bytes > 3000), "{text}");
     assert!(!text.contains("whitelist"), "{text}");
 }
 
-/// On a terminal, which util-linux's `script` provides: a prompt, and completion of commands and existing paths.
+/// On a terminal, which util-linux's `script` provides: a prompt, and completion of commands and
+/// existing paths.
 #[test]
 fn lines_are_edited_on_a_terminal() {
     let server = server(Subject::Oxkeeper);
     assert_eq!(run(&server, &["create", "/completed", "found it"]).code, Some(0));
     let program = format!("{} cli -server {}", oxkeeper_program().display(), host_port(&server));
     let mut command = Command::new("script");
-    command.args(["--quiet", "--return", "--echo", "always", "--command", &program, "/dev/null"]).env("TERM", "xterm");
-    let mut child = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script of util-linux starts"));
+    command
+        .args(["--quiet", "--return", "--echo", "always", "--command", &program, "/dev/null"])
+        .env("TERM", "xterm");
+    let mut child = Running(
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("script of util-linux starts"),
+    );
     let mut input = child.0.stdin.take().expect("input");
     let mut output = child.0.stdout.take().expect("output");
     let (sender, chunks) = mpsc::channel();

@@ -1,11 +1,11 @@
-//! Real clients, as their users use them: each program of `clients/` runs against a Java server and ours, checks its
-//! own expectations, and prints a transcript. The transcripts must be equal. This file builds (offline) and runs the
-//! programs.
+//! Real clients, as their users use them: each program of `clients/` runs against a Java server and
+//! ours, checks its own expectations, and prints a transcript. The transcripts must be equal. This
+//! file builds (offline) and runs the programs.
 //!
 //! `cargo xtask prerequisites` downloads the clients; the tests fail without them.
 //!
-//! `OXKEEPER_CLIENT_SUBJECTS` selects the two servers (`java395`, `java380`, `oxkeeper`; default `java395,oxkeeper`),
-//! for instance to check the programs on two Java versions.
+//! `OXKEEPER_CLIENT_SUBJECTS` selects the two servers (`java395`, `java380`, `oxkeeper`; default
+//! `java395,oxkeeper`), for instance to check the programs on two Java versions.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,8 +25,8 @@ const SERVER_DEADLINE: Duration = Duration::from_secs(60);
 /// Time limit of a client program.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(180);
 
-/// `-D` properties of every server: TTL nodes, frequent checks for expired nodes, and the password of `super`
-/// (`secret`).
+/// `-D` properties of every server: TTL nodes, frequent checks for expired nodes, and the password
+/// of `super` (`secret`).
 const PROPERTIES: &[&str] = &[
     "-Dzookeeper.extendedTypesEnabled=true",
     "-Dznode.container.checkIntervalMs=200",
@@ -55,22 +55,31 @@ impl Subject {
 
     /// Returns the reference and the compared server.
     fn pair() -> [Self; 2] {
-        let names = std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java395,oxkeeper".into());
-        let (reference, subject) = names.split_once(',').expect("OXKEEPER_CLIENT_SUBJECTS: two names and a comma");
+        let names =
+            std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java395,oxkeeper".into());
+        let (reference, subject) =
+            names.split_once(',').expect("OXKEEPER_CLIENT_SUBJECTS: two names and a comma");
         [Self::parse(reference), Self::parse(subject)]
     }
 
     fn command(self, zoo_cfg: &Path) -> Command {
         let java = |class_path: String| {
             let mut command = Command::new("java");
-            command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
+            command.args([
+                "-Xmx256m",
+                "-XX:+UseSerialGC",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:-UsePerfData",
+            ]);
             command.args(PROPERTIES).arg("-cp").arg(class_path);
             command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
             command
         };
         let mut command = match self {
             Self::Java395 => java(format!("{}/*", prepared("java-3.9").display())),
-            Self::Java380 => java("/etc/zookeeper/conf_example:/usr/share/java/zookeeper.jar".into()),
+            Self::Java380 => {
+                java("/etc/zookeeper/conf_example:/usr/share/java/zookeeper.jar".into())
+            }
             Self::Oxkeeper => {
                 let mut command = Command::new(oxkeeper());
                 command.args(PROPERTIES);
@@ -99,7 +108,8 @@ fn prepared(name: &str) -> PathBuf {
 
 /// Our server's program: `OXKEEPER_BIN`, or the release build.
 fn oxkeeper() -> PathBuf {
-    let path = std::env::var_os("OXKEEPER_BIN").map_or_else(|| target().join("release/oxkeeper"), PathBuf::from);
+    let path = std::env::var_os("OXKEEPER_BIN")
+        .map_or_else(|| target().join("release/oxkeeper"), PathBuf::from);
     assert!(path.exists(), "{} is missing: run `cargo build --release`", path.display());
     path
 }
@@ -109,7 +119,8 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("oxkeeper-clients-{}-{name}", std::process::id()));
+        let path =
+            std::env::temp_dir().join(format!("oxkeeper-clients-{}-{name}", std::process::id()));
         fs::create_dir_all(&path).expect("scratch directory");
         Self(path)
     }
@@ -167,8 +178,8 @@ impl Server {
         let port = free_port();
         let data = scratch.0.join("data");
         let config = format!(
-            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=500\nmaxSessionTimeout=60000\n\
-             admin.enableServer=false\n4lw.commands.whitelist=*\n",
+            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=500\n\
+             maxSessionTimeout=60000\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
             data.display()
         );
         fs::write(scratch.0.join("zoo.cfg"), config).expect("zoo.cfg");
@@ -188,15 +199,23 @@ impl Server {
         let log = File::options().create(true).append(true).open(&self.log).expect("server log");
         let mut command = self.subject.command(&self.scratch.0.join("zoo.cfg"));
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("server log")).stderr(log);
-        let mut running = Running(command.current_dir(&self.scratch.0).spawn().expect("start a server"));
+        let mut running =
+            Running(command.current_dir(&self.scratch.0).spawn().expect("start a server"));
         let end = Instant::now() + SERVER_DEADLINE;
-        while !four_letters(self.port, "srvr").is_ok_and(|answer| answer.contains("Mode: standalone")) {
+        while !four_letters(self.port, "srvr")
+            .is_ok_and(|answer| answer.contains("Mode: standalone"))
+        {
             if let Some(status) = running.0.try_wait().expect("wait for a server") {
                 panic!("{:?} ended with {status}; see {}", self.subject, self.log.display());
             }
-            assert!(Instant::now() < end, "{:?} does not answer; see {}", self.subject, self.log.display());
-            // Polls slowly: a Java server that is queried during its start sometimes leaves another connection
-            // unanswered.
+            assert!(
+                Instant::now() < end,
+                "{:?} does not answer; see {}",
+                self.subject,
+                self.log.display()
+            );
+            // Polls slowly: a Java server that is queried during its start sometimes leaves another
+            // connection unanswered.
             thread::sleep(Duration::from_millis(1_000));
         }
         self.running = Some(running);
@@ -235,11 +254,14 @@ fn out() -> PathBuf {
     path
 }
 
-/// Runs a program and returns its output. A line `@stop`, `@start` or `@restart` controls the server, is confirmed on
-/// the program's input, and is not part of the output.
+/// Runs a program and returns its output. A line `@stop`, `@start` or `@restart` controls the
+/// server, is confirmed on the program's input, and is not part of the output.
 fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
     let log = out().join(format!("{name}.{:?}.client.log", server.subject));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(&log).expect("client log"));
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(File::create(&log).expect("client log"));
     let mut child = Running(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
     let mut answers = child.0.stdin.take().expect("input of a client");
     let output = child.0.stdout.take().expect("output of a client");
@@ -266,7 +288,11 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
             Err(mpsc::RecvTimeoutError::Timeout) => {
                 keep(name, server.subject, &transcript);
-                panic!("{name} on {:?} does not end; last output:\n{}", server.subject, tail(&transcript));
+                panic!(
+                    "{name} on {:?} does not end; last output:\n{}",
+                    server.subject,
+                    tail(&transcript)
+                );
             }
         }
     }
@@ -285,7 +311,8 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
 }
 
 fn keep(name: &str, subject: Subject, transcript: &str) {
-    fs::write(out().join(format!("{name}.{subject:?}.txt")), transcript).expect("keep a transcript");
+    fs::write(out().join(format!("{name}.{subject:?}.txt")), transcript)
+        .expect("keep a transcript");
 }
 
 /// The last lines of a text.
@@ -322,7 +349,11 @@ fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
         transcript
     });
     // Two short transcripts could be equal by mistake.
-    assert!(transcripts[0].lines().count() >= 10, "{name}: a transcript of {} lines", transcripts[0].lines().count());
+    assert!(
+        transcripts[0].lines().count() >= 10,
+        "{name}: a transcript of {} lines",
+        transcripts[0].lines().count()
+    );
     if let Some(difference) = difference(&transcripts[0], &transcripts[1]) {
         panic!("{name}: {:?} differ at {difference}", Subject::pair());
     }
@@ -342,11 +373,13 @@ fn build(mut command: Command) {
     );
 }
 
-/// Compiles `clients/<source>/src/*.java` with the jars of a directory and returns the command that runs class
-/// `Observe`.
+/// Compiles `clients/<source>/src/*.java` with the jars of a directory and returns the command that
+/// runs class `Observe`.
 fn java_program(source: &str, jars: &str) -> Command {
     let jars = prepared(jars);
-    let classes = target().join("clients").join(format!("classes-{}", jars.file_name().expect("name").to_string_lossy()));
+    let classes = target()
+        .join("clients")
+        .join(format!("classes-{}", jars.file_name().expect("name").to_string_lossy()));
     fs::create_dir_all(&classes).expect("directory of classes");
     let mut compile = Command::new("javac");
     compile.arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(format!("{}/*", jars.display()));
@@ -356,7 +389,11 @@ fn java_program(source: &str, jars: &str) -> Command {
     build(compile);
     let mut run = Command::new("java");
     run.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
-    run.arg(format!("-Dlogback.configurationFile={}", sources().join("java/logback.xml").display())).arg("-cp");
+    run.arg(format!(
+        "-Dlogback.configurationFile={}",
+        sources().join("java/logback.xml").display()
+    ))
+    .arg("-cp");
     run.arg(format!("{}:{}/*", classes.display(), jars.display())).arg("Observe");
     run
 }
@@ -425,7 +462,10 @@ fn rust_zookeeper_client() {
     let mut compile = Command::new(env!("CARGO"));
     compile.args(["build", "--quiet", "--offline", "--locked", "--target-dir"]).arg(&directory);
     // Removes cargo's variables of this test, which would affect the other workspace's build.
-    compile.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS").current_dir(sources().join("rust"));
+    compile
+        .env_remove("RUSTFLAGS")
+        .env_remove("CARGO_ENCODED_RUSTFLAGS")
+        .current_dir(sources().join("rust"));
     build(compile);
     let program = directory.join("debug/zookeeper-client-observe");
     same_on_both(name, |server| with_argument(|| Command::new(&program))(server, name));
@@ -434,7 +474,15 @@ fn rust_zookeeper_client() {
 /// Masks values of a command-line client that differ between runs.
 fn masked(line: &str, server: &Server) -> String {
     let mut line = line.replace(&server.host_port(), "HOST:PORT");
-    for label in ["ctime = ", "mtime = ", "\tctime = ", "\tmtime=", "Got a new session id: ", "session Id = ", "time = "] {
+    for label in [
+        "ctime = ",
+        "mtime = ",
+        "\tctime = ",
+        "\tmtime=",
+        "Got a new session id: ",
+        "session Id = ",
+        "time = ",
+    ] {
         if line.starts_with(label) {
             line = format!("{label}(masked)");
         }
@@ -454,9 +502,15 @@ fn masked(line: &str, server: &Server) -> String {
     line
 }
 
-/// Runs a command-line client that reads commands from its input. `paced` waits for the output of each command. A line
-/// `@until TEXT` waits for a line of output that begins with `TEXT`.
-fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str, paced: bool) -> Vec<String> {
+/// Runs a command-line client that reads commands from its input. `paced` waits for the output of
+/// each command. A line `@until TEXT` waits for a line of output that begins with `TEXT`.
+fn dialogue(
+    mut command: Command,
+    script: &str,
+    server: &mut Server,
+    name: &str,
+    paced: bool,
+) -> Vec<String> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
     let mut child = Running(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
     let mut input = child.0.stdin.take().expect("input of a client");
@@ -486,8 +540,12 @@ fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str,
     for line in script.lines() {
         if let Some(text) = line.strip_prefix("@until ") {
             loop {
-                let Ok(line) = lines.recv_timeout(end.saturating_duration_since(Instant::now())) else {
-                    panic!("{name} does not print {text:?}; last output:\n{}", tail(&printed.join("\n")));
+                let Ok(line) = lines.recv_timeout(end.saturating_duration_since(Instant::now()))
+                else {
+                    panic!(
+                        "{name} does not print {text:?}; last output:\n{}",
+                        tail(&printed.join("\n"))
+                    );
                 };
                 let found = line.starts_with(text);
                 printed.push(line);
@@ -497,7 +555,8 @@ fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str,
             }
             continue;
         }
-        writeln!(input, "{}", line.replace("@HOSTPORT@", &server.host_port())).expect("command to a client");
+        writeln!(input, "{}", line.replace("@HOSTPORT@", &server.host_port()))
+            .expect("command to a client");
         input.flush().expect("command to a client");
         if paced {
             let silent = line.starts_with("addauth") || line == "verbose" || line == "quit";
@@ -509,7 +568,9 @@ fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str,
         match lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
             Ok(line) => printed.push(line),
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
-            Err(mpsc::RecvTimeoutError::Timeout) => panic!("{name} does not end; last output:\n{}", tail(&printed.join("\n"))),
+            Err(mpsc::RecvTimeoutError::Timeout) => {
+                panic!("{name} does not end; last output:\n{}", tail(&printed.join("\n")))
+            }
         }
     }
     reader.join().expect("reader of a client");
@@ -518,7 +579,9 @@ fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str,
     let mut lines: Vec<String> = printed.iter().map(|line| masked(line, server)).collect();
     lines.retain(|line| !line.is_empty() && !line.starts_with("SLF4J"));
     // `ls` of cli_mt prints one child a line, in the server's order.
-    for names in lines.chunk_by_mut(|a, b| [a, b].iter().all(|line| line.starts_with('\t') && !line.contains('='))) {
+    for names in lines.chunk_by_mut(|a, b| {
+        [a, b].iter().all(|line| line.starts_with('\t') && !line.contains('='))
+    }) {
         names.sort();
     }
     lines
@@ -526,7 +589,8 @@ fn dialogue(mut command: Command, script: &str, server: &mut Server, name: &str,
 
 /// Moves the lines of one thread to the end, since two threads print concurrently.
 fn one_thread_last(lines: Vec<String>, begins: &[&str]) -> String {
-    let (apart, rest): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| begins.iter().any(|begin| line.starts_with(begin)));
+    let (apart, rest): (Vec<_>, Vec<_>) =
+        lines.into_iter().partition(|line| begins.iter().any(|begin| line.starts_with(begin)));
     format!("{}\n== {}\n{}\n", rest.join("\n"), begins.join(", "), apart.join("\n"))
 }
 
@@ -536,8 +600,8 @@ fn events_last(mut lines: Vec<String>) -> String {
     one_thread_last(lines, &["WatchedEvent "])
 }
 
-/// Replaces the zxids of Stats by their rank. One-shot runs of zkCli leave sessions to expire, each of which uses a
-/// zxid at an unpredictable time.
+/// Replaces the zxids of Stats by their rank. One-shot runs of zkCli leave sessions to expire, each
+/// of which uses a zxid at an unpredictable time.
 fn zxids_ranked(transcript: &str) -> String {
     let zxid = |line: &str| -> Option<(String, u64)> {
         let (label, zxid) = line.split_once("Zxid = 0x")?;
@@ -547,7 +611,11 @@ fn zxids_ranked(transcript: &str) -> String {
     let mut ranked = String::new();
     for line in transcript.lines() {
         match zxid(line) {
-            Some((label, zxid)) => writeln!(ranked, "{label} is number {} of those shown", shown.range(..=zxid).count()),
+            Some((label, zxid)) => writeln!(
+                ranked,
+                "{label} is number {} of those shown",
+                shown.range(..=zxid).count()
+            ),
             None => writeln!(ranked, "{line}"),
         }
         .expect("write to a string");
@@ -558,8 +626,17 @@ fn zxids_ranked(transcript: &str) -> String {
 fn zk_cli(server: &Server) -> Command {
     let mut command = Command::new("sh");
     // zkCli prints some replies to its error stream, so both are read.
-    command.args(["-c", "exec \"$0\" \"$@\" 2>&1", "/usr/share/zookeeper/bin/zkCli.sh", "-server", &server.host_port()]);
-    command.env("CLIENT_JVMFLAGS", "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Dfile.encoding=UTF-8");
+    command.args([
+        "-c",
+        "exec \"$0\" \"$@\" 2>&1",
+        "/usr/share/zookeeper/bin/zkCli.sh",
+        "-server",
+        &server.host_port(),
+    ]);
+    command.env(
+        "CLIENT_JVMFLAGS",
+        "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Dfile.encoding=UTF-8",
+    );
     command
 }
 
@@ -582,8 +659,8 @@ fn zk_cli_one_shot() {
         let mut transcript = String::new();
         for line in script.lines() {
             let mut command = zk_cli(server);
-            // Without it, a command that sends no request may end before the session is open, and its event may be
-            // printed anywhere.
+            // Without it, a command that sends no request may end before the session is open, and
+            // its event may be printed anywhere.
             command.arg("-waitforconnection").args(line.split(' '));
             writeln!(transcript, "$ {line}").expect("write to a string");
             transcript += &events_last(dialogue(command, "", server, name, false));
@@ -600,7 +677,11 @@ fn cli_mt() {
     let script = fs::read_to_string(sources().join("cli_mt/script.txt")).expect("script");
     same_on_both(name, |server| {
         let mut command = Command::new("sh");
-        command.args(["-c", "exec stdbuf -oL /usr/lib/zookeeper/bin/cli_mt \"$0\" 2>&1", &server.host_port()]);
+        command.args([
+            "-c",
+            "exec stdbuf -oL /usr/lib/zookeeper/bin/cli_mt \"$0\" 2>&1",
+            &server.host_port(),
+        ]);
         // One thread prints the requests, another one the replies.
         let asks = ["Creating [", "Path must start with ", "session Id = "];
         let transcript = one_thread_last(dialogue(command, &script, server, name, true), &asks);

@@ -1,9 +1,12 @@
-//! What monitoring programs get out of `mntr`: telegraf's zookeeper plugin and the zookeeper receiver of OpenTelemetry's collector.
-//! Both take `zk_NAME`, white space and a value from each line. Telegraf gives up at a line of another form, and stores a value that is
-//! no integer as a text; the receiver skips it. `cargo xtask soak` builds and asks the programs' own packages.
+//! What monitoring programs get out of `mntr`: telegraf's zookeeper plugin and the zookeeper
+//! receiver of OpenTelemetry's collector. Both take `zk_NAME`, white space and a value from each
+//! line. Telegraf gives up at a line of another form, and stores a value that is no integer as a
+//! text; the receiver skips it. `cargo xtask soak` builds and asks the programs' own packages.
 
 use oxkeeper_compat_tests::conversation::Conversation;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter, free_port, target_directory, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, four_letter, free_port, target_directory, workspace,
+};
 use oxkeeper_compat_tests::wire::{op, request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -36,16 +39,21 @@ const OF_RECEIVER: &[&str] = &[
 /// Takes a line apart as both programs do; `None` if it has another form.
 fn field(line: &str) -> Option<(&str, &str)> {
     let rest = line.strip_prefix("zk_")?;
-    let name_end = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').filter(|end| *end > 0)?;
+    let name_end = rest
+        .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .filter(|end| *end > 0)?;
     let value = rest[name_end..].trim_start();
-    let end = value.find(|letter: char| !letter.is_ascii_alphanumeric() && !"_.-".contains(letter)).unwrap_or(value.len());
+    let end = value
+        .find(|letter: char| !letter.is_ascii_alphanumeric() && !"_.-".contains(letter))
+        .unwrap_or(value.len());
     (value.len() < rest.len() - name_end && end > 0).then_some((&rest[..name_end], &value[..end]))
 }
 
 fn fields(server: &Server) -> BTreeMap<String, Kind> {
     let mntr = four_letter(server.address(), b"mntr\n").expect("an answer");
     let take = |line: &str| {
-        let (name, value) = field(line).unwrap_or_else(|| panic!("{}: telegraf gives up at {line:?}", server.subject));
+        let (name, value) = field(line)
+            .unwrap_or_else(|| panic!("{}: telegraf gives up at {line:?}", server.subject));
         (name.to_owned(), if value.parse::<i64>().is_ok() { Kind::Integer } else { Kind::Text })
     };
     mntr.lines().map(take).collect()
@@ -76,7 +84,10 @@ fn lines_are_taken_apart_as_the_programs_do() {
 
 #[test]
 fn collectors_read_ours_as_they_read_javas() {
-    let (theirs, ours) = (fields(&under_use(Subject::Java39, &Options::usual())), fields(&under_use(Subject::Oxkeeper, &Options::usual())));
+    let (theirs, ours) = (
+        fields(&under_use(Subject::Java39, &Options::usual())),
+        fields(&under_use(Subject::Oxkeeper, &Options::usual())),
+    );
     for (name, kind) in &theirs {
         // A mean is an integer now and then.
         if !name.starts_with("avg_") {
@@ -92,10 +103,14 @@ fn collectors_read_ours_as_they_read_javas() {
 #[test]
 fn collectors_read_on_beside_the_prometheus_provider() {
     let options = Options::usual()
-        .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+        .line(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        )
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpPort", &free_port().to_string());
-    let (plain, beside) = (under_use(Subject::Oxkeeper, &Options::usual()), under_use(Subject::Oxkeeper, &options));
+    let (plain, beside) =
+        (under_use(Subject::Oxkeeper, &Options::usual()), under_use(Subject::Oxkeeper, &options));
     let (plain, beside) = (fields(&plain), fields(&beside));
     assert_eq!(beside.keys().collect::<Vec<_>>(), plain.keys().collect::<Vec<_>>());
     assert_eq!(beside["znode_count"], Kind::Integer);
@@ -105,7 +120,11 @@ fn collectors_read_on_beside_the_prometheus_provider() {
 fn program(collector: &str) -> PathBuf {
     let program = target_directory().join("clients").join(collector);
     let mut build = Command::new("go");
-    build.args(["build", "-o"]).arg(&program).arg(".").current_dir(workspace().join("compat-tests/clients").join(collector));
+    build
+        .args(["build", "-o"])
+        .arg(&program)
+        .arg(".")
+        .current_dir(workspace().join("compat-tests/clients").join(collector));
     let output = build.output().expect("go is there: run `cargo xtask prerequisites`");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     program
@@ -114,10 +133,20 @@ fn program(collector: &str) -> PathBuf {
 /// Returns the metrics that a collector makes of a server's answer, with their types.
 fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
     let output = Command::new(program).arg(server.address().to_string()).output().expect("it runs");
-    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && !text.lines().any(|line| line.starts_with("error ")), "{text}");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && !text.lines().any(|line| line.starts_with("error ")),
+        "{text}"
+    );
     // A mean is an integer now and then.
-    let line = |line: &str| if line.contains(".avg_") { line.split(' ').next().unwrap_or_default().to_owned() } else { line.to_owned() };
+    let line = |line: &str| {
+        if line.contains(".avg_") {
+            line.split(' ').next().unwrap_or_default().to_owned()
+        } else {
+            line.to_owned()
+        }
+    };
     text.lines().filter(|line| !line.starts_with("resource zk.version=")).map(line).collect()
 }
 
@@ -127,7 +156,10 @@ fn the_collectors_themselves_read_ours_as_they_read_javas() {
     let options = Options::usual().line("4lw.commands.whitelist", "*");
     let prometheus = options
         .clone()
-        .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+        .line(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        )
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpPort", &free_port().to_string());
     let theirs = under_use(Subject::Java39, &options);
@@ -139,8 +171,12 @@ fn the_collectors_themselves_read_ours_as_they_read_javas() {
         for server in &ours {
             let found = metrics(&program, server);
             let missing: Vec<&String> = expected.difference(&found).collect();
-            let more: Vec<&String> = found.difference(&expected).filter(|line| !line.contains(".oxkeeper_")).collect();
-            assert!(missing.is_empty() && more.is_empty(), "{collector}: missing {missing:?}, more {more:?}");
+            let more: Vec<&String> =
+                found.difference(&expected).filter(|line| !line.contains(".oxkeeper_")).collect();
+            assert!(
+                missing.is_empty() && more.is_empty(),
+                "{collector}: missing {missing:?}, more {more:?}"
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Tests the console page in Chromium with `clients/console/console.js`: on a server under load whose nodes have names and data that
-//! are dangerous if interpreted as HTML, and on servers that are not well. The pictures stay in `target/console-pictures`.
+//! Tests the console page in Chromium with `clients/console/console.js`: on a server under load
+//! whose nodes have names and data that are dangerous if interpreted as HTML, and on servers that
+//! are not well. The pictures stay in `target/console-pictures`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,7 +10,9 @@ use std::time::Duration;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, workspace,
+};
 use oxkeeper_compat_tests::wire::{acl, op, request};
 
 fn target() -> PathBuf {
@@ -23,9 +26,15 @@ fn look(what: &str, address: &str) {
     let pictures = target().join("console-pictures");
     std::fs::create_dir_all(&pictures).expect("a directory");
     let script = workspace().join("compat-tests/clients/console/console.js");
-    let output =
-        Command::new("node").env("NODE_PATH", &modules).arg(script).args([what, address]).arg(&pictures).output().expect("node runs");
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let output = Command::new("node")
+        .env("NODE_PATH", &modules)
+        .arg(script)
+        .args([what, address])
+        .arg(&pictures)
+        .output()
+        .expect("node runs");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && printed.contains("the console works"), "{printed}");
 }
 
@@ -37,7 +46,9 @@ fn with_console(port: u16) -> Options {
 fn create_many(client: &mut Conversation) {
     client.ask("a", &request::create("/many", ""));
     for first in (0..100_000).step_by(1000) {
-        let creates: Vec<_> = (first..first + 1000).map(|number| request::create(&format!("/many/c{number:07}"), "")).collect();
+        let creates: Vec<_> = (first..first + 1000)
+            .map(|number| request::create(&format!("/many/c{number:07}"), ""))
+            .collect();
         client.ask("a", &request::multi(op::MULTI, &creates));
         client.transcript.clear();
     }
@@ -46,10 +57,13 @@ fn create_many(client: &mut Conversation) {
 #[test]
 fn the_console_works_in_a_browser() {
     let port = free_port();
-    let server = Server::start(Subject::Oxkeeper, &with_console(port).line("oxkeeper.console.edit", "true"));
+    let server =
+        Server::start(Subject::Oxkeeper, &with_console(port).line("oxkeeper.console.edit", "true"));
     let mut client = Conversation::begin(server.address());
     client.connect("a");
-    for path in ["/<script>window.hacked = 1", "/<img src=x onerror=\"window.hacked = 1\">", "/a?b#c%2F d"] {
+    for path in
+        ["/<script>window.hacked = 1", "/<img src=x onerror=\"window.hacked = 1\">", "/a?b#c%2F d"]
+    {
         client.ask("a", &request::create(path, "<b onclick=\"hacked = 1\">&amp;</b>"));
     }
     client.ask("a", &request::create("/big", &"x".repeat(50_000)));
@@ -57,7 +71,10 @@ fn the_console_works_in_a_browser() {
     create_many(&mut client);
     client.ask("a", &request::auth("digest", b"user:password"));
     client.ask("a", &request::create("/users", "of the user"));
-    client.ask("a", &request::set_acl("/users", &[acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=")], -1));
+    client.ask(
+        "a",
+        &request::set_acl("/users", &[acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=")], -1),
+    );
     client.ask("a", &request::read(op::DATA, "/load", true));
     assert!(!client.is_lost());
     let done = AtomicBool::new(false);
@@ -73,7 +90,8 @@ fn the_console_works_in_a_browser() {
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
-        let looked = std::panic::catch_unwind(|| look("alone", &format!("http://127.0.0.1:{port}")));
+        let looked =
+            std::panic::catch_unwind(|| look("alone", &format!("http://127.0.0.1:{port}")));
         done.store(true, Ordering::Relaxed);
         looked.expect("the console works");
     });
@@ -81,10 +99,12 @@ fn the_console_works_in_a_browser() {
 
 #[test]
 fn the_console_says_what_an_ensemble_lacks() {
-    let mut ensemble = Ensemble::new("console", &Plan::new(&[Subject::Oxkeeper; 3], &[]).with_admin());
+    let mut ensemble =
+        Ensemble::new("console", &Plan::new(&[Subject::Oxkeeper; 3], &[]).with_admin());
     ensemble.start_all();
     let leader = ensemble.wait_for_leader();
-    let others: Vec<usize> = ensemble.voters().into_iter().filter(|member| *member != leader).collect();
+    let others: Vec<usize> =
+        ensemble.voters().into_iter().filter(|member| *member != leader).collect();
     let address = format!("http://{}:8080", ensemble.address(leader).ip());
     ensemble.kill(others[0]);
     look("missing", &address);
@@ -97,7 +117,9 @@ fn the_console_says_that_the_disk_is_full() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let port = free_port();
-    let options = with_console(port).line("preAllocSize", "64").line("dataDir", &disk.path.join("data").display().to_string());
+    let options = with_console(port)
+        .line("preAllocSize", "64")
+        .line("dataDir", &disk.path.join("data").display().to_string());
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let mut client = Conversation::begin(server.address());
     client.connect("a");

@@ -1,7 +1,9 @@
-//! The manifests of `packaging/kubernetes` and `packaging/compose`, run as far as that goes without a container engine: the same
-//! processes with the same variables and host names, in a network namespace that has loopback only. Wants root.
+//! The manifests of `packaging/kubernetes` and `packaging/compose`, run as far as that goes without
+//! a container engine: the same processes with the same variables and host names, in a network
+//! namespace that has loopback only. Wants root.
 //!
-//! All members share that loopback, so each listens on an address of its own where a container would use all of its addresses.
+//! All members share that loopback, so each listens on an address of its own where a container
+//! would use all of its addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -12,7 +14,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_program, target_directory, workspace};
+use oxkeeper_compat_tests::subject::{
+    TemporaryDirectory, free_port, oxkeeper_program, target_directory, workspace,
+};
 
 /// User of the image's server.
 const USER: u32 = 1000;
@@ -21,14 +25,17 @@ fn manifest(name: &str) -> String {
     fs::read_to_string(workspace().join("packaging").join(name)).expect("a manifest")
 }
 
-/// The variables `ZOO_*` of a manifest: `NAME: VALUE`, or Kubernetes' pairs of `name` and `value`. Folded values are joined.
+/// The variables `ZOO_*` of a manifest: `NAME: VALUE`, or Kubernetes' pairs of `name` and `value`.
+/// Folded values are joined.
 fn variables(manifest: &str) -> BTreeMap<String, String> {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let lines: Vec<&str> = manifest.lines().collect();
     let mut found = BTreeMap::new();
     let mut named = None;
     for (at, line) in lines.iter().enumerate() {
-        let Some((key, value)) = line.trim().trim_start_matches("- ").split_once(':') else { continue };
+        let Some((key, value)) = line.trim().trim_start_matches("- ").split_once(':') else {
+            continue;
+        };
         let value = value.trim().trim_matches('"');
         let name = match key {
             "name" => {
@@ -39,7 +46,13 @@ fn variables(manifest: &str) -> BTreeMap<String, String> {
             _ => key.starts_with("ZOO_").then(|| key.to_owned()),
         };
         let Some(name) = name else { continue };
-        let folded = || lines[at + 1..].iter().take_while(|next| indent(next) > indent(line)).map(|next| next.trim()).collect::<Vec<_>>();
+        let folded = || {
+            lines[at + 1..]
+                .iter()
+                .take_while(|next| indent(next) > indent(line))
+                .map(|next| next.trim())
+                .collect::<Vec<_>>()
+        };
         found.insert(name, if value == ">-" { folded().join(" ") } else { value.to_owned() });
     }
     found
@@ -66,7 +79,8 @@ struct Members {
 impl Members {
     fn new(manifest: &str) -> Members {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let namespace = format!("ox{}c{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let namespace =
+            format!("ox{}c{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let directory = TemporaryDirectory::new();
         let programs = directory.path.join("bin");
         fs::create_dir(&programs).expect("writable");
@@ -78,12 +92,19 @@ impl Members {
         let mut variables = variables(manifest);
         let lines: Vec<String> = variables["ZOO_SERVERS"].split(' ').map(str::to_owned).collect();
         let member = |(index, line): (usize, &String)| {
-            let host = line.split_once('=').and_then(|(_, address)| address.split(':').next()).expect("a host").to_owned();
+            let host = line
+                .split_once('=')
+                .and_then(|(_, address)| address.split(':').next())
+                .expect("a host")
+                .to_owned();
             let home = directory.path.join(format!("member-{index}"));
             Member { host, address: format!("127.0.1.{}", index + 1), home, child: None }
         };
         let members: Vec<Member> = lines.iter().enumerate().map(member).collect();
-        let bound = lines.iter().zip(&members).map(|(line, member)| line.replace(";2181", &format!(";{}:2181", member.address)));
+        let bound = lines
+            .iter()
+            .zip(&members)
+            .map(|(line, member)| line.replace(";2181", &format!(";{}:2181", member.address)));
         variables.insert("ZOO_SERVERS".to_owned(), bound.collect::<Vec<_>>().join(" "));
         let members = Members { namespace, variables, members, directory };
         fs::write(members.names(), "127.0.0.1 localhost\n").expect("writable");
@@ -97,26 +118,56 @@ impl Members {
         self.directory.path.join("hosts")
     }
 
-    /// Gives all host names their present addresses, as the DNS of a cluster does some time after a start.
+    /// Gives all host names their present addresses, as the DNS of a cluster does some time after a
+    /// start.
     fn publish_names(&self) {
-        let lines = self.members.iter().map(|member| format!("{} {}\n", member.address, member.host));
-        fs::write(self.names(), format!("127.0.0.1 localhost\n{}", lines.collect::<String>())).expect("writable");
+        let lines =
+            self.members.iter().map(|member| format!("{} {}\n", member.address, member.host));
+        fs::write(self.names(), format!("127.0.0.1 localhost\n{}", lines.collect::<String>()))
+            .expect("writable");
     }
 
     /// A command in a member's container, as the image's user.
     fn command(&self, index: usize, words: &[&str]) -> Command {
         let member = &self.members[index];
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespace, "sh", "-c", "mount --bind \"$0\" /etc/hosts && exec \"$@\""]).arg(self.names());
-        command.args(["setpriv", &format!("--reuid={USER}"), &format!("--regid={USER}"), "--clear-groups"]).args(words);
-        command.env_clear().env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.directory.path.join("bin").display()));
+        command
+            .args([
+                "netns",
+                "exec",
+                &self.namespace,
+                "sh",
+                "-c",
+                "mount --bind \"$0\" /etc/hosts && exec \"$@\"",
+            ])
+            .arg(self.names());
+        command
+            .args([
+                "setpriv",
+                &format!("--reuid={USER}"),
+                &format!("--regid={USER}"),
+                "--clear-groups",
+            ])
+            .args(words);
+        command.env_clear().env(
+            "PATH",
+            format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.directory.path.join("bin").display()),
+        );
         // The image's own variables, with its directories moved.
-        command.env("ZOO_DATA_DIR", member.home.join("data")).env("ZOO_DATA_LOG_DIR", member.home.join("datalog"));
-        command.env("ZOO_CONF_DIR", member.home.join("conf")).env("HOSTNAME", member.host.split('.').next().expect("a name"));
+        command
+            .env("ZOO_DATA_DIR", member.home.join("data"))
+            .env("ZOO_DATA_LOG_DIR", member.home.join("datalog"));
+        command
+            .env("ZOO_CONF_DIR", member.home.join("conf"))
+            .env("HOSTNAME", member.host.split('.').next().expect("a name"));
         for (name, value) in &self.variables {
-            command.env(name, value.replace("/data", &member.home.join("data").display().to_string()));
+            command
+                .env(name, value.replace("/data", &member.home.join("data").display().to_string()));
         }
-        let own = format!("{0} admin.serverAddress={1} metricsProvider.httpHost={1}", self.variables["ZOO_CFG_EXTRA"], member.address);
+        let own = format!(
+            "{0} admin.serverAddress={1} metricsProvider.httpHost={1}",
+            self.variables["ZOO_CFG_EXTRA"], member.address
+        );
         command.env("ZOO_CFG_EXTRA", own).stdin(Stdio::null());
         command
     }
@@ -129,9 +180,12 @@ impl Members {
             fs::create_dir_all(home.join(name)).expect("writable");
             chown(home.join(name), Some(USER), Some(USER)).expect("root");
         }
-        let log = File::options().create(true).append(true).open(home.join("log")).expect("writable");
-        let mut command = self.command(index, &["docker-entrypoint.sh", "zkServer.sh", "start-foreground"]);
-        let child = command.stdout(log.try_clone().expect("a file")).stderr(log).spawn().expect("ip runs");
+        let log =
+            File::options().create(true).append(true).open(home.join("log")).expect("writable");
+        let mut command =
+            self.command(index, &["docker-entrypoint.sh", "zkServer.sh", "start-foreground"]);
+        let child =
+            command.stdout(log.try_clone().expect("a file")).stderr(log).spawn().expect("ip runs");
         self.members[index].child = Some(child);
     }
 
@@ -146,39 +200,69 @@ impl Members {
         fs::read_to_string(self.members[index].home.join("log")).unwrap_or_default()
     }
 
-    /// GET on a member's port; `None` while nothing answers. Only processes of the namespace reach it.
+    /// GET on a member's port; `None` while nothing answers. Only processes of the namespace reach
+    /// it.
     fn get(&self, index: usize, port: u16, path: &str) -> Option<http::Answer> {
-        let script =
-            "exec 3<>/dev/tcp/$0/$1 && printf 'GET %s HTTP/1.1\\r\\nHost: localhost\\r\\nConnection: close\\r\\n\\r\\n' $2 >&3 && cat <&3";
-        let output = self.command(index, &["bash", "-c", script, &self.members[index].address, &port.to_string(), path]).output();
+        let script = "exec 3<>/dev/tcp/$0/$1 && printf 'GET %s HTTP/1.1\\r\\nHost: \
+                      localhost\\r\\nConnection: close\\r\\n\\r\\n' $2 >&3 && cat <&3";
+        let output = self
+            .command(
+                index,
+                &["bash", "-c", script, &self.members[index].address, &port.to_string(), path],
+            )
+            .output();
         http::parse(&output.expect("ip runs").stdout).ok()
     }
 
-    /// Waits until the members from `first` on, as far as they were started, answer a probe with 200.
+    /// Waits until the members from `first` on, as far as they were started, answer a probe with
+    /// 200.
     fn wait_for(&mut self, path: &str, first: usize) {
         let begun = Instant::now();
-        for index in (first..self.members.len()).filter(|index| self.members[*index].child.is_some()).collect::<Vec<_>>() {
+        for index in (first..self.members.len())
+            .filter(|index| self.members[*index].child.is_some())
+            .collect::<Vec<_>>()
+        {
             while self.get(index, 8080, path).is_none_or(|answer| answer.status != 200) {
-                let ended = self.members[index].child.as_mut().expect("started").try_wait().expect("waitable");
-                assert!(ended.is_none() && begun.elapsed() < Duration::from_secs(90), "{path}, {ended:?}: {}", self.log(index));
+                let ended = self.members[index]
+                    .child
+                    .as_mut()
+                    .expect("started")
+                    .try_wait()
+                    .expect("waitable");
+                assert!(
+                    ended.is_none() && begun.elapsed() < Duration::from_secs(90),
+                    "{path}, {ended:?}: {}",
+                    self.log(index)
+                );
                 std::thread::sleep(Duration::from_millis(100));
             }
         }
     }
 
-    /// All serve, each with a number of its own, one of them leads, and the manifest's probes and Prometheus are answered.
+    /// All serve, each with a number of its own, one of them leads, and the manifest's probes and
+    /// Prometheus are answered.
     fn check(&self, probes: &BTreeSet<String>) {
         let mut modes = Vec::new();
         for (index, member) in self.members.iter().enumerate() {
-            assert_eq!(fs::read_to_string(member.home.join("data/myid")).expect("written"), format!("{}\n", index + 1));
+            assert_eq!(
+                fs::read_to_string(member.home.join("data/myid")).expect("written"),
+                format!("{}\n", index + 1)
+            );
             let status = self.command(index, &["zkServer.sh", "status"]).output().expect("ip runs");
             assert!(status.status.success(), "{status:?}");
             let status = String::from_utf8_lossy(&status.stdout).into_owned();
-            modes.extend(status.lines().filter_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned));
+            modes.extend(
+                status.lines().filter_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned),
+            );
             for probe in probes {
                 assert_eq!(self.get(index, 8080, probe).expect("an answer").status, 200, "{probe}");
             }
-            assert!(self.get(index, 7000, "/metrics").expect("an answer").text().contains("\nquorum_size 3"));
+            assert!(
+                self.get(index, 7000, "/metrics")
+                    .expect("an answer")
+                    .text()
+                    .contains("\nquorum_size 3")
+            );
         }
         modes.sort();
         assert_eq!(modes, ["follower", "follower", "leader"]);
@@ -197,14 +281,20 @@ impl Drop for Members {
 
 fn must(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {} (root is needed)", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{command:?}: {} (root is needed)",
+        String::from_utf8_lossy(&output.stderr)
+    );
     output
 }
 
 #[test]
 fn pods_find_their_numbers_and_each_other() {
     let manifest = manifest("kubernetes/oxkeeper.yaml");
-    let probes = manifest.lines().filter_map(|line| line.trim().strip_prefix("httpGet: { path: ")?.split(',').next());
+    let probes = manifest
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("httpGet: { path: ")?.split(',').next());
     let probes: BTreeSet<String> = probes.map(str::to_owned).collect();
     assert_eq!(probes.iter().collect::<Vec<_>>(), ["/livez", "/readyz"]);
     let mut members = Members::new(&manifest);
@@ -226,13 +316,15 @@ fn pods_find_their_numbers_and_each_other() {
     members.check(&probes);
 }
 
-/// What a StatefulSet does when `members` grows: the new pod has to be ready before the others get the longer list, last one first.
-/// Those that still have the shorter one may be without a leader meanwhile.
+/// What a StatefulSet does when `members` grows: the new pod has to be ready before the others get
+/// the longer list, last one first. Those that still have the shorter one may be without a leader
+/// meanwhile.
 #[test]
 fn an_ensemble_grows_by_one_pod_at_a_time() {
     let mut members = Members::new(&manifest("kubernetes/oxkeeper.yaml"));
     members.publish_names();
-    let servers: Vec<String> = members.variables["ZOO_SERVERS"].split(' ').map(str::to_owned).collect();
+    let servers: Vec<String> =
+        members.variables["ZOO_SERVERS"].split(' ').map(str::to_owned).collect();
     for size in 1..=servers.len() {
         members.variables.insert("ZOO_SERVERS".to_owned(), servers[..size].join(" "));
         members.start(size - 1);
@@ -266,14 +358,15 @@ impl Protected {
     fn new() -> Protected {
         let directory = TemporaryDirectory::new();
         let at = |name: &str| directory.path.join(name);
-        // The server's user may not reach the originals.
-        // A file that this process writes stays open in the children of other tests for a moment, and cannot be run then.
+        // The server's user may not reach the originals. A file that this process writes stays open
+        // in the children of other tests for a moment, and cannot be run then.
         must(Command::new("cp").arg(oxkeeper_program()).arg(at("oxkeeper")));
         for name in ["docker-entrypoint.sh", "zkServer.sh", "zkCli.sh"] {
             symlink("oxkeeper", at(name)).expect("writable");
         }
         for name in ["server.pem", "client.pem", "ca.pem"] {
-            fs::copy(workspace().join("crates/keystore/tests/stores").join(name), at(name)).expect("a store");
+            fs::copy(workspace().join("crates/keystore/tests/stores").join(name), at(name))
+                .expect("a store");
         }
         fs::write(at("passwords"), "won\"der;secret\n").expect("writable");
         Protected { directory, plain: free_port(), secured: free_port() }
@@ -285,16 +378,32 @@ impl Protected {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(self.path(words[0]));
-        command.args(&words[1..]).env_clear().env("PATH", &self.directory.path).stdin(Stdio::null());
-        for (name, directory) in [("CONF", "conf"), ("DATA", "data"), ("DATA_LOG", "datalog"), ("LOG", "logs")] {
+        command
+            .args(&words[1..])
+            .env_clear()
+            .env("PATH", &self.directory.path)
+            .stdin(Stdio::null());
+        for (name, directory) in
+            [("CONF", "conf"), ("DATA", "data"), ("DATA_LOG", "datalog"), ("LOG", "logs")]
+        {
             command.env(format!("ZOO_{name}_DIR"), self.path(directory));
         }
         let [plain, secured] = [self.plain, self.secured].map(|port| port.to_string());
         command.envs([("ZOO_PORT_NUMBER", &plain), ("ZOO_TLS_PORT_NUMBER", &secured)]);
-        command.envs([("ZOO_ENABLE_AUTH", "yes"), ("ZOO_TLS_CLIENT_ENABLE", "true"), ("ZOO_ENABLE_ADMIN_SERVER", "no")]);
-        command.envs([("ZOO_SERVER_USERS", "alice,bob"), ("ZOO_CLIENT_USER", "bob"), ("ZOO_CLIENT_PASSWORD", "secret")]);
+        command.envs([
+            ("ZOO_ENABLE_AUTH", "yes"),
+            ("ZOO_TLS_CLIENT_ENABLE", "true"),
+            ("ZOO_ENABLE_ADMIN_SERVER", "no"),
+        ]);
+        command.envs([
+            ("ZOO_SERVER_USERS", "alice,bob"),
+            ("ZOO_CLIENT_USER", "bob"),
+            ("ZOO_CLIENT_PASSWORD", "secret"),
+        ]);
         command.env("ZOO_SERVER_PASSWORDS_FILE", self.path("passwords"));
-        command.env("ZOO_TLS_CLIENT_KEYSTORE_FILE", self.path("server.pem")).env("ZOO_TLS_CLIENT_TRUSTSTORE_FILE", self.path("ca.pem"));
+        command
+            .env("ZOO_TLS_CLIENT_KEYSTORE_FILE", self.path("server.pem"))
+            .env("ZOO_TLS_CLIENT_TRUSTSTORE_FILE", self.path("ca.pem"));
         command
     }
 
@@ -305,12 +414,20 @@ impl Protected {
 
     /// Runs the container until `with` returns.
     fn serving(&self, with: impl FnOnce(&str)) {
-        let mut child = self.command(&["docker-entrypoint.sh"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");
+        let mut child = self
+            .command(&["docker-entrypoint.sh"])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("it runs");
         let begun = Instant::now();
         let mut status = String::new();
         while !status.contains("Mode: standalone") {
             let ended = child.try_wait().expect("waitable");
-            assert!(ended.is_none() && begun.elapsed() < Duration::from_secs(60), "{ended:?}: {status}");
+            assert!(
+                ended.is_none() && begun.elapsed() < Duration::from_secs(60),
+                "{ended:?}: {status}"
+            );
             std::thread::sleep(Duration::from_millis(100));
             status = self.text(&["zkServer.sh", "status"]);
         }
@@ -324,12 +441,27 @@ impl Protected {
 fn logins_are_demanded_beside_an_existing_configuration() {
     let container = Protected::new();
     fs::create_dir_all(container.path("conf")).expect("a directory");
-    let lines = format!("dataDir={}\nclientPort={}\nadmin.enableServer=false\n", container.path("data"), container.plain);
+    let lines = format!(
+        "dataDir={}\nclientPort={}\nadmin.enableServer=false\n",
+        container.path("data"),
+        container.plain
+    );
     fs::write(container.path("conf/zoo.cfg"), lines).expect("writable");
     let address = format!("localhost:{}", container.plain);
     container.serving(|_| {
-        assert!(container.text(&["zkCli.sh", "-server", &address, "create", "/a"]).contains("Created /a"));
-        let stranger = container.text(&["zkCli.sh", "-Dzookeeper.sasl.client=false", "-server", &address, "create", "/b"]);
+        assert!(
+            container
+                .text(&["zkCli.sh", "-server", &address, "create", "/a"])
+                .contains("Created /a")
+        );
+        let stranger = container.text(&[
+            "zkCli.sh",
+            "-Dzookeeper.sasl.client=false",
+            "-server",
+            &address,
+            "create",
+            "/b",
+        ]);
         assert!(!stranger.contains("Created /b"), "{stranger}");
     });
 }
@@ -337,7 +469,8 @@ fn logins_are_demanded_beside_an_existing_configuration() {
 #[test]
 fn variables_protect_a_container() {
     let container = Protected::new();
-    let (plain, secured) = (format!("localhost:{}", container.plain), format!("localhost:{}", container.secured));
+    let (plain, secured) =
+        (format!("localhost:{}", container.plain), format!("localhost:{}", container.secured));
     container.serving(|status| {
         assert!(status.contains("Client SSL: false"), "{status}");
         // The script knows the client's login, the program does not.
@@ -347,15 +480,32 @@ fn variables_protect_a_container() {
         assert!(text.contains("client failed to authenticate"), "{text}");
         let trust = format!("-Dzookeeper.ssl.trustStore.location={}", container.path("ca.pem"));
         let own = format!("-Dzookeeper.ssl.keyStore.location={}", container.path("client.pem"));
-        let text = container.text(&["zkCli.sh", "-Dzookeeper.client.secure=true", &trust, &own, "-server", &secured, "whoami"]);
-        assert!(text.contains("sasl: bob") && text.contains("x509: CN=client,O=Acme,C=DE"), "{text}");
+        let text = container.text(&[
+            "zkCli.sh",
+            "-Dzookeeper.client.secure=true",
+            &trust,
+            &own,
+            "-server",
+            &secured,
+            "whoami",
+        ]);
+        assert!(
+            text.contains("sasl: bob") && text.contains("x509: CN=client,O=Acme,C=DE"),
+            "{text}"
+        );
     });
     // Without a plain port, the script asks over TLS with the server's own certificate.
     let file = container.path("conf/zoo.cfg");
     let lines = fs::read_to_string(&file).expect("written");
-    let secure: String = lines.lines().filter(|line| !line.starts_with("server.")).map(|line| format!("{line}\n")).collect();
+    let secure: String = lines
+        .lines()
+        .filter(|line| !line.starts_with("server."))
+        .map(|line| format!("{line}\n"))
+        .collect();
     fs::write(&file, secure).expect("writable");
-    container.serving(|status| assert!(status.contains(&format!("Client port found: {}. ", container.secured)), "{status}"));
+    container.serving(|status| {
+        assert!(status.contains(&format!("Client port found: {}. ", container.secured)), "{status}")
+    });
 }
 
 #[test]
@@ -363,10 +513,17 @@ fn manifests_name_this_version() {
     let image = format!("oxkeeper:{}", env!("CARGO_PKG_VERSION"));
     for name in ["kubernetes/oxkeeper.yaml", "compose/compose.yaml"] {
         let manifest = manifest(name);
-        let images: Vec<&str> = manifest.lines().filter_map(|line| line.trim().strip_prefix("image: ")).collect();
-        assert!(!images.is_empty() && images.iter().all(|named| named.trim_matches('"') == image), "{name}: {images:?}");
+        let images: Vec<&str> =
+            manifest.lines().filter_map(|line| line.trim().strip_prefix("image: ")).collect();
+        assert!(
+            !images.is_empty() && images.iter().all(|named| named.trim_matches('"') == image),
+            "{name}: {images:?}"
+        );
     }
-    assert!(manifest("helm/oxkeeper/Chart.yaml").contains(&format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION"))));
+    assert!(
+        manifest("helm/oxkeeper/Chart.yaml")
+            .contains(&format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION")))
+    );
 }
 
 /// The manifests for `kubectl` are what the chart makes of its own defaults.
@@ -375,7 +532,9 @@ fn the_chart_makes_the_manifests() {
     let chart = workspace().join("packaging/helm/oxkeeper");
     let installed = target_directory().join("clients/helm/bin/helm");
     let helm = if installed.exists() { installed } else { "helm".into() };
-    let render = |chart: &Path, more: &[&str]| Command::new(&helm).args(["template", "oxkeeper"]).arg(chart).args(more).output();
+    let render = |chart: &Path, more: &[&str]| {
+        Command::new(&helm).args(["template", "oxkeeper"]).arg(chart).args(more).output()
+    };
     let Ok(plain) = render(&chart, &[]) else {
         println!("skipped: helm is not installed");
         return;
@@ -384,15 +543,30 @@ fn the_chart_makes_the_manifests() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    assert_eq!(text(&plain), manifest("kubernetes/oxkeeper.yaml"), "run the command in packaging/README.md");
+    assert_eq!(
+        text(&plain),
+        manifest("kubernetes/oxkeeper.yaml"),
+        "run the command in packaging/README.md"
+    );
     let monitored = ["--set", "monitoring=true", "--show-only", "templates/servicemonitor.yaml"];
-    assert_eq!(text(&render(&chart, &monitored).expect("helm runs")), manifest("kubernetes/servicemonitor.yaml"));
-    let five = text(&render(&chart, &["--set", "members=5,options.snapCount=5000000"]).expect("helm runs"));
+    assert_eq!(
+        text(&render(&chart, &monitored).expect("helm runs")),
+        manifest("kubernetes/servicemonitor.yaml")
+    );
+    let five = text(
+        &render(&chart, &["--set", "members=5,options.snapCount=5000000"]).expect("helm runs"),
+    );
     let variables = variables(&five);
-    assert!(variables["ZOO_SERVERS"].ends_with("server.5=oxkeeper-4.oxkeeper-members:2888:3888;2181"), "{variables:?}");
+    assert!(
+        variables["ZOO_SERVERS"].ends_with("server.5=oxkeeper-4.oxkeeper-members:2888:3888;2181"),
+        "{variables:?}"
+    );
     assert!(variables["ZOO_CFG_EXTRA"].ends_with(" snapCount=5000000"), "{variables:?}");
     let refused = render(&chart, &["--set", "options.a=b c"]).expect("helm runs");
-    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("options.a"), "{refused:?}");
+    assert!(
+        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("options.a"),
+        "{refused:?}"
+    );
 }
 
 /// The API server of Kubernetes with its database, until this is dropped.
@@ -410,13 +584,25 @@ impl ApiServer {
         if !installed.join("bin/kube-apiserver").exists() {
             let mut install = Command::new("micromamba");
             install.args(["create", "-y", "-q", "-c", "conda-forge", "-p"]).arg(&installed);
-            install.args(["kubernetes-server", "kubernetes-client", "etcd"]).status().ok().filter(|status| status.success())?;
+            install
+                .args(["kubernetes-server", "kubernetes-client", "etcd"])
+                .status()
+                .ok()
+                .filter(|status| status.success())?;
         }
         let (directory, port) = (TemporaryDirectory::new(), free_port());
-        let mut server = ApiServer { programs: installed.join("bin"), directory, port, children: Vec::new() };
+        let mut server =
+            ApiServer { programs: installed.join("bin"), directory, port, children: Vec::new() };
         let file = |name: &str| server.directory.path.join(name).display().to_string();
         must(Command::new("openssl").args(["genrsa", "-out", &file("key"), "2048"]));
-        must(Command::new("openssl").args(["rsa", "-in", &file("key"), "-pubout", "-out", &file("public")]));
+        must(Command::new("openssl").args([
+            "rsa",
+            "-in",
+            &file("key"),
+            "-pubout",
+            "-out",
+            &file("public"),
+        ]));
         fs::write(file("tokens"), "token,admin,1,system:masters\n").expect("writable");
         let [clients, peers] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
         let etcd = [
@@ -442,7 +628,11 @@ impl ApiServer {
         for (program, options) in [("etcd", &etcd[..]), ("kube-apiserver", &api_server)] {
             let log = File::create(file(&format!("{program}.log"))).expect("writable");
             let mut command = Command::new(server.programs.join(program));
-            let command = command.args(options).stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
+            let command = command
+                .args(options)
+                .stdin(Stdio::null())
+                .stdout(log.try_clone().expect("a file"))
+                .stderr(log);
             server.children.push(command.spawn().expect("it runs"));
         }
         let begun = Instant::now();
@@ -456,7 +646,11 @@ impl ApiServer {
 
     fn kubectl(&self, words: &[&str]) -> Output {
         let mut command = Command::new(self.programs.join("kubectl"));
-        command.args([&format!("--server=https://127.0.0.1:{}", self.port), "--insecure-skip-tls-verify", "--token=token"]);
+        command.args([
+            &format!("--server=https://127.0.0.1:{}", self.port),
+            "--insecure-skip-tls-verify",
+            "--token=token",
+        ]);
         command.args(words).env("HOME", &self.directory.path).output().expect("kubectl runs")
     }
 }
@@ -478,8 +672,16 @@ fn kubernetes_accepts_the_manifests() {
         return;
     };
     let manifest = workspace().join("packaging/kubernetes/oxkeeper.yaml");
-    let applied = server.kubectl(&["apply", "--validate=strict", "-f", &manifest.display().to_string()]);
+    let applied =
+        server.kubectl(&["apply", "--validate=strict", "-f", &manifest.display().to_string()]);
     assert!(applied.status.success(), "{}", String::from_utf8_lossy(&applied.stderr));
-    let kinds = String::from_utf8_lossy(&applied.stdout).lines().filter(|line| line.ends_with(" created")).count();
-    assert_eq!(kinds, self::manifest("kubernetes/oxkeeper.yaml").matches("\nkind: ").count(), "{applied:?}");
+    let kinds = String::from_utf8_lossy(&applied.stdout)
+        .lines()
+        .filter(|line| line.ends_with(" created"))
+        .count();
+    assert_eq!(
+        kinds,
+        self::manifest("kubernetes/oxkeeper.yaml").matches("\nkind: ").count(),
+        "{applied:?}"
+    );
 }

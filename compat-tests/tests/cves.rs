@@ -1,6 +1,6 @@
-//! Known vulnerabilities of ZooKeeper that concern a standalone server: one test for each CVE, and for those without a
-//! number. Each compares a conversation with Java 3.9.5 and ours, and checks what must hold on both. `storm.rs` tests
-//! load and memory.
+//! Known vulnerabilities of ZooKeeper that concern a standalone server: one test for each CVE, and
+//! for those without a number. Each compares a conversation with Java 3.9.5 and ours, and checks
+//! what must hold on both. `storm.rs` tests load and memory.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -18,7 +18,11 @@ const HASHED: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a script on both servers, checks each transcript, and compares them.
-fn on_both(options: &Options, script: impl Fn(&mut Conversation), check: impl Fn(Subject, &[String])) {
+fn on_both(
+    options: &Options,
+    script: impl Fn(&mut Conversation),
+    check: impl Fn(Subject, &[String]),
+) {
     let run = |subject| {
         let server = Server::start(subject, options);
         let mut client = Conversation::begin(server.address());
@@ -44,9 +48,15 @@ fn cve_2017_5637_words_that_cost_are_off_by_default() {
         let server = Server::start(subject, &Options::default());
         for word in ["wchp", "wchc", "wchs", "dump", "cons", "stat", "mntr", "ruok"] {
             let answer = four_letter(server.address(), word.as_bytes()).expect("an answer");
-            assert_eq!(answer.trim_end(), format!("{word} is not executed because it is not in the whitelist."), "{subject}");
+            assert_eq!(
+                answer.trim_end(),
+                format!("{word} is not executed because it is not in the whitelist."),
+                "{subject}"
+            );
         }
-        assert!(four_letter(server.address(), b"srvr").expect("an answer").contains("Mode: standalone"));
+        assert!(
+            four_letter(server.address(), b"srvr").expect("an answer").contains("Mode: standalone")
+        );
     }
 }
 
@@ -58,10 +68,17 @@ fn cve_2019_0201_get_acl_hides_hashes() {
         client.connect("stranger");
         for mask in 0..32 {
             let path = format!("/n{mask}");
-            client.ask("owner", &request::create_acl(&path, &[acl(31, "digest", HASHED), acl(mask, "world", "anyone")]));
+            client.ask(
+                "owner",
+                &request::create_acl(
+                    &path,
+                    &[acl(31, "digest", HASHED), acl(mask, "world", "anyone")],
+                ),
+            );
             let reply = client.ask("stranger", &request::path(op::ACL, &path)).expect("a reply");
             // The list is visible with READ (1) or ADMIN (16), its hashes only with ADMIN.
-            let shows_hash = reply.frame.windows(HASHED.len()).any(|part| part == HASHED.as_bytes());
+            let shows_hash =
+                reply.frame.windows(HASHED.len()).any(|part| part == HASHED.as_bytes());
             assert_eq!(reply.header.error, if mask & 17 == 0 { NO_AUTH } else { 0 }, "mask {mask}");
             assert_eq!(shows_hash, mask & 16 != 0, "mask {mask}");
             let reply = client.ask("owner", &request::path(op::ACL, &path)).expect("a reply");
@@ -71,8 +88,8 @@ fn cve_2019_0201_get_acl_hides_hashes() {
     on_both(&Options::usual(), script, |_, _| {});
 }
 
-/// All combinations of Java's own test: a persistent or recursive watch on a node, its child or grandchild, each of
-/// which the client may or may not read.
+/// All combinations of Java's own test: a persistent or recursive watch on a node, its child or
+/// grandchild, each of which the client may or may not read.
 #[test]
 fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
     let script = |client: &mut Conversation| {
@@ -81,7 +98,13 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
         for mode in [0, 1] {
             for target in ["/a", "/a/b", "/a/b/c"] {
                 for shown in 0..8 {
-                    let list = |bit: i32| if shown & bit != 0 { open() } else { vec![acl(31 & !1, "world", "anyone")] };
+                    let list = |bit: i32| {
+                        if shown & bit != 0 {
+                            open()
+                        } else {
+                            vec![acl(31 & !1, "world", "anyone")]
+                        }
+                    };
                     let mark = client.transcript.len();
                     client.note(format!("mode {mode} on {target}, readable {shown:03b}"));
                     client.ask("writer", &request::create_acl("/a", &list(1)));
@@ -102,12 +125,22 @@ fn cve_2024_23944_persistent_watches_show_no_hidden_paths() {
                     }
                     client.ask("watcher", &request::bare(op::CLOSE_SESSION));
                     client.disconnect("watcher");
-                    let events: Vec<&String> = client.transcript[mark..].iter().filter(|line| line.contains(" EVENT ")).collect();
+                    let events: Vec<&String> = client.transcript[mark..]
+                        .iter()
+                        .filter(|line| line.contains(" EVENT "))
+                        .collect();
                     for (bit, path) in [(1, "/a"), (2, "/a/b"), (4, "/a/b/c")] {
                         let reported = events.iter().any(|line| ends_with_path(line, path));
-                        assert!(!reported || shown & bit != 0, "{path} is hidden (mode {mode}, {target}, {shown:03b}): {events:?}");
+                        assert!(
+                            !reported || shown & bit != 0,
+                            "{path} is hidden (mode {mode}, {target}, {shown:03b}): {events:?}"
+                        );
                         if path == target {
-                            assert_eq!(reported, shown & bit != 0, "{path} (mode {mode}, {target}, {shown:03b}): {events:?}");
+                            assert_eq!(
+                                reported,
+                                shown & bit != 0,
+                                "{path} (mode {mode}, {target}, {shown:03b}): {events:?}"
+                            );
                         }
                     }
                 }
@@ -143,7 +176,12 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
                 (16, request::set_acl("/p", &[acl(mask, "world", "anyone")], -1)),
             ] {
                 let expected = if mask & bits == 0 { NO_AUTH } else { 0 };
-                assert_eq!(error(client, "stranger", &request), expected, "mask {mask}: {}", request.label);
+                assert_eq!(
+                    error(client, "stranger", &request),
+                    expected,
+                    "mask {mask}: {}",
+                    request.label
+                );
             }
             client.remove_tree("owner", "/p");
         }
@@ -151,8 +189,8 @@ fn cve_2025_58457_each_permission_allows_only_its_operations() {
     on_both(&Options::usual(), script, |_, _| {});
 }
 
-/// Passwords from zoo.cfg and the command line never appear in logs or replies, at any level, whether the server
-/// starts or not.
+/// Passwords from zoo.cfg and the command line never appear in logs or replies, at any level,
+/// whether the server starts or not.
 #[test]
 fn cve_2026_24308_secrets_are_not_logged() {
     const SECRET: &str = "pLanTed-S3cret";
@@ -174,7 +212,10 @@ fn cve_2026_24308_secrets_are_not_logged() {
         assert!(!answer.contains(SECRET), "{word}: {answer}");
     }
     let log = fs::read_to_string(server.log_path()).expect("a log");
-    assert!(log.contains("TRACE") || log.contains("DEBUG") || log.len() > 500, "the log is too short: {log}");
+    assert!(
+        log.contains("TRACE") || log.contains("DEBUG") || log.len() > 500,
+        "the log is too short: {log}"
+    );
     assert!(!log.contains(SECRET), "{log}");
 
     for (key, value) in [
@@ -198,32 +239,47 @@ fn start_with_trace_log(options: &Options) -> Server {
     Server::start(Subject::Oxkeeper, &options)
 }
 
-/// Without a CVE number: a session's password is derived from its id by a public rule, so that sessions can move
-/// between servers. Ours must accept what Java accepts and nothing else (docs/security.md).
+/// Without a CVE number: a session's password is derived from its id by a public rule, so that
+/// sessions can move between servers. Ours must accept what Java accepts and nothing else
+/// (docs/security.md).
 #[test]
 fn a_session_is_taken_over_with_the_computed_password_and_no_other() {
     for subject in [Subject::Java39, Subject::Oxkeeper] {
         let server = Server::start(subject, &Options::usual());
         let mut victim = Connection::open(server.address()).expect("a socket");
         victim.send(&Connect::default().frame());
-        let session = Connected::parse(&victim.receive(TIMEOUT).expect("a response")).expect("readable").session;
+        let session = Connected::parse(&victim.receive(TIMEOUT).expect("a response"))
+            .expect("readable")
+            .session;
         let good = session_password(session);
         let mut flipped = good;
         flipped[7] ^= 1;
-        for wrong in [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])] {
+        for wrong in
+            [Some(flipped.to_vec()), Some(good[..15].to_vec()), Some(Vec::new()), Some(vec![0; 16])]
+        {
             let mut thief = Connection::open(server.address()).expect("a socket");
             thief.send(&Connect { session, password: wrong.clone(), ..Connect::default() }.frame());
-            let got = Connected::parse(&thief.receive(TIMEOUT).expect("a response")).expect("readable").session;
+            let got = Connected::parse(&thief.receive(TIMEOUT).expect("a response"))
+                .expect("readable")
+                .session;
             assert_eq!(got, 0, "{subject}: {wrong:?}");
         }
         let mut heir = Connection::open(server.address()).expect("a socket");
-        heir.send(&Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame());
-        assert_eq!(Connected::parse(&heir.receive(TIMEOUT).expect("a response")).expect("readable").session, session, "{subject}");
+        heir.send(
+            &Connect { session, password: Some(good.to_vec()), ..Connect::default() }.frame(),
+        );
+        assert_eq!(
+            Connected::parse(&heir.receive(TIMEOUT).expect("a response"))
+                .expect("readable")
+                .session,
+            session,
+            "{subject}"
+        );
     }
 }
 
-/// ZOOKEEPER-4306: closeSession lists all ephemerals of a session in one transaction. An unreadable one would prevent
-/// every later start.
+/// ZOOKEEPER-4306: closeSession lists all ephemerals of a session in one transaction. An unreadable
+/// one would prevent every later start.
 #[test]
 fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
     let directory = TemporaryDirectory::new();
@@ -241,7 +297,10 @@ fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
         }
         assert!(made < 1000, "the server does not limit the list");
     };
-    assert!(made >= 14, "the server refuses more than {made} ephemerals, although longer lists are readable");
+    assert!(
+        made >= 14,
+        "the server refuses more than {made} ephemerals, although longer lists are readable"
+    );
     assert!(refused < 0);
     assert_eq!(error(&mut client, "owner", &request::create("/still-works", "")), 0);
     assert_eq!(error(&mut client, "owner", &request::bare(op::CLOSE_SESSION)), 0);
@@ -259,8 +318,8 @@ fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
     }
 }
 
-/// Java selects all expired nodes at once, then deletes them one after the other, 60,000 / maxPerMinute ms apart,
-/// without checking again.
+/// Java selects all expired nodes at once, then deletes them one after the other, 60,000 /
+/// maxPerMinute ms apart, without checking again.
 #[test]
 fn a_node_that_is_set_in_time_does_not_expire() {
     let options = Options::usual()
@@ -279,18 +338,25 @@ fn a_node_that_is_set_in_time_does_not_expire() {
         let mut living = paths;
         while living.len() == 6 {
             assert!(begun.elapsed() < TIMEOUT, "{subject}: no node expires");
-            living.retain(|path| error(&mut client, "a", &request::read(op::EXISTS, path, false)) == 0);
+            living.retain(|path| {
+                error(&mut client, "a", &request::read(op::EXISTS, path, false)) == 0
+            });
             std::thread::sleep(Duration::from_millis(50));
         }
         let begun = Instant::now();
         let before = living.len();
         while begun.elapsed() < Duration::from_secs(8) {
-            living.retain(|path| error(&mut client, "a", &request::set_data(path, Some(b"again"), -1)) == 0);
+            living.retain(|path| {
+                error(&mut client, "a", &request::set_data(path, Some(b"again"), -1)) == 0
+            });
             std::thread::sleep(Duration::from_millis(50));
         }
         match subject {
             Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
-            _ => assert!(living.len() < before, "{subject} keeps such nodes: remove the row in docs/compatibility.md"),
+            _ => assert!(
+                living.len() < before,
+                "{subject} keeps such nodes: remove the row in docs/compatibility.md"
+            ),
         }
     }
 }
@@ -326,7 +392,8 @@ fn a_client_cannot_write_log_lines() {
     assert!(!log.contains(&0x1b), "an escape sequence reached the log");
 }
 
-/// Java should treat `check` outside a multi as an unknown operation. It must neither succeed nor do damage.
+/// Java should treat `check` outside a multi as an unknown operation. It must neither succeed nor
+/// do damage.
 #[test]
 fn a_check_outside_a_multi_does_no_harm() {
     let script = |client: &mut Conversation| {
@@ -364,14 +431,17 @@ fn a_slow_handshake_has_an_absolute_deadline() {
 /// The limits on connections equal Java's: no client that Java serves is refused.
 #[test]
 fn limits_on_connections_are_those_of_java() {
-    for (options, served) in
-        [(Options::default(), 60), (Options::default().line("maxClientCnxns", "7"), 7), (Options::default().line("maxCnxns", "5"), 5)]
-    {
+    for (options, served) in [
+        (Options::default(), 60),
+        (Options::default().line("maxClientCnxns", "7"), 7),
+        (Options::default().line("maxCnxns", "5"), 5),
+    ] {
         for subject in [Subject::Java39, Subject::Oxkeeper] {
             let server = Server::start(subject, &options);
             let connect = || {
                 // A refused connection may be closed before this side sees it.
-                let mut connection = Connection::open(server.address()).map_err(|_| ReceiveError::Closed)?;
+                let mut connection =
+                    Connection::open(server.address()).map_err(|_| ReceiveError::Closed)?;
                 connection.send(&Connect::default().frame());
                 connection.receive(TIMEOUT).map(|_| connection)
             };
@@ -381,10 +451,17 @@ fn limits_on_connections_are_those_of_java() {
             while kept.len() < served {
                 match connect() {
                     Ok(connection) => kept.push(connection),
-                    Err(_) => assert!(start.elapsed() < TIMEOUT, "{subject} serves only {} of {served}", kept.len()),
+                    Err(_) => assert!(
+                        start.elapsed() < TIMEOUT,
+                        "{subject} serves only {} of {served}",
+                        kept.len()
+                    ),
                 }
             }
-            assert!(matches!(connect(), Err(ReceiveError::Closed)), "{subject} serves more than {served}");
+            assert!(
+                matches!(connect(), Err(ReceiveError::Closed)),
+                "{subject} serves more than {served}"
+            );
             kept.pop();
             let start = Instant::now();
             while connect().is_err() {
@@ -414,13 +491,17 @@ fn connect_requests_are_throttled_as_in_java() {
             assert_eq!(connect(), Err(ReceiveError::Closed), "{subject}");
         }
         let counts = four_letter(server.address(), b"mntr").expect("an answer");
-        assert!(counts.lines().any(|line| line == "zk_connection_rejected\t3"), "{subject}: {counts}");
+        assert!(
+            counts.lines().any(|line| line == "zk_connection_rejected\t3"),
+            "{subject}: {counts}"
+        );
     }
 }
 
 #[test]
 fn large_requests_are_limited_as_in_java() {
-    let options = Options::usual().line("largeRequestThreshold", "1000").line("largeRequestMaxBytes", "5000");
+    let options =
+        Options::usual().line("largeRequestThreshold", "1000").line("largeRequestMaxBytes", "5000");
     let script = |client: &mut Conversation| {
         client.connect("a");
         client.ask("a", &request::create("/small", "x"));
@@ -432,6 +513,10 @@ fn large_requests_are_limited_as_in_java() {
         client.ask("b", &request::read(op::EXISTS, "/large", false));
     };
     on_both(&options, script, |subject, transcript| {
-        assert_eq!(transcript.iter().filter(|line| line.ends_with("Closed")).count(), 1, "{subject}: {transcript:#?}");
+        assert_eq!(
+            transcript.iter().filter(|line| line.ends_with("Closed")).count(),
+            1,
+            "{subject}: {transcript:#?}"
+        );
     });
 }

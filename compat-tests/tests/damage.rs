@@ -1,6 +1,7 @@
-//! Starts the server on damaged files. It either shows the complete tree, or refuses with a reason, a remedy and an
-//! exit code. Only a truncated last log, which equals an interrupted write, may lead to an earlier tree. The tests of
-//! `store` check every byte; this one a sample with the whole program.
+//! Starts the server on damaged files. It either shows the complete tree, or refuses with a reason,
+//! a remedy and an exit code. Only a truncated last log, which equals an interrupted write, may
+//! lead to an earlier tree. The tests of `store` check every byte; this one a sample with the whole
+//! program.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::load::{Random, ReadSession};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, copy_directory};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, copy_directory,
+};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 
 /// Nodes created by each of the server's two runs.
@@ -29,7 +32,8 @@ fn data(number: usize) -> String {
 }
 
 fn fill(server: &Server, from: usize) {
-    let requests: Vec<_> = (from..from + NODES).map(|number| request::create(&path(number), &data(number))).collect();
+    let requests: Vec<_> =
+        (from..from + NODES).map(|number| request::create(&path(number), &data(number))).collect();
     for (error, _) in ReadSession::open(server.address()).ask(&requests) {
         assert_eq!(error, 0);
     }
@@ -37,7 +41,8 @@ fn fill(server: &Server, from: usize) {
 
 /// The numbered nodes and their data.
 fn tree(server: &Server) -> BTreeMap<usize, String> {
-    let requests: Vec<_> = (0..3 * NODES).map(|number| request::read(op::DATA, &path(number), false)).collect();
+    let requests: Vec<_> =
+        (0..3 * NODES).map(|number| request::read(op::DATA, &path(number), false)).collect();
     let replies = ReadSession::open(server.address()).ask(&requests);
     let there = replies.iter().enumerate().filter(|(_, (error, _))| *error == 0);
     there
@@ -57,7 +62,11 @@ fn make(directory: &Path) {
     fill(&server, NODES);
     let begun = Instant::now();
     while files(directory).iter().filter(|(name, _)| name.starts_with("snapshot.")).count() < 2 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no second snapshot: {}", server.log_tail());
+        assert!(
+            begun.elapsed() < Duration::from_secs(60),
+            "no second snapshot: {}",
+            server.log_tail()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
     server.kill();
@@ -82,7 +91,8 @@ fn damage(file: &Path, at: usize, damage: Damage) {
     fs::write(file, bytes).expect("written");
 }
 
-/// Starts on a damaged copy. Returns the number of nodes, which are all correct, or `None` after a refusal.
+/// Starts on a damaged copy. Returns the number of nodes, which are all correct, or `None` after a
+/// refusal.
 fn outcome(base: &Path, name: &str, at: usize, kind: Damage) -> Option<usize> {
     let copy = TemporaryDirectory::new();
     copy_directory(&base.join("data"), &copy.path.join("data"));
@@ -91,9 +101,14 @@ fn outcome(base: &Path, name: &str, at: usize, kind: Damage) -> Option<usize> {
     if let Some(status) = server.wait_until_serving_or_ended() {
         let log = server.log_tail();
         assert_eq!(status.code(), Some(1), "{name} {at} {kind:?}: {log}");
-        assert!(log.contains(name) || log.contains("snapshot"), "{name} {at} {kind:?}: no reason: {log}");
         assert!(
-            ["restore", "Restore", "empty the version-2", "move", "Give it"].iter().any(|word| log.contains(word)),
+            log.contains(name) || log.contains("snapshot"),
+            "{name} {at} {kind:?}: no reason: {log}"
+        );
+        assert!(
+            ["restore", "Restore", "empty the version-2", "move", "Give it"]
+                .iter()
+                .any(|word| log.contains(word)),
             "{name} {at} {kind:?}: no remedy: {log}"
         );
         return None;
@@ -109,7 +124,9 @@ fn files(base: &Path) -> Vec<(String, usize)> {
     let mut files: Vec<(String, usize)> = fs::read_dir(base.join("data/version-2"))
         .expect("directory")
         .map(|entry| entry.expect("entry").path())
-        .map(|path: PathBuf| (path.file_name().expect("named").to_string_lossy().into_owned(), path))
+        .map(|path: PathBuf| {
+            (path.file_name().expect("named").to_string_lossy().into_owned(), path)
+        })
         // Other files are temporary.
         .filter(|(name, _)| name.starts_with("log.") || name.starts_with("snapshot."))
         .map(|(name, path)| {
@@ -129,12 +146,18 @@ fn damage_never_leads_to_a_wrong_tree() {
     make(&base.path);
     let files = files(&base.path);
     assert!(files.iter().filter(|(name, _)| name.starts_with("log.")).count() >= 2, "{files:?}");
-    assert!(files.iter().filter(|(name, _)| name.starts_with("snapshot.")).count() >= 2, "{files:?}");
-    let zxid = |name: &str| name.strip_prefix("log.").and_then(|zxid| i64::from_str_radix(zxid, 16).ok());
+    assert!(
+        files.iter().filter(|(name, _)| name.starts_with("snapshot.")).count() >= 2,
+        "{files:?}"
+    );
+    let zxid =
+        |name: &str| name.strip_prefix("log.").and_then(|zxid| i64::from_str_radix(zxid, 16).ok());
     let last_log = files.iter().filter_map(|(name, _)| zxid(name)).max().expect("a log");
     let last_log = format!("log.{last_log:x}");
-    let mut random = Random(std::env::var("OXKEEPER_SEED").map_or(1, |seed| seed.parse().expect("a number")));
-    let places = std::env::var("OXKEEPER_PLACES").map_or(PLACES, |places| places.parse().expect("a number"));
+    let mut random =
+        Random(std::env::var("OXKEEPER_SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let places =
+        std::env::var("OXKEEPER_PLACES").map_or(PLACES, |places| places.parse().expect("a number"));
     let (mut whole, mut refused, mut shorter) = (0, 0, 0);
     for (name, used) in &files {
         for _ in 0..places {
@@ -144,8 +167,13 @@ fn damage_never_leads_to_a_wrong_tree() {
                     None => refused += 1,
                     Some(count) if count == 2 * NODES => whole += 1,
                     Some(count) => {
-                        // Only the end of the history may be missing, and only after the last log was truncated.
-                        assert!(kind == Damage::Truncate && *name == last_log, "{name} {at} {kind:?}: {count} of {} nodes", 2 * NODES);
+                        // Only the end of the history may be missing, and only after the last log
+                        // was truncated.
+                        assert!(
+                            kind == Damage::Truncate && *name == last_log,
+                            "{name} {at} {kind:?}: {count} of {} nodes",
+                            2 * NODES
+                        );
                         shorter += 1;
                     }
                 }
@@ -153,10 +181,16 @@ fn damage_never_leads_to_a_wrong_tree() {
         }
         if let Some(count) = outcome(&base.path, name, 0, Damage::Remove) {
             // No other file mentions the last log, so its removal cannot be detected.
-            assert!(count == 2 * NODES || *name == last_log, "{name} removed: {count} of {} nodes", 2 * NODES);
+            assert!(
+                count == 2 * NODES || *name == last_log,
+                "{name} removed: {count} of {} nodes",
+                2 * NODES
+            );
         }
     }
-    println!("{whole} with the complete tree, {refused} refused, {shorter} without the last writes");
+    println!(
+        "{whole} with the complete tree, {refused} refused, {shorter} without the last writes"
+    );
     assert!(whole > 0 && refused > 0 && shorter > 0, "the sample contains all three outcomes");
 }
 

@@ -1,12 +1,14 @@
-//! Each metric in `packaging/grafana` and `packaging/prometheus` is in `/metrics` of an ensemble under load, and what the dashboard
-//! draws is really fed.
+//! Each metric in `packaging/grafana` and `packaging/prometheus` is in `/metrics` of an ensemble
+//! under load, and what the dashboard draws is really fed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+};
 
 /// What Prometheus itself makes.
 const OF_PROMETHEUS: &[&str] = &["up", "ALERTS"];
@@ -24,19 +26,29 @@ fn metrics(expression: &str) -> BTreeSet<String> {
     let mut rest = expression;
     while let Some(first) = rest.chars().next() {
         let skip_behind = |end: char| rest.find(end).map_or("", |at| &rest[at + 1..]);
-        if let Some(end) = [('{', '}'), ('[', ']')].iter().find_map(|(begin, end)| (*begin == first).then_some(*end)) {
+        if let Some(end) = [('{', '}'), ('[', ']')]
+            .iter()
+            .find_map(|(begin, end)| (*begin == first).then_some(*end))
+        {
             rest = skip_behind(end);
             continue;
         }
-        let length = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_' && letter != ':').unwrap_or(rest.len());
+        let length = rest
+            .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_' && letter != ':')
+            .unwrap_or(rest.len());
         let (word, behind) = rest.split_at(length.max(first.len_utf8()));
         rest = behind;
         if GROUPINGS.contains(&word) {
-            rest = behind.trim_start().strip_prefix('(').and_then(|labels| labels.split_once(')')).map_or(behind, |(_, behind)| behind);
+            rest = behind
+                .trim_start()
+                .strip_prefix('(')
+                .and_then(|labels| labels.split_once(')'))
+                .map_or(behind, |(_, behind)| behind);
             continue;
         }
         // Functions are followed by their arguments, or by how they group them.
-        let is_function = ["(", "by ", "by(", "without"].iter().any(|next| behind.trim_start().starts_with(next));
+        let is_function =
+            ["(", "by ", "by(", "without"].iter().any(|next| behind.trim_start().starts_with(next));
         if first.is_ascii_alphabetic() && !is_function && !OPERATORS.contains(&word) {
             found.insert(word.to_owned());
         }
@@ -46,7 +58,8 @@ fn metrics(expression: &str) -> BTreeSet<String> {
 }
 
 fn of_dashboard() -> BTreeSet<String> {
-    let dashboard: serde_json::Value = serde_json::from_str(&packaged("grafana/oxkeeper.json")).expect("JSON");
+    let dashboard: serde_json::Value =
+        serde_json::from_str(&packaged("grafana/oxkeeper.json")).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels");
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().expect("targets"));
     targets.flat_map(|target| metrics(target["expr"].as_str().expect("an expression"))).collect()
@@ -64,11 +77,15 @@ fn ensemble(directory: &TemporaryDirectory) -> (Vec<Server>, Vec<u16>) {
         let mut options = Options::usual()
             .line("initLimit", "20")
             .line("syncLimit", "10")
-            .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+            .line(
+                "metricsProvider.className",
+                "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+            )
             .line("metricsProvider.httpHost", "127.0.0.1")
             .line("metricsProvider.httpPort", &ports[index][2].to_string());
         for (number, [quorum, election, _]) in ports.iter().enumerate() {
-            options = options.line(&format!("server.{}", number + 1), &format!("127.0.0.1:{quorum}:{election}"));
+            options = options
+                .line(&format!("server.{}", number + 1), &format!("127.0.0.1:{quorum}:{election}"));
         }
         let home = directory.path.join(format!("server-{}", index + 1));
         std::fs::create_dir_all(home.join("data")).expect("directory");
@@ -85,7 +102,8 @@ fn values(text: &str) -> BTreeMap<String, f64> {
     let mut values = BTreeMap::new();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let Some((name, value)) = line.rsplit_once(' ') else { continue };
-        let largest = values.entry(name.split('{').next().expect("a name").to_owned()).or_insert(f64::MIN);
+        let largest =
+            values.entry(name.split('{').next().expect("a name").to_owned()).or_insert(f64::MIN);
         *largest = value.parse::<f64>().expect("a number").max(*largest);
     }
     values
@@ -93,18 +111,31 @@ fn values(text: &str) -> BTreeMap<String, f64> {
 
 #[test]
 fn expressions_are_taken_apart() {
-    let expression = "max by (le, kind) (rate(a_bucket{job=\"x\", le=\"1\"}[5m])) / 1e3 or on(instance) (b:c >= bool 0) and up == 0";
+    let expression = "max by (le, kind) (rate(a_bucket{job=\"x\", le=\"1\"}[5m])) / 1e3 or \
+                      on(instance) (b:c >= bool 0) and up == 0";
     assert_eq!(metrics(expression), BTreeSet::from(["a_bucket", "b:c"].map(str::to_owned)));
 }
 
 #[test]
 fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
     let (drawn, watched) = (of_dashboard(), of_alerts());
-    assert!(drawn.contains("leader_uptime") && watched.contains("digest_mismatches_count"), "{drawn:?} {watched:?}");
+    assert!(
+        drawn.contains("leader_uptime") && watched.contains("digest_mismatches_count"),
+        "{drawn:?} {watched:?}"
+    );
     let directory = TemporaryDirectory::new();
     let (servers, ports) = ensemble(&directory);
     let mut load = Command::new(oxkeeper_program())
-        .args(["bench", "load", "--address", &servers[0].address().to_string(), "--op", "mixed", "--seconds", "120"])
+        .args([
+            "bench",
+            "load",
+            "--address",
+            &servers[0].address().to_string(),
+            "--op",
+            "mixed",
+            "--seconds",
+            "120",
+        ])
         .args(["--sessions", "4", "--outstanding", "16"])
         .stdout(Stdio::null())
         .spawn()
@@ -125,6 +156,14 @@ fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
     }
     let _ = load.kill();
     let _ = load.wait();
-    assert_eq!(watched.difference(&present).collect::<Vec<_>>(), Vec::<&String>::new(), "the alerts ask for what is not there");
-    assert_eq!(drawn.difference(&fed).collect::<Vec<_>>(), Vec::<&String>::new(), "the dashboard draws what is never fed");
+    assert_eq!(
+        watched.difference(&present).collect::<Vec<_>>(),
+        Vec::<&String>::new(),
+        "the alerts ask for what is not there"
+    );
+    assert_eq!(
+        drawn.difference(&fed).collect::<Vec<_>>(),
+        Vec::<&String>::new(),
+        "the dashboard draws what is never fed"
+    );
 }

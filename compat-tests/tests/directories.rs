@@ -3,51 +3,84 @@
 use std::path::Path;
 use std::process::Command;
 
-use oxkeeper_compat_tests::directory::{EPOCH_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read};
+use oxkeeper_compat_tests::directory::{
+    EPOCH_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
+};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, class_path, copy_directory};
 
 /// Lets `maker` create each state and compares what `reference` and `subject` read.
-fn compare<'a>(maker: Subject, states: impl Iterator<Item = &'a State>, reference: Subject, subject: Subject) {
+fn compare<'a>(
+    maker: Subject,
+    states: impl Iterator<Item = &'a State>,
+    reference: Subject,
+    subject: Subject,
+) {
     let filter = std::env::var("OXKEEPER_STATE").unwrap_or_default();
     let mut report = String::new();
     let (mut compared, mut nodes) = (0, 0);
     for state in states.filter(|state| state.name.contains(&filter)) {
         let directory = TemporaryDirectory::new();
-        let (made, copies) = (directory.path.join("made"), ["reference", "subject"].map(|name| directory.path.join(name)));
+        let (made, copies) = (
+            directory.path.join("made"),
+            ["reference", "subject"].map(|name| directory.path.join(name)),
+        );
         std::fs::create_dir_all(&made).expect("writable");
         (state.make)(maker, &made);
         // zoo.cfg contains the directory's path, so each reader writes its own.
         copies.iter().for_each(|copy| copy_directory(&made, copy));
         let options = (state.read)();
-        let [expected, ours] = [(reference, &copies[0]), (subject, &copies[1])].map(|(who, at)| read(who, &options, at));
+        let [expected, ours] = [(reference, &copies[0]), (subject, &copies[1])]
+            .map(|(who, at)| read(who, &options, at));
         compared += 1;
         match (&expected.0, &ours.0) {
             (StartOutcome::Tree(theirs), StartOutcome::Tree(mine)) => {
                 nodes += theirs.len() / 3;
-                let differing: Vec<usize> = (0..theirs.len().max(mine.len())).filter(|&at| theirs.get(at) != mine.get(at)).collect();
+                let differing: Vec<usize> = (0..theirs.len().max(mine.len()))
+                    .filter(|&at| theirs.get(at) != mine.get(at))
+                    .collect();
                 if !differing.is_empty() {
-                    report += &format!("== {}: {} of {} lines differ\n", state.name, differing.len(), theirs.len());
+                    report += &format!(
+                        "== {}: {} of {} lines differ\n",
+                        state.name,
+                        differing.len(),
+                        theirs.len()
+                    );
                 }
                 for at in differing.into_iter().take(5) {
-                    report += &format!("  {reference} {:?}\n  {subject} {:?}\n", theirs.get(at), mine.get(at));
+                    report += &format!(
+                        "  {reference} {:?}\n  {subject} {:?}\n",
+                        theirs.get(at),
+                        mine.get(at)
+                    );
                 }
             }
             (StartOutcome::Refused(_), StartOutcome::Refused(_)) if expected.0 == ours.0 => {}
-            (StartOutcome::Refused(_), StartOutcome::Tree(_)) if MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
+            (StartOutcome::Refused(_), StartOutcome::Tree(_))
+                if MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
             // The same with exchanged roles: the test itself has truncated a file.
             (StartOutcome::Tree(_), StartOutcome::Refused(_))
-                if reference == Subject::Oxkeeper && MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
+                if reference == Subject::Oxkeeper
+                    && MAY_START_WHERE_JAVA_REFUSES.contains(&state.name) => {}
             (theirs, mine) => {
                 let short = |outcome: &StartOutcome| match outcome {
                     StartOutcome::Tree(lines) => format!("a tree of {} nodes", lines.len() / 3),
                     StartOutcome::Refused(code) => format!("refused with {code:?}"),
                 };
-                report +=
-                    &format!("== {}: {reference} {}, {subject} {}\n{}{}\n", state.name, short(theirs), short(mine), expected.1, ours.1);
+                report += &format!(
+                    "== {}: {reference} {}, {subject} {}\n{}{}\n",
+                    state.name,
+                    short(theirs),
+                    short(mine),
+                    expected.1,
+                    ours.1
+                );
             }
         }
     }
-    println!("{compared} states created by {maker}, {nodes} nodes compared between {reference} and {subject}");
+    println!(
+        "{compared} states created by {maker}, {nodes} nodes compared between {reference} and \
+         {subject}"
+    );
     assert!(compared > 0, "no state matches OXKEEPER_STATE");
     assert!(report.is_empty(), "\n{report}");
 }
@@ -88,7 +121,10 @@ fn java_38_reads_what_oxkeeper_left() {
 /// Checks that Java's tools can read every file that `maker` leaves.
 fn tools_read(maker: Subject) {
     let mut looked_at = 0;
-    for state in STATES.iter().filter(|state| state.name.contains("many snapshots") || state.name.contains("killed")) {
+    for state in STATES
+        .iter()
+        .filter(|state| state.name.contains("many snapshots") || state.name.contains("killed"))
+    {
         let directory = TemporaryDirectory::new();
         (state.make)(maker, &directory.path);
         for log in files(&directory.path, "log.") {
@@ -99,7 +135,9 @@ fn tools_read(maker: Subject) {
         }
         for snapshot in files(&directory.path, "snapshot.") {
             let text = tool("org.apache.zookeeper.server.SnapshotFormatter", &snapshot);
-            for wanted in ["ZNode Details (count=", "/zookeeper/quota", "Session Details", "Last zxid: 0x"] {
+            for wanted in
+                ["ZNode Details (count=", "/zookeeper/quota", "Session Details", "Last zxid: 0x"]
+            {
                 assert!(text.contains(wanted), "{}: {text}", snapshot.display());
             }
             looked_at += 1;
@@ -111,11 +149,21 @@ fn tools_read(maker: Subject) {
 
 fn tool(class: &str, file: &Path) -> String {
     let output = Command::new("java")
-        .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &class_path(Subject::Java39), class])
+        .args([
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            &class_path(Subject::Java39),
+            class,
+        ])
         .arg(file)
         .output()
         .expect("java runs");
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(output.status.success(), "{class} {}: {text}", file.display());
     text
 }

@@ -1,5 +1,5 @@
-//! Runs our client (`client` and `driver`) against Java 3.9.5 and our server: operations, watches, sessions and
-//! reconnections must look the same on both, with and without a chroot.
+//! Runs our client (`client` and `driver`) against Java 3.9.5 and our server: operations, watches,
+//! sessions and reconnections must look the same on both, with and without a chroot.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,7 +8,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use oxkeeper_client::{AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove};
+use oxkeeper_client::{
+    AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove,
+};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_driver::{Acl, Builder, Error, Event, MultiOutcome, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
@@ -25,7 +27,9 @@ fn options() -> Options {
 
 fn connect(address: &str) -> (ZooKeeper, Receiver<Event>) {
     let (sender, events) = mpsc::channel();
-    let builder = Builder::new(address, 30_000).expect("a good list").on_event(move |event| drop(sender.send(event)));
+    let builder = Builder::new(address, 30_000)
+        .expect("a good list")
+        .on_event(move |event| drop(sender.send(event)));
     let zookeeper = builder.start().expect("a thread");
     assert_eq!(zookeeper.wait_connected(TIMEOUT), State::Connected);
     assert_eq!(next(&events).state, State::Connected);
@@ -72,14 +76,26 @@ fn all_operations(zookeeper: &ZooKeeper) -> Vec<String> {
     t.add("delete", zookeeper.delete("/a/mine", -1), unit);
     t.add("delete missing", zookeeper.delete("/a/mine", -1), unit);
     t.add("delete full", zookeeper.delete("/a", -1), unit);
-    t.add("remove unknown watches", zookeeper.remove_watches("/a", WatchesToRemove::Any, false), |tables| format!("{tables:?}"));
+    t.add(
+        "remove unknown watches",
+        zookeeper.remove_watches("/a", WatchesToRemove::Any, false),
+        |tables| format!("{tables:?}"),
+    );
     // Pipelined requests are answered in order.
     let pending: Vec<_> = (0..5000)
-        .map(|_| zookeeper.send(&Operation::SetData { path: b"/m", data: Some(b"p"), version: -1 }).expect("a request is accepted"))
+        .map(|_| {
+            zookeeper
+                .send(&Operation::SetData { path: b"/m", data: Some(b"p"), version: -1 })
+                .expect("a request is accepted")
+        })
         .collect();
     let versions: Vec<_> = pending
         .into_iter()
-        .map(|pending| oxkeeper_client::reply::stat(&pending.wait().expect("the data is set")).expect("a Stat").version)
+        .map(|pending| {
+            oxkeeper_client::reply::stat(&pending.wait().expect("the data is set"))
+                .expect("a Stat")
+                .version
+        })
         .collect();
     t.0.push(format!("pipelined: {}", versions.windows(2).all(|pair| pair[0] + 1 == pair[1])));
     t.0
@@ -87,7 +103,8 @@ fn all_operations(zookeeper: &ZooKeeper) -> Vec<String> {
 
 fn node_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
     let open = Acl::open();
-    let data_text = |(data, stat): (Option<Vec<u8>>, Stat)| format!("{data:?} {}", stat_text(&stat));
+    let data_text =
+        |(data, stat): (Option<Vec<u8>>, Stat)| format!("{data:?} {}", stat_text(&stat));
     for (path, mode, ttl_ms) in [
         ("/a", CreateMode::PERSISTENT, -1),
         ("/a", CreateMode::PERSISTENT, -1),
@@ -103,13 +120,31 @@ fn node_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
         ("/a/bad-ttl", CreateMode::PERSISTENT_WITH_TTL, 0),
         ("/a/unknown-mode", CreateMode(77), -1),
     ] {
-        t.add(&format!("create {path} {mode:?}"), zookeeper.create(path, Some(b"data"), &open, mode, ttl_ms), |path| path);
+        t.add(
+            &format!("create {path} {mode:?}"),
+            zookeeper.create(path, Some(b"data"), &open, mode, ttl_ms),
+            |path| path,
+        );
     }
     let created2 = |(path, stat): (String, Stat)| format!("{path} {}", stat_text(&stat));
-    t.add("create2", zookeeper.create2("/a/two", None, &open, CreateMode::PERSISTENT, -1), created2);
-    t.add("create2 container", zookeeper.create2("/a/two-c", Some(b""), &open, CreateMode::CONTAINER, -1), created2);
-    t.add("create without acl", zookeeper.create("/a/no-acl", None, &[], CreateMode::PERSISTENT, -1), |path| path);
-    t.add("exists", zookeeper.exists("/a", false), |stat| format!("{:?}", stat.as_ref().map(stat_text)));
+    t.add(
+        "create2",
+        zookeeper.create2("/a/two", None, &open, CreateMode::PERSISTENT, -1),
+        created2,
+    );
+    t.add(
+        "create2 container",
+        zookeeper.create2("/a/two-c", Some(b""), &open, CreateMode::CONTAINER, -1),
+        created2,
+    );
+    t.add(
+        "create without acl",
+        zookeeper.create("/a/no-acl", None, &[], CreateMode::PERSISTENT, -1),
+        |path| path,
+    );
+    t.add("exists", zookeeper.exists("/a", false), |stat| {
+        format!("{:?}", stat.as_ref().map(stat_text))
+    });
     t.add("exists not", zookeeper.exists("/b", false), |stat| format!("{stat:?}"));
     t.add("get", zookeeper.get("/a", false), data_text);
     t.add("get null", zookeeper.get("/a/two", false), data_text);
@@ -120,7 +155,9 @@ fn node_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
     t.add("set null", zookeeper.set("/a", None, -1), |stat| stat_text(&stat));
     let large = vec![b'x'; 900_000];
     t.add("set large", zookeeper.set("/a", Some(&large), -1), |stat| stat_text(&stat));
-    t.add("get large", zookeeper.get("/a", false), |(data, _)| format!("{}", data == Some(large.clone())));
+    t.add("get large", zookeeper.get("/a", false), |(data, _)| {
+        format!("{}", data == Some(large.clone()))
+    });
     let children = |(mut names, stat): (Vec<String>, Stat)| {
         names.sort();
         format!("{names:?} {}", stat_text(&stat))
@@ -148,19 +185,29 @@ fn access_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
     t.add("add auth", zookeeper.add_auth("digest", b"user:password"), unit);
     t.add("who am i now", zookeeper.who_am_i(), |identities| format!("{identities:?}"));
     let creator = [Acl { perms: 31, scheme: "auth".to_string(), id: String::new() }];
-    t.add("create for the creator", zookeeper.create("/a/mine", None, &creator, CreateMode::PERSISTENT, -1), |path| path);
+    t.add(
+        "create for the creator",
+        zookeeper.create("/a/mine", None, &creator, CreateMode::PERSISTENT, -1),
+        |path| path,
+    );
     t.add("its acl", zookeeper.get_acl("/a/mine"), acl_text);
     // The node depends on the server's configuration, and is empty on a standalone server.
     t.add("config", zookeeper.get_config(false), |(data, _)| format!("{data:?}"));
-    t.add("reconfig", zookeeper.reconfig(Some("server.9=h:1:2;3"), None, None, -1), |(data, _)| format!("{data:?}"));
+    t.add("reconfig", zookeeper.reconfig(Some("server.9=h:1:2;3"), None, None, -1), |(data, _)| {
+        format!("{data:?}")
+    });
 }
 
 fn multi_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
     let outcomes = |outcomes: Vec<MultiOutcome>| {
         let texts = outcomes.into_iter().map(|outcome| match outcome {
-            MultiOutcome::Created(path, stat) => format!("created {path} {:?}", stat.as_ref().map(stat_text)),
+            MultiOutcome::Created(path, stat) => {
+                format!("created {path} {:?}", stat.as_ref().map(stat_text))
+            }
             MultiOutcome::Set(stat) => format!("set {}", stat_text(&stat)),
-            MultiOutcome::Data(data, stat) => format!("data {:?} {}", data.map(|data| data.len()), stat_text(&stat)),
+            MultiOutcome::Data(data, stat) => {
+                format!("data {:?} {}", data.map(|data| data.len()), stat_text(&stat))
+            }
             other => format!("{other:?}"),
         });
         texts.collect::<Vec<_>>().join(", ")
@@ -190,7 +237,11 @@ fn multi_operations(zookeeper: &ZooKeeper, t: &mut Transcript) {
     ];
     t.add("multi bad", zookeeper.multi(&Operation::Multi(&bad)), outcomes);
     t.add("multi of nothing", zookeeper.multi(&Operation::Multi(&[])), outcomes);
-    let reads = [ReadOp::GetData { path: b"/m" }, ReadOp::GetData { path: b"/nothing" }, ReadOp::GetChildren { path: b"/m/c" }];
+    let reads = [
+        ReadOp::GetData { path: b"/m" },
+        ReadOp::GetData { path: b"/nothing" },
+        ReadOp::GetChildren { path: b"/m/c" },
+    ];
     t.add("multi read", zookeeper.multi(&Operation::MultiRead(&reads)), outcomes);
 }
 
@@ -203,7 +254,9 @@ fn every_operation_looks_the_same_on_both_with_and_without_a_chroot() {
             if !chroot.is_empty() {
                 let (zookeeper, _events) = connect(&server.address().to_string());
                 for path in ["/x", "/x/y"] {
-                    zookeeper.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1).expect("it is new");
+                    zookeeper
+                        .create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1)
+                        .expect("it is new");
                 }
                 zookeeper.close();
             }
@@ -213,8 +266,16 @@ fn every_operation_looks_the_same_on_both_with_and_without_a_chroot() {
         }
     }
     let (reference, expected) = &transcripts[0];
-    for line in ["create /a CreateMode(0): /a", "create /a/s- CreateMode(2): /a/s-0000000001", "pipelined: true", "get null: None v0"] {
-        assert!(expected.iter().any(|entry| entry.starts_with(line)), "{line} is not in {expected:#?}");
+    for line in [
+        "create /a CreateMode(0): /a",
+        "create /a/s- CreateMode(2): /a/s-0000000001",
+        "pipelined: true",
+        "get null: None v0",
+    ] {
+        assert!(
+            expected.iter().any(|entry| entry.starts_with(line)),
+            "{line} is not in {expected:#?}"
+        );
     }
     for (name, transcript) in &transcripts[1..] {
         for (number, line) in transcript.iter().enumerate() {
@@ -234,7 +295,11 @@ struct Wire {
 impl Wire {
     fn to(server: SocketAddr) -> Wire {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let wire = Wire { address: listener.local_addr().expect("bound"), is_cut: Arc::default(), open: Arc::default() };
+        let wire = Wire {
+            address: listener.local_addr().expect("bound"),
+            is_cut: Arc::default(),
+            open: Arc::default(),
+        };
         let (is_cut, open) = (Arc::clone(&wire.is_cut), Arc::clone(&wire.open));
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
@@ -246,7 +311,10 @@ impl Wire {
                     stream.set_nodelay(true).expect("a socket");
                     open.lock().expect("no panic").push(stream.try_clone().expect("a descriptor"));
                 }
-                let back = (server.try_clone().expect("a descriptor"), client.try_clone().expect("a descriptor"));
+                let back = (
+                    server.try_clone().expect("a descriptor"),
+                    client.try_clone().expect("a descriptor"),
+                );
                 for (from, to) in [(client, server), back] {
                     std::thread::spawn(move || pass(from, to));
                 }
@@ -281,13 +349,20 @@ fn pass(mut from: TcpStream, mut to: TcpStream) {
 
 /// Renders an event as kind and path, or as the session's state.
 fn event_text(event: &Event) -> String {
-    if event.kind == -1 { format!("{:?}", event.state) } else { format!("{} {}", event.kind, event.path) }
+    if event.kind == -1 {
+        format!("{:?}", event.state)
+    } else {
+        format!("{} {}", event.kind, event.path)
+    }
 }
 
-/// Triggers watches of every kind, with and without a connection, and checks that ephemerals survive a reconnection.
+/// Triggers watches of every kind, with and without a connection, and checks that ephemerals
+/// survive a reconnection.
 fn watches(server: &Server, chroot: &str) -> Vec<String> {
     let open = Acl::open();
-    let create = |zookeeper: &ZooKeeper, path: &str, mode| zookeeper.create(path, Some(b"1"), &open, mode, -1).expect("it is new");
+    let create = |zookeeper: &ZooKeeper, path: &str, mode| {
+        zookeeper.create(path, Some(b"1"), &open, mode, -1).expect("it is new")
+    };
     if !chroot.is_empty() {
         let (zookeeper, _events) = connect(&server.address().to_string());
         create(&zookeeper, chroot, CreateMode::PERSISTENT);
@@ -332,8 +407,8 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
     reported.push("undone".to_string());
     undo();
     reported.push(event_text(&next(&events)));
-    // After the reconnection, the server sends missed events of one-shot watches. Those of persistent ones are lost,
-    // as in Java.
+    // After the reconnection, the server sends missed events of one-shot watches. Those of
+    // persistent ones are lost, as in Java.
     arm();
     let session = zookeeper.handle().session();
     wire.cut();
@@ -352,9 +427,12 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
     }
     assert!(other.exists("/ephemeral", false).expect("an answer").is_some(), "the session is open");
     // Removed watches send no events.
-    let removed = zookeeper.remove_watches("/persistent", WatchesToRemove::Any, false).expect("it is known");
+    let removed =
+        zookeeper.remove_watches("/persistent", WatchesToRemove::Any, false).expect("it is known");
     assert_eq!(removed, [TableKind::Persistent]);
-    let removed = zookeeper.remove_watches("/recursive", WatchesToRemove::PersistentRecursive, true).expect("it is known");
+    let removed = zookeeper
+        .remove_watches("/recursive", WatchesToRemove::PersistentRecursive, true)
+        .expect("it is known");
     assert_eq!(removed, [TableKind::PersistentRecursive]);
     other.set("/persistent", Some(b"4"), -1).expect("it is there");
     other.set("/recursive/x", Some(b"4"), -1).expect("it is there");
@@ -362,7 +440,10 @@ fn watches(server: &Server, chroot: &str) -> Vec<String> {
     other.delete("/data", -1).expect("it is there");
     reported.push(event_text(&next(&events)));
     zookeeper.close();
-    assert!(other.exists("/ephemeral", false).expect("an answer").is_none(), "the session has ended");
+    assert!(
+        other.exists("/ephemeral", false).expect("an answer").is_none(),
+        "the session has ended"
+    );
     other.close();
     reported
 }
@@ -427,29 +508,43 @@ fn an_expired_session_is_reported() {
         let (session, password) = first.handle().session();
         // Another connection resumes the session and closes it.
         let (sender, events) = mpsc::channel();
-        let builder = Builder::new(&server.address().to_string(), 30_000).expect("a good list").session(session, password);
-        let second = builder.on_event(move |event| drop(sender.send(event))).start().expect("a thread");
+        let builder = Builder::new(&server.address().to_string(), 30_000)
+            .expect("a good list")
+            .session(session, password);
+        let second =
+            builder.on_event(move |event| drop(sender.send(event))).start().expect("a thread");
         assert_eq!(next(&events).state, State::Connected);
         assert_eq!(second.handle().session().0, session);
         second.close();
         while next(&first_events).state != State::Expired {}
-        assert!(matches!(first.get("/", false), Err(Error::Code(code)) if code.0 == -9), "{subject}: C's ZINVALIDSTATE");
+        assert!(
+            matches!(first.get("/", false), Err(Error::Code(code)) if code.0 == -9),
+            "{subject}: C's ZINVALIDSTATE"
+        );
         let (third, third_events) = connect(&server.address().to_string());
         let refused = third.add_auth("nobody-knows", b"x");
-        assert!(matches!(refused, Err(Error::Code(ErrorCode::AUTH_FAILED))), "{subject}: {refused:?}");
+        assert!(
+            matches!(refused, Err(Error::Code(ErrorCode::AUTH_FAILED))),
+            "{subject}: {refused:?}"
+        );
         assert_eq!(next(&third_events).state, State::AuthFailed);
     }
 }
 
-/// Runs one client while servers are killed: it always has requests in flight, and a watch that must report every
-/// change. Returns the numbers of successful requests, of those lost with the connection, and of events.
+/// Runs one client while servers are killed: it always has requests in flight, and a watch that
+/// must report every change. Returns the numbers of successful requests, of those lost with the
+/// connection, and of events.
 fn run_during_kills(address: &str, number: usize, is_over: &AtomicBool) -> [usize; 3] {
     let (sender, events) = mpsc::channel();
-    let builder = Builder::new(address, 30_000).expect("a good list").on_event(move |event| drop(sender.send(event)));
+    let builder = Builder::new(address, 30_000)
+        .expect("a good list")
+        .on_event(move |event| drop(sender.send(event)));
     let zookeeper = builder.start().expect("a thread");
     let path = format!("/fire-{number}");
     let mut ended = [0; 3];
-    let is_lost = |error: &Error| [ErrorCode::CONNECTION_LOSS, ErrorCode::OPERATION_TIMEOUT].contains(&error.code());
+    let is_lost = |error: &Error| {
+        [ErrorCode::CONNECTION_LOSS, ErrorCode::OPERATION_TIMEOUT].contains(&error.code())
+    };
     let mut until_done = |call: &dyn Fn() -> Result<(), Error>| {
         loop {
             match call() {
@@ -460,13 +555,17 @@ fn run_during_kills(address: &str, number: usize, is_over: &AtomicBool) -> [usiz
             }
         }
     };
-    until_done(&|| zookeeper.create(&path, None, &Acl::open(), CreateMode::PERSISTENT, -1).map(drop));
+    until_done(&|| {
+        zookeeper.create(&path, None, &Acl::open(), CreateMode::PERSISTENT, -1).map(drop)
+    });
     let mut reported = 0;
     let mut pipelined = [0; 2];
     while !is_over.load(Ordering::SeqCst) {
         until_done(&|| zookeeper.get(&path, true).map(drop));
         // Some requests fail at once while no server listens. Each of them ends.
-        let pending: Vec<_> = (0..20).map(|_| zookeeper.send(&Operation::Sync { path: b"/" }).expect("the session is open")).collect();
+        let pending: Vec<_> = (0..20)
+            .map(|_| zookeeper.send(&Operation::Sync { path: b"/" }).expect("the session is open"))
+            .collect();
         until_done(&|| zookeeper.set(&path, Some(b"x"), -1).map(drop));
         for pending in pending {
             match pending.wait() {
@@ -495,7 +594,11 @@ fn kills_lose_neither_completions_nor_watches() {
     let (sender, results) = mpsc::channel();
     for number in 0..CLIENTS {
         let (address, is_over, sender) = (address.clone(), Arc::clone(&is_over), sender.clone());
-        std::thread::spawn(move || sender.send(run_during_kills(&address, number, &is_over)).expect("the test waits for results"));
+        std::thread::spawn(move || {
+            sender
+                .send(run_during_kills(&address, number, &is_over))
+                .expect("the test waits for results")
+        });
     }
     drop(sender);
     for kill in 0..KILLS {
@@ -509,6 +612,9 @@ fn kills_lose_neither_completions_nor_watches() {
         let ended = results.recv_timeout(TIMEOUT).expect("every client comes to its end");
         sums.iter_mut().zip(ended).for_each(|(sum, count)| *sum += count);
     }
-    println!("{KILLS} kills: {} requests succeeded, {} ended with the connection, {} events", sums[0], sums[1], sums[2]);
+    println!(
+        "{KILLS} kills: {} requests succeeded, {} ended with the connection, {} events",
+        sums[0], sums[1], sums[2]
+    );
     assert!(sums[0] > 0 && sums[1] > 0 && sums[2] >= CLIENTS);
 }

@@ -1,5 +1,6 @@
-//! Our election code among two running Java servers, over real sockets: it joins their leader whatever its own number,
-//! and wins with the highest number or the best history. No server of ours runs.
+//! Our election code among two running Java servers, over real sockets: it joins their leader
+//! whatever its own number, and wins with the highest number or the best history. No server of ours
+//! runs.
 
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_config::args::{self, Invocation};
@@ -26,12 +27,16 @@ struct Ensemble {
 
 impl Ensemble {
     fn new() -> Self {
-        let mut lines: Vec<(String, String)> =
-            [("initLimit", "10"), ("syncLimit", "5")].map(|(key, value)| (key.into(), value.into())).into();
+        let mut lines: Vec<(String, String)> = [("initLimit", "10"), ("syncLimit", "5")]
+            .map(|(key, value)| (key.into(), value.into()))
+            .into();
         let quorum_ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
         for (index, port) in quorum_ports.iter().enumerate() {
             let role = if index == 3 { ":observer" } else { "" };
-            lines.push((format!("server.{}", index + 1), format!("127.0.0.1:{port}:{}{role}", free_port())));
+            lines.push((
+                format!("server.{}", index + 1),
+                format!("127.0.0.1:{port}:{}{role}", free_port()),
+            ));
         }
         Self { directory: TemporaryDirectory::new(), lines, quorum_ports }
     }
@@ -71,7 +76,12 @@ impl Voter {
     fn new(ensemble: &EnsembleConfig, candidate: Candidate) -> Self {
         let poll = Poll::new().expect("a poll");
         let links = ElectionLinks::open(ensemble, poll.registry());
-        let mut election = Election::new(ensemble.my_id, ensemble.is_observer, ensemble.options.election, &ensemble.config);
+        let mut election = Election::new(
+            ensemble.my_id,
+            ensemble.is_observer,
+            ensemble.options.election,
+            &ensemble.config,
+        );
         election.start(0, candidate);
         Self { poll, links, election, begin: Instant::now() }
     }
@@ -87,7 +97,9 @@ impl Voter {
         self.links.tick(self.poll.registry(), now_ms);
         assert_eq!(self.links.failure(), None);
         for (from, message) in self.links.take_received() {
-            self.election.receive(now_ms, from, &message).unwrap_or_else(|error| panic!("{from}: {error}: {message:?}"));
+            self.election
+                .receive(now_ms, from, &message)
+                .unwrap_or_else(|error| panic!("{from}: {error}: {message:?}"));
         }
         if self.election.next_timer_ms().is_some_and(|at| at <= now_ms) {
             self.election.tick(now_ms);
@@ -95,7 +107,9 @@ impl Voter {
         let mut elected = None;
         while let Some(output) = self.election.poll() {
             match output {
-                ElectionOutput::Send { to, message } => self.links.send(self.poll.registry(), to, message, now_ms),
+                ElectionOutput::Send { to, message } => {
+                    self.links.send(self.poll.registry(), to, message, now_ms)
+                }
                 ElectionOutput::Elected { .. } => elected = Some(output),
                 // This test has no leader that could give up.
                 ElectionOutput::VoterLooks { .. } => {}
@@ -122,13 +136,16 @@ const EMPTY: Candidate = Candidate { zxid: 0, epoch: 0, has_gap: false };
 fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
     let ensemble = Ensemble::new();
     let others: Vec<i64> = (1..=3).filter(|other| *other != sid).collect();
-    let mut servers: Vec<Server> = others.iter().map(|other| ensemble.java(subject, *other)).collect();
+    let mut servers: Vec<Server> =
+        others.iter().map(|other| ensemble.java(subject, *other)).collect();
     servers.iter_mut().for_each(Server::wait_until_serving);
     // Both histories are empty, so the higher number wins.
     let leader = others[1];
-    let mode = oxkeeper_compat_tests::subject::four_letter(servers[1].address(), b"srvr").expect("an answer");
+    let mode = oxkeeper_compat_tests::subject::four_letter(servers[1].address(), b"srvr")
+        .expect("an answer");
     assert!(mode.contains("Mode: leader"), "{mode}");
-    // An established leader with a quorum stays, even if our history is better. Its votes contain its epoch.
+    // An established leader with a quorum stays, even if our history is better. Its votes contain
+    // its epoch.
     let better = Candidate { zxid: 0x7_0000_0000, epoch: 7, has_gap: false };
     for candidate in [EMPTY, Candidate { has_gap: true, ..EMPTY }, better] {
         let mut voter = Voter::new(&ensemble.ours(sid), candidate);
@@ -141,10 +158,12 @@ fn joins_the_leader_that_two_have(subject: Subject, sid: i64) {
 /// Two Java servers that are still looking elect our voter and connect to it.
 fn is_elected(subject: Subject, sid: i64, candidate: Candidate) {
     let ensemble = Ensemble::new();
-    let followers = TcpListener::bind(("127.0.0.1", ensemble.quorum_ports[sid as usize - 1])).expect("our quorum port");
+    let followers = TcpListener::bind(("127.0.0.1", ensemble.quorum_ports[sid as usize - 1]))
+        .expect("our quorum port");
     followers.set_nonblocking(true).expect("nonblocking");
     let mut voter = Voter::new(&ensemble.ours(sid), candidate);
-    let servers: Vec<Server> = (1..=3).filter(|other| *other != sid).map(|other| ensemble.java(subject, other)).collect();
+    let servers: Vec<Server> =
+        (1..=3).filter(|other| *other != sid).map(|other| ensemble.java(subject, other)).collect();
     assert_eq!(voter.elect(), (PeerState::Leading, sid, candidate.epoch));
     let begin = Instant::now();
     let (mut follower, _) = loop {

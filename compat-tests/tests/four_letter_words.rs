@@ -36,17 +36,24 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
     let server = Server::start(subject, &Options::usual());
     let mut answers = BTreeMap::new();
     for (word, shape) in WORDS {
-        answers.insert(format!("{word}, nothing has happened"), normalized(*shape, &ask(&server, &bytes(word))));
+        answers.insert(
+            format!("{word}, nothing has happened"),
+            normalized(*shape, &ask(&server, &bytes(word))),
+        );
     }
     let mut client = Conversation::begin(server.address());
     history(&mut client);
     assert!(!client.is_lost());
     for (word, shape) in WORDS {
-        answers.insert(format!("{word}, with a history"), normalized(*shape, &ask(&server, &bytes(word))));
+        answers.insert(
+            format!("{word}, with a history"),
+            normalized(*shape, &ask(&server, &bytes(word))),
+        );
     }
     for line in ["Mode: ", "Node count: ", "Zxid: ", "Outstanding: "] {
         let text = ask(&server, b"srvr");
-        let found: Vec<String> = text.lines().filter(|found| found.starts_with(line)).map(str::to_owned).collect();
+        let found: Vec<String> =
+            text.lines().filter(|found| found.starts_with(line)).map(str::to_owned).collect();
         answers.insert(format!("srvr, the line {line}"), found);
     }
     for (name, sent) in [
@@ -65,18 +72,32 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
     std::thread::sleep(std::time::Duration::from_millis(100));
     connection.send(b"ok");
     let _ = connection.receive(std::time::Duration::from_secs(3));
-    answers.insert("a word in two pieces".to_owned(), vec![connection.leftover().escape_ascii().to_string()]);
+    answers.insert(
+        "a word in two pieces".to_owned(),
+        vec![connection.leftover().escape_ascii().to_string()],
+    );
     // On a connection with a session, a word is the length of a frame.
     client.send("b", b"ruok", "ruok");
     client.expect_close("b");
-    answers.insert("a word within a session".to_owned(), client.transcript.split_off(client.transcript.len() - 1));
+    answers.insert(
+        "a word within a session".to_owned(),
+        client.transcript.split_off(client.transcript.len() - 1),
+    );
     answers
 }
 
 /// Returns the reply to each word under each whitelist.
 fn refusals(subject: Subject) -> BTreeMap<String, Vec<String>> {
     let mut answers = BTreeMap::new();
-    for list in [None, Some(""), Some("ruok"), Some(" stat , mntr,wchs "), Some("*"), Some("ruok,nonsense"), Some("RUOK")] {
+    for list in [
+        None,
+        Some(""),
+        Some("ruok"),
+        Some(" stat , mntr,wchs "),
+        Some("*"),
+        Some("ruok,nonsense"),
+        Some("RUOK"),
+    ] {
         let options = match list {
             None => Options::default(),
             Some(list) => Options::default().line("4lw.commands.whitelist", list),
@@ -90,7 +111,8 @@ fn refusals(subject: Subject) -> BTreeMap<String, Vec<String>> {
         }
         // An allowed `stmk` waits for the mask.
         if list != Some("*") {
-            answers.insert(format!("stmk without a mask under {list:?}"), vec![ask(&server, b"stmk")]);
+            answers
+                .insert(format!("stmk without a mask under {list:?}"), vec![ask(&server, b"stmk")]);
         }
     }
     let options = Options::default().property("readonlymode.enabled", "true");
@@ -104,7 +126,10 @@ fn compare(subject: Subject, known: &[&str]) {
         let (mut reference, mut other) = (answers(Subject::Java39), answers(subject));
         for key in known {
             let pair = (reference.remove(*key), other.remove(*key));
-            assert!(pair == (None, None) || pair.0 != pair.1, "{key} no longer differs: remove it from the list");
+            assert!(
+                pair == (None, None) || pair.0 != pair.1,
+                "{key} no longer differs: remove it from the list"
+            );
         }
         (reference, other)
     };

@@ -1,5 +1,6 @@
-//! Fills a real disk: a small tmpfs, which needs root. Writes fail, reads continue, no acknowledged write is lost,
-//! even if the server is killed and restarted in this state, and it recovers by itself when there is space again.
+//! Fills a real disk: a small tmpfs, which needs root. Writes fail, reads continue, no acknowledged
+//! write is lost, even if the server is killed and restarted in this state, and it recovers by
+//! itself when there is space again.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,7 +18,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn wait_for(progress: &AtomicU64, replies: u64) {
     let begun = Instant::now();
     while progress.load(Ordering::Relaxed) < replies {
-        assert!(begun.elapsed() < TIMEOUT, "{} replies of {replies}", progress.load(Ordering::Relaxed));
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "{} replies of {replies}",
+            progress.load(Ordering::Relaxed)
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
 }
@@ -37,12 +42,17 @@ fn count(log: &Path, text: &str) -> usize {
 fn wait_for_lines(server: &Server, text: &str, lines: usize) {
     let begun = Instant::now();
     while count(&server.log_path(), text) < lines {
-        assert!(begun.elapsed() < TIMEOUT, "the server does not log {text:?}:\n{}", server.log_tail());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "the server does not log {text:?}:\n{}",
+            server.log_tail()
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Makes every snapshot larger than the space that a restart gains when it cuts the log's prepared end off.
+/// Makes every snapshot larger than the space that a restart gains when it cuts the log's prepared
+/// end off.
 fn create_large_node(address: SocketAddr) {
     let (mut connection, _) = connect(address, None, 1000).expect("a session");
     connection.send(&request::create("/large", &"l".repeat(512 << 10)).frame(1));
@@ -87,7 +97,11 @@ fn a_full_disk_stops_only_writes() {
             // The snapshot at the start fails, but the server runs.
             wait_for_lines(&server, "could not be written, the log is kept", 1);
         }
-        assert_eq!(count(&server.log_path(), "No space left for the transaction log"), round, "one log line for all writes");
+        assert_eq!(
+            count(&server.log_path(), "No space left for the transaction log"),
+            round,
+            "one log line for all writes"
+        );
         disk.make_room();
         wait_until_writable(&server);
         let acknowledged = load.acknowledged();

@@ -1,11 +1,15 @@
-//! What a caller without permission can see, change or forge, on each port. These tests need no Java server.
+//! What a caller without permission can see, change or forge, on each port. These tests need no
+//! Java server.
 
 use std::fs;
 use std::process::Command;
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    workspace,
+};
 use oxkeeper_compat_tests::wire::{acl, op, request};
 
 /// Starts a server, and connects `owner`, who has logged in, and `stranger`.
@@ -19,14 +23,22 @@ fn start(options: &Options) -> (Server, Conversation) {
 }
 
 fn create_private(client: &mut Conversation, path: &str) {
-    let reply = client.ask("owner", &request::create_as(op::CREATE, path, Some(&[b'x'; 12_345]), &[acl(31, "auth", "")], 0));
+    let reply = client.ask(
+        "owner",
+        &request::create_as(op::CREATE, path, Some(&[b'x'; 12_345]), &[acl(31, "auth", "")], 0),
+    );
     assert_eq!(reply.expect("a reply").header.error, 0);
 }
 
 /// Stops the server, and returns the lines of its log that have this text.
 fn logged(server: &mut Server, text: &str) -> Vec<String> {
     server.terminate();
-    fs::read_to_string(server.log_path()).expect("a log").lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
+    fs::read_to_string(server.log_path())
+        .expect("a log")
+        .lines()
+        .filter(|line| line.contains(text))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Runs the program, and returns all that it prints.
@@ -59,7 +71,10 @@ fn missed_events_obey_acls() {
 fn text_of_clients_forges_no_field_and_no_line() {
     let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
     client.ask_as("stranger", -4, &request::auth("digest", b"eve\tip=192.0.2.7:x"));
-    client.ask("stranger", &request::set_acl("/b\tresult=success", &[acl(31, "digest", "u\tznode=/other:h")], -1));
+    client.ask(
+        "stranger",
+        &request::set_acl("/b\tresult=success", &[acl(31, "digest", "u\tznode=/other:h")], -1),
+    );
     client.ask("stranger", &request::read(op::EXISTS, "/w\n\t0x1\u{1b}[2J", true));
     for word in [b"wchp", b"wchc"] {
         let answer = four_letter(server.address(), word).expect("an answer");
@@ -78,10 +93,17 @@ fn text_of_clients_forges_no_field_and_no_line() {
 #[test]
 fn a_multi_repeats_only_the_beginning_of_long_user_names() {
     let (mut server, mut client) = start(&Options::usual().line("audit.enable", "true"));
-    client.ask_as("owner", -4, &request::auth("digest", format!("{}:x", "é".repeat(10_000)).as_bytes()));
+    client.ask_as(
+        "owner",
+        -4,
+        &request::auth("digest", format!("{}:x", "é".repeat(10_000)).as_bytes()),
+    );
     client.ask("owner", &request::multi(op::MULTI, &vec![request::set_data("/", None, -1); 3]));
     let lines = logged(&mut server, "operation=setData");
-    assert_eq!(lines.iter().map(|line| line.len() > 1000).collect::<Vec<_>>(), [true, false, false]);
+    assert_eq!(
+        lines.iter().map(|line| line.len() > 1000).collect::<Vec<_>>(),
+        [true, false, false]
+    );
 }
 
 #[test]
@@ -103,7 +125,10 @@ fn a_certificate_of_another_host_is_named() {
     let health = four_letter(server.address(), b"hlth").expect("an answer");
     assert!(health.contains("certificate-host") && health.contains(text), "{health}");
     assert!(!logged(&mut server, text).is_empty());
-    assert!(run(&["preflight", "--offline", &server.configuration().display().to_string()]).contains(text));
+    assert!(
+        run(&["preflight", "--offline", &server.configuration().display().to_string()])
+            .contains(text)
+    );
 }
 
 const ALICE: (&str, &str) = ("Authorization", "digest alice:wonder land");
@@ -111,8 +136,16 @@ const ALICE: (&str, &str) = ("Authorization", "digest alice:wonder land");
 /// Returns options with an AdminServer on loopback, and its port.
 fn with_admin() -> (Options, u16) {
     let port = free_port();
-    let options = Options::usual().line("admin.enableServer", "true").line("admin.serverAddress", "127.0.0.1");
-    (options.line("admin.serverPort", &port.to_string()).line("oxkeeper.console.edit", "true").line("audit.enable", "true"), port)
+    let options = Options::usual()
+        .line("admin.enableServer", "true")
+        .line("admin.serverAddress", "127.0.0.1");
+    (
+        options
+            .line("admin.serverPort", &port.to_string())
+            .line("oxkeeper.console.edit", "true")
+            .line("audit.enable", "true"),
+        port,
+    )
 }
 
 fn status(port: u16, method: &str, target: &str, fields: &[(&str, &str)]) -> u16 {
@@ -122,19 +155,36 @@ fn status(port: u16, method: &str, target: &str, fields: &[(&str, &str)]) -> u16
 #[test]
 fn the_console_demands_what_the_client_port_demands() {
     let (options, port) = with_admin();
-    let enforced = |schemes| options.clone().line("enforce.auth.enabled", "true").line("enforce.auth.schemes", schemes);
+    let enforced = |schemes| {
+        options.clone().line("enforce.auth.enabled", "true").line("enforce.auth.schemes", schemes)
+    };
     let x509 = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
-    for (options, of_stranger, of_alice) in [(enforced("digest"), 401, 200), (enforced("x509").line("authProvider.x509", x509), 403, 403)] {
+    for (options, of_stranger, of_alice) in [
+        (enforced("digest"), 401, 200),
+        (enforced("x509").line("authProvider.x509", x509), 403, 403),
+    ] {
         let mut server = Server::start(Subject::Oxkeeper, &options);
         for route in ["node?path=/", "overview", "watches", "largest", "history", "log_level"] {
-            let found = [&[][..], &[ALICE]].map(|fields| status(port, "GET", &format!("/api/{route}"), fields));
+            let found = [&[][..], &[ALICE]]
+                .map(|fields| status(port, "GET", &format!("/api/{route}"), fields));
             assert_eq!(found, [of_stranger, of_alice], "{route}");
         }
         for route in ["/api/log_level", "/api/node?do=create&path=/a"] {
             assert_eq!(status(port, "POST", route, &[ALICE]), of_alice, "{route}");
         }
-        assert_eq!(status(port, "POST", "/api/log_level", &[("Authorization", "digest super:secret")]), 200);
-        assert_eq!(["/api/health", "/metrics", "/commands/srvr"].map(|route| status(port, "GET", route, &[])), [200; 3]);
+        assert_eq!(
+            status(port, "POST", "/api/log_level", &[("Authorization", "digest super:secret")]),
+            200
+        );
+        assert_eq!(
+            ["/api/health", "/metrics", "/commands/srvr"].map(|route| status(
+                port,
+                "GET",
+                route,
+                &[]
+            )),
+            [200; 3]
+        );
         assert_eq!(logged(&mut server, "goes around the login").len(), 2);
     }
 }
@@ -142,21 +192,40 @@ fn the_console_demands_what_the_client_port_demands() {
 #[test]
 fn a_certificate_is_the_login_of_the_console() {
     let (options, port) = with_admin();
-    let mut options = options.line("admin.portUnification", "true").line("admin.needClientAuth", "true");
+    let mut options =
+        options.line("admin.portUnification", "true").line("admin.needClientAuth", "true");
     for family in ["ssl", "ssl.quorum"] {
         options = options.line(&format!("{family}.keyStore.location"), &store("server.pem"));
         options = options.line(&format!("{family}.trustStore.location"), &store("ca.pem"));
     }
     // The check of members' host names does not concern the AdminServer's clients.
-    let options = options.line("ssl.quorum.hostnameVerification", "true").line("secureClientPort", &free_port().to_string());
-    let mut server = Server::start(Subject::Oxkeeper, &options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "x509"));
+    let options = options
+        .line("ssl.quorum.hostnameVerification", "true")
+        .line("secureClientPort", &free_port().to_string());
+    let mut server = Server::start(
+        Subject::Oxkeeper,
+        &options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "x509"),
+    );
     assert_eq!(status(port, "GET", "/api/node?path=/", &[]), 403);
-    for (query, words, expected) in
-        [("path=/", &[][..], "zookeeper"), ("do=create&path=/a", &["-d", "", "-H", "Authorization: x509"], "done")]
-    {
+    for (query, words, expected) in [
+        ("path=/", &[][..], "zookeeper"),
+        ("do=create&path=/a", &["-d", "", "-H", "Authorization: x509"], "done"),
+    ] {
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--noproxy", "*", "--cacert", &store("ca.pem"), "--cert", &store("client.pem")]).args(words);
-        let output = curl.arg(format!("https://localhost:{port}/api/node?{query}")).output().expect("curl runs");
+        curl.args([
+            "-sS",
+            "--noproxy",
+            "*",
+            "--cacert",
+            &store("ca.pem"),
+            "--cert",
+            &store("client.pem"),
+        ])
+        .args(words);
+        let output = curl
+            .arg(format!("https://localhost:{port}/api/node?{query}"))
+            .output()
+            .expect("curl runs");
         assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
     }
     assert!(logged(&mut server, "znode=/a")[0].contains("CN="));
@@ -169,20 +238,33 @@ fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
     create_private(&mut client, "/vault");
     create_private(&mut client, "/vault/customer");
     client.ask("owner", &request::read(op::DATA, "/vault/customer", true));
-    let text = |route: &str, fields| http::ask(port, "GET", &format!("/api/{route}"), fields, &[]).expect("an answer").text();
+    let text = |route: &str, fields| {
+        http::ask(port, "GET", &format!("/api/{route}"), fields, &[]).expect("an answer").text()
+    };
     for (route, secret) in [("node?path=/vault", ": 12345"), ("watches", "customer")] {
-        assert!(text(route, &[ALICE]).contains(secret) && !text(route, &[]).contains(secret), "{route}");
+        assert!(
+            text(route, &[ALICE]).contains(secret) && !text(route, &[]).contains(secret),
+            "{route}"
+        );
     }
     assert!(!text("largest", &[]).contains("vault") && !text("overview", &[]).contains("vault"));
     assert_eq!(status(port, "POST", "/api/node?do=create&path=/vault/key", &[ALICE]), 200);
-    assert_eq!(client.ask("stranger", &request::read(op::DATA, "/vault/key", false)).expect("a reply").header.error, -102);
+    assert_eq!(
+        client
+            .ask("stranger", &request::read(op::DATA, "/vault/key", false))
+            .expect("a reply")
+            .header
+            .error,
+        -102
+    );
     assert!(logged(&mut server, "znode=/vault/key")[0].contains("alice"));
 }
 
 #[test]
 fn pages_of_other_sites_are_refused() {
     let (options, port) = with_admin();
-    let _server = Server::start(Subject::Oxkeeper, &options.line("oxkeeper.admin.hostNames", "proxy.test"));
+    let _server =
+        Server::start(Subject::Oxkeeper, &options.line("oxkeeper.admin.hostNames", "proxy.test"));
     let browser = ("User-Agent", "Mozilla/5.0");
     for (fields, expected) in [
         (&[][..], 200),
@@ -202,17 +284,28 @@ fn pages_of_other_sites_are_refused() {
         ("wiki.test", "/livez", 200),
         ("zk.test", "/commands/stat_reset", 200),
     ] {
-        let answer = http::exchange(port, format!("GET {route} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes());
-        assert_eq!(http::parse(&answer.expect("an answer")).expect("HTTP").status, expected, "{host} {route}");
+        let answer = http::exchange(
+            port,
+            format!("GET {route} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes(),
+        );
+        assert_eq!(
+            http::parse(&answer.expect("an answer")).expect("HTTP").status,
+            expected,
+            "{host} {route}"
+        );
     }
 }
 
 #[test]
 fn operations_are_guarded_limited_and_audited() {
     let (options, port) = with_admin();
-    let (mut server, mut client) = start(&options.line("oxkeeper.admin.moveLeader.enabled", "false"));
+    let (mut server, mut client) =
+        start(&options.line("oxkeeper.admin.moveLeader.enabled", "false"));
     let (address, off) = ([("Authorization", "ip")], "/api/log_level?level=off");
-    assert_eq!([status(port, "POST", off, &address), status(port, "POST", "/api/move_leader", &[ALICE])], [403; 2]);
+    assert_eq!(
+        [status(port, "POST", off, &address), status(port, "POST", "/api/move_leader", &[ALICE])],
+        [403; 2]
+    );
     client.ask("owner", &request::set_acl("/", &[acl(31, "ip", "127.0.0.1")], -1));
     assert_eq!(status(port, "POST", off, &address), 200);
     assert!((0..100).any(|_| status(port, "POST", off, &address) == 429));
@@ -230,14 +323,24 @@ fn operations_are_guarded_limited_and_audited() {
 
 #[test]
 fn protection_that_is_not_in_force_is_a_finding() {
-    let variable = |name: &str, value: &str| Options { environment: vec![(name.to_owned(), value.to_owned())], ..Options::usual() };
+    let variable = |name: &str, value: &str| Options {
+        environment: vec![(name.to_owned(), value.to_owned())],
+        ..Options::usual()
+    };
     let directory = TemporaryDirectory::new();
     let flags = directory.path.join("flags");
-    fs::write(&flags, "# -Dzookeeper.admin.forceHttps=true\n-Dzookeeper.audit.enable=true\n").expect("a file");
+    fs::write(&flags, "# -Dzookeeper.admin.forceHttps=true\n-Dzookeeper.audit.enable=true\n")
+        .expect("a file");
     for (options, option) in [
         (variable("JVMFLAGS", &format!("@{}", flags.display())), Some("audit.enable")),
-        (variable("JAVA_TOOL_OPTIONS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"), Some("sessionRequireClientSASLAuth")),
-        (variable("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf"), Some("java.security.auth.login.config")),
+        (
+            variable("JAVA_TOOL_OPTIONS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"),
+            Some("sessionRequireClientSASLAuth"),
+        ),
+        (
+            variable("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas.conf"),
+            Some("java.security.auth.login.config"),
+        ),
         (variable("ZOOKEEPER_SECURE_CLIENT_PORT", "2281"), Some("secureClientPort")),
         (variable("ZOO_TLS_QUORUM_ENABLE", "yes"), Some("sslQuorum")),
         (variable("ZOO_CFG_EXTRA", "admin.snapshot.enabled=false"), Some("admin.snapshot.enabled")),
@@ -245,12 +348,22 @@ fn protection_that_is_not_in_force_is_a_finding() {
         (Options::usual().line("secureClientport", "2281"), Some("secureClientPort")),
         (Options::usual().line("enforce.auth.schemes", "digest"), Some("enforce.auth.schemes")),
         (variable("ZOO_TLS_QUORUM_ENABLE", "no"), None),
-        (variable("_JAVA_OPTIONS", "-Dzookeeper.audit.enable=true").line("audit.enable", "true"), None),
-        (Options::usual().property("zookeeper.audit.enable", "true").line("audit.enable", "false"), None),
+        (
+            variable("_JAVA_OPTIONS", "-Dzookeeper.audit.enable=true").line("audit.enable", "true"),
+            None,
+        ),
+        (
+            Options::usual()
+                .property("zookeeper.audit.enable", "true")
+                .line("audit.enable", "false"),
+            None,
+        ),
     ] {
         let server = Server::start(Subject::Oxkeeper, &options);
         let health = four_letter(server.address(), b"hlth").expect("an answer");
-        let named = health.split_once("asks for the protection of ").and_then(|(_, rest)| rest.split(',').next());
+        let named = health
+            .split_once("asks for the protection of ")
+            .and_then(|(_, rest)| rest.split(',').next());
         assert_eq!(named, option, "{health}");
     }
 }
@@ -258,6 +371,10 @@ fn protection_that_is_not_in_force_is_a_finding() {
 #[test]
 fn preflight_takes_the_properties_of_the_server() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
-    let printed = run(&["preflight", "-Dzookeeper.audit.enable=yes", &server.configuration().display().to_string()]);
+    let printed = run(&[
+        "preflight",
+        "-Dzookeeper.audit.enable=yes",
+        &server.configuration().display().to_string(),
+    ]);
     assert!(printed.contains("audit.enable=yes is wrong"), "{printed}");
 }

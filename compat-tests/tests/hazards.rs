@@ -1,6 +1,6 @@
-//! Requests that block, crash or corrupt a Java server. Our server refuses them, or stores them in a form that every
-//! server can read. They are never sent to a Java server, but it must start on the directory that each leaves, confirm
-//! our digests, and show the same tree.
+//! Requests that block, crash or corrupt a Java server. Our server refuses them, or stores them in
+//! a form that every server can read. They are never sent to a Java server, but it must start on
+//! the directory that each leaves, confirm our digests, and show the same tree.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,9 @@ use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{StartOutcome, read};
 use oxkeeper_compat_tests::mask::session_password;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, copy_directory};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, copy_directory,
+};
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, open, request};
 
 const MARSHALLING_ERROR: i32 = -5;
@@ -41,87 +43,185 @@ const fn hazard(name: &'static str, answer: Answer, requests: fn() -> Vec<Reques
     Hazard { name, requests, answer }
 }
 
-/// All requests of a hazard must get the same reply. `/h` exists and is empty, `/h/full` has a child.
+/// All requests of a hazard must get the same reply. `/h` exists and is empty, `/h/full` has a
+/// child.
 const HAZARDS: &[Hazard] = &[
-    hazard("createTTL without a TTL mode and with ttl -1 ends the server and poisons the log", Answer::Error(BAD_ARGUMENTS), || {
-        [0, 1, 2, 3, 4].map(|flags| request::create_ttl("/h/x", &open(), flags, -1)).to_vec()
-    }),
-    hazard("createTTL with a ttl that its encoding cannot hold", Answer::Error(BAD_ARGUMENTS), || {
-        let ttls = [0, -1, i64::MIN, i64::MAX, 1 << 40];
-        ttls.into_iter().flat_map(|ttl_ms| [5, 6].map(|flags| request::create_ttl("/h/x", &open(), flags, ttl_ms))).collect()
-    }),
+    hazard(
+        "createTTL without a TTL mode and with ttl -1 ends the server and poisons the log",
+        Answer::Error(BAD_ARGUMENTS),
+        || [0, 1, 2, 3, 4].map(|flags| request::create_ttl("/h/x", &open(), flags, -1)).to_vec(),
+    ),
+    hazard(
+        "createTTL with a ttl that its encoding cannot hold",
+        Answer::Error(BAD_ARGUMENTS),
+        || {
+            let ttls = [0, -1, i64::MIN, i64::MAX, 1 << 40];
+            ttls.into_iter()
+                .flat_map(|ttl_ms| {
+                    [5, 6].map(|flags| request::create_ttl("/h/x", &open(), flags, ttl_ms))
+                })
+                .collect()
+        },
+    ),
     hazard("a TTL mode in an operation without a ttl", Answer::Error(BAD_ARGUMENTS), || {
         let codes = [op::CREATE, op::CREATE2, op::CREATE_CONTAINER];
-        codes.into_iter().flat_map(|code| [5, 6].map(|flags| request::create_as(code, "/h/x", None, &open(), flags))).collect()
-    }),
-    hazard("a container mode in a plain create makes a plain node, with a wrong digest", Answer::Done, || {
-        vec![
-            request::create_as(op::CREATE, "/h/plain1", Some(b"p"), &open(), 4),
-            request::create_as(op::CREATE2, "/h/plain2", Some(b"p"), &open(), 4),
-            request::create("/h/plain1/child", ""),
-            request::set_data("/h/plain2", Some(b"q"), 0),
-        ]
-    }),
-    hazard("createContainer with another mode makes a container, with a wrong digest", Answer::Done, || {
-        let modes = [0, 1, 2, 3];
-        modes
+        codes
             .into_iter()
-            .map(|flags| request::create_as(op::CREATE_CONTAINER, &format!("/h/c{flags}-"), Some(b"c"), &open(), flags))
+            .flat_map(|code| {
+                [5, 6].map(|flags| request::create_as(code, "/h/x", None, &open(), flags))
+            })
             .collect()
     }),
-    hazard("deleteContainer from a client asks neither list nor session", Answer::ErrorThenClose(UNIMPLEMENTED), || {
-        ["/h", "/h/full", "/none", "/", "/zookeeper/quota"].map(|path| request::path(op::DELETE_CONTAINER, path)).to_vec()
-    }),
+    hazard(
+        "a container mode in a plain create makes a plain node, with a wrong digest",
+        Answer::Done,
+        || {
+            vec![
+                request::create_as(op::CREATE, "/h/plain1", Some(b"p"), &open(), 4),
+                request::create_as(op::CREATE2, "/h/plain2", Some(b"p"), &open(), 4),
+                request::create("/h/plain1/child", ""),
+                request::set_data("/h/plain2", Some(b"q"), 0),
+            ]
+        },
+    ),
+    hazard(
+        "createContainer with another mode makes a container, with a wrong digest",
+        Answer::Done,
+        || {
+            let modes = [0, 1, 2, 3];
+            modes
+                .into_iter()
+                .map(|flags| {
+                    request::create_as(
+                        op::CREATE_CONTAINER,
+                        &format!("/h/c{flags}-"),
+                        Some(b"c"),
+                        &open(),
+                        flags,
+                    )
+                })
+                .collect()
+        },
+    ),
+    hazard(
+        "deleteContainer from a client asks neither list nor session",
+        Answer::ErrorThenClose(UNIMPLEMENTED),
+        || {
+            ["/h", "/h/full", "/none", "/", "/zookeeper/quota"]
+                .map(|path| request::path(op::DELETE_CONTAINER, path))
+                .to_vec()
+        },
+    ),
     hazard("deleteContainer inside a multi", Answer::Error(MARSHALLING_ERROR), || {
         vec![request::multi(op::MULTI, &[request::path(op::DELETE_CONTAINER, "/h")])]
     }),
-    hazard("a session that the client itself creates", Answer::ErrorThenClose(UNIMPLEMENTED), || {
-        let times = [0, -1, i32::MIN, i32::MAX];
-        times.map(|time| Request::raw(op::CREATE_SESSION, format!("{time}"), Writer::new().int(time))).to_vec()
-    }),
+    hazard(
+        "a session that the client itself creates",
+        Answer::ErrorThenClose(UNIMPLEMENTED),
+        || {
+            let times = [0, -1, i32::MIN, i32::MAX];
+            times
+                .map(|time| {
+                    Request::raw(op::CREATE_SESSION, format!("{time}"), Writer::new().int(time))
+                })
+                .to_vec()
+        },
+    ),
     hazard("operations that only servers know", Answer::ErrorThenClose(UNIMPLEMENTED), || {
-        [-1, 0, op::CHECK, 10, 23, 99, 108, i32::MIN, i32::MAX].map(|code| Request::raw(code, "", Writer::new().int(-110))).to_vec()
+        [-1, 0, op::CHECK, 10, 23, 99, 108, i32::MIN, i32::MAX]
+            .map(|code| Request::raw(code, "", Writer::new().int(-110)))
+            .to_vec()
     }),
-    hazard("a write that cannot be decoded makes a leader give out a zxid twice", Answer::Error(MARSHALLING_ERROR), || {
-        let codes =
-            [op::CREATE, op::CREATE2, op::CREATE_CONTAINER, op::CREATE_TTL, op::DELETE, op::SET_DATA, op::SET_ACL, op::MULTI, op::RECONFIG];
-        let bodies =
-            [Writer::new(), Writer::new().int(100), Writer::new().int(-2), Writer::new().int(i32::MAX), Writer::new().string("/h/x")];
-        codes.into_iter().flat_map(|code| bodies.clone().map(|body| Request::raw(code, format!("{:?}", body.bytes), body))).collect()
-    }),
-    hazard("statistics of a quota that are none end the server at the next write below it", Answer::Error(BAD_ARGUMENTS), || {
-        let texts = [
-            None,
-            Some(&b"x"[..]),
-            Some(b"count"),
-            Some(b"count=x,bytes=1"),
-            Some(b"="),
-            Some(b",count=1"),
-            Some(b"count=99999999999999999999"),
-        ];
-        texts.map(|text| request::set_data("/zookeeper/quota/h/zookeeper_stats", text, -1)).to_vec()
-    }),
+    hazard(
+        "a write that cannot be decoded makes a leader give out a zxid twice",
+        Answer::Error(MARSHALLING_ERROR),
+        || {
+            let codes = [
+                op::CREATE,
+                op::CREATE2,
+                op::CREATE_CONTAINER,
+                op::CREATE_TTL,
+                op::DELETE,
+                op::SET_DATA,
+                op::SET_ACL,
+                op::MULTI,
+                op::RECONFIG,
+            ];
+            let bodies = [
+                Writer::new(),
+                Writer::new().int(100),
+                Writer::new().int(-2),
+                Writer::new().int(i32::MAX),
+                Writer::new().string("/h/x"),
+            ];
+            codes
+                .into_iter()
+                .flat_map(|code| {
+                    bodies.clone().map(|body| Request::raw(code, format!("{:?}", body.bytes), body))
+                })
+                .collect()
+        },
+    ),
+    hazard(
+        "statistics of a quota that are none end the server at the next write below it",
+        Answer::Error(BAD_ARGUMENTS),
+        || {
+            let texts = [
+                None,
+                Some(&b"x"[..]),
+                Some(b"count"),
+                Some(b"count=x,bytes=1"),
+                Some(b"="),
+                Some(b",count=1"),
+                Some(b"count=99999999999999999999"),
+            ];
+            texts
+                .map(|text| request::set_data("/zookeeper/quota/h/zookeeper_stats", text, -1))
+                .to_vec()
+        },
+    ),
     hazard("the same inside a multi", Answer::FirstPart(BAD_ARGUMENTS), || {
-        vec![request::multi(op::MULTI, &[request::set_data("/zookeeper/quota/h/zookeeper_stats", Some(b"x"), -1)])]
+        vec![request::multi(
+            op::MULTI,
+            &[request::set_data("/zookeeper/quota/h/zookeeper_stats", Some(b"x"), -1)],
+        )]
     }),
-    hazard("a quota of the root ends the server and poisons the log", Answer::Error(BAD_ARGUMENTS), || {
-        vec![
-            request::create("/zookeeper/quota/zookeeper_limits", "count=1,bytes=1"),
-            request::create_as(op::CREATE2, "/zookeeper/quota/zookeeper_limits", None, &open(), 1),
-        ]
-    }),
-    hazard("a transaction that no server can read again: lists that grow by the client's identities", Answer::Error(BAD_ARGUMENTS), || {
-        let all_identities = || vec![acl(31, "auth", "")];
-        let parts: Vec<Request> = (0..60).map(|at| request::create_acl(&format!("/h/many{at}"), &all_identities())).collect();
-        vec![request::multi(op::MULTI, &parts)]
-    }),
+    hazard(
+        "a quota of the root ends the server and poisons the log",
+        Answer::Error(BAD_ARGUMENTS),
+        || {
+            vec![
+                request::create("/zookeeper/quota/zookeeper_limits", "count=1,bytes=1"),
+                request::create_as(
+                    op::CREATE2,
+                    "/zookeeper/quota/zookeeper_limits",
+                    None,
+                    &open(),
+                    1,
+                ),
+            ]
+        },
+    ),
+    hazard(
+        "a transaction that no server can read again: lists that grow by the client's identities",
+        Answer::Error(BAD_ARGUMENTS),
+        || {
+            let all_identities = || vec![acl(31, "auth", "")];
+            let parts: Vec<Request> = (0..60)
+                .map(|at| request::create_acl(&format!("/h/many{at}"), &all_identities()))
+                .collect();
+            vec![request::multi(op::MULTI, &parts)]
+        },
+    ),
 ];
 
 /// Limit of strings and buffers. The reader of a log accepts twice as much.
 const MAX_BUFFER: usize = 8192;
 
 fn options() -> Options {
-    Options::usual().property("zookeeper.extendedTypesEnabled", "true").property("jute.maxbuffer", &MAX_BUFFER.to_string())
+    Options::usual()
+        .property("zookeeper.extendedTypesEnabled", "true")
+        .property("jute.maxbuffer", &MAX_BUFFER.to_string())
 }
 
 /// Connects a client with many identities, so that `auth` in an ACL expands to many entries.
@@ -159,7 +259,12 @@ fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
         let (right, closes) = match hazard.answer {
             Answer::Error(code) => (error == Some(code), false),
             Answer::ErrorThenClose(code) => (error == Some(code), true),
-            Answer::FirstPart(code) => (reply.as_ref().is_some_and(|reply| multi_errors(&reply.frame).first() == Some(&code)), false),
+            Answer::FirstPart(code) => (
+                reply
+                    .as_ref()
+                    .is_some_and(|reply| multi_errors(&reply.frame).first() == Some(&code)),
+                false,
+            ),
             Answer::Done => (error == Some(0), false),
         };
         if closes {
@@ -167,31 +272,47 @@ fn send_hazard(client: &mut Conversation, hazard: &Hazard) -> String {
         }
         let closed = !client.connections.contains_key("a");
         if !right || closes != closed {
-            wrong += &format!("== {}: {request:?}: error {error:?}, closed {closed}, wanted {:?}\n", hazard.name, hazard.answer);
+            wrong += &format!(
+                "== {}: {request:?}: error {error:?}, closed {closed}, wanted {:?}\n",
+                hazard.name, hazard.answer
+            );
         }
         if closed {
             connect(client);
         }
         // Other clients are not affected.
-        let alive = client.ask("owner", &request::set_data("/h", Some(b"alive"), -1)).map(|reply| reply.header.error);
-        assert_eq!(alive, Some(0), "after {}: {request:?}\n{}", hazard.name, client.transcript.join("\n"));
+        let alive = client
+            .ask("owner", &request::set_data("/h", Some(b"alive"), -1))
+            .map(|reply| reply.header.error);
+        assert_eq!(
+            alive,
+            Some(0),
+            "after {}: {request:?}\n{}",
+            hazard.name,
+            client.transcript.join("\n")
+        );
     }
     client.ask("a", &request::bare(op::CLOSE_SESSION));
     client.disconnect("a");
     wrong
 }
 
-/// Checks that Java reads the same tree as our server: from the log after kill -9, and from the next snapshot.
+/// Checks that Java reads the same tree as our server: from the log after kill -9, and from the
+/// next snapshot.
 fn java_reads(at: &Path, options: &Options) {
     let copies = ["ours", "java"].map(|name| at.join(name));
     copies.iter().for_each(|copy| copy_directory(&at.join("left"), copy));
-    let trees = [Subject::Oxkeeper, Subject::Java39].into_iter().zip(&copies).map(|(subject, copy)| {
-        let (made, log) = read(subject, options, copy);
-        let StartOutcome::Tree(tree) = made else { panic!("{subject} refuses: {log}") };
-        let log = fs::read_to_string(copy.join("server.log")).expect("a log");
-        assert!(!log.contains("igests are not matching") && !log.contains("igest mismatch"), "{subject}: {log}");
-        tree
-    });
+    let trees =
+        [Subject::Oxkeeper, Subject::Java39].into_iter().zip(&copies).map(|(subject, copy)| {
+            let (made, log) = read(subject, options, copy);
+            let StartOutcome::Tree(tree) = made else { panic!("{subject} refuses: {log}") };
+            let log = fs::read_to_string(copy.join("server.log")).expect("a log");
+            assert!(
+                !log.contains("igests are not matching") && !log.contains("igest mismatch"),
+                "{subject}: {log}"
+            );
+            tree
+        });
     let trees: Vec<Vec<String>> = trees.collect();
     assert!(trees[0].len() > 20, "too few nodes");
     for (ours, java) in trees[0].iter().zip(&trees[1]) {
@@ -215,8 +336,8 @@ fn hazards_do_no_harm() {
     java_reads(&directory.path, &options());
 }
 
-/// ZOOKEEPER-4306: closeSession is one transaction with a list of all ephemerals. It stays readable, however these
-/// were created.
+/// ZOOKEEPER-4306: closeSession is one transaction with a list of all ephemerals. It stays
+/// readable, however these were created.
 #[test]
 fn zookeeper_4306_any_list_of_ephemerals_stays_readable() {
     let directory = TemporaryDirectory::new();
@@ -228,13 +349,20 @@ fn zookeeper_4306_any_list_of_ephemerals_stays_readable() {
         let mut refusals = 0;
         for round in 0..200 {
             let number = (at * 1000 + round) * 10;
-            let several: Vec<Request> = (1..4).map(|part| request::create_flags(&name(number + part), 1)).collect();
-            let all =
-                [request::create_flags(&name(number), 3), request::create_flags(&name(number), 1), request::multi(op::MULTI, &several)];
+            let several: Vec<Request> =
+                (1..4).map(|part| request::create_flags(&name(number + part), 1)).collect();
+            let all = [
+                request::create_flags(&name(number), 3),
+                request::create_flags(&name(number), 1),
+                request::multi(op::MULTI, &several),
+            ];
             for request in all {
                 let reply = client.ask(ending, &request).expect("a reply");
                 let error = match request.op {
-                    op::MULTI => multi_errors(&reply.frame).into_iter().find(|error| *error == QUOTA_EXCEEDED).unwrap_or(0),
+                    op::MULTI => multi_errors(&reply.frame)
+                        .into_iter()
+                        .find(|error| *error == QUOTA_EXCEEDED)
+                        .unwrap_or(0),
                     _ => reply.header.error,
                 };
                 assert!(error == 0 || error == QUOTA_EXCEEDED, "{request:?}: {error}");
@@ -248,15 +376,22 @@ fn zookeeper_4306_any_list_of_ephemerals_stays_readable() {
         if at == 0 {
             client.ask(ending, &request::bare(op::CLOSE_SESSION));
         } else {
-            // The session resumes with a short timeout and then stays silent, until the server closes the connection.
+            // The session resumes with a short timeout and then stays silent, until the server
+            // closes the connection.
             let session = client.connections[ending].session;
             let password = Some(session_password(session).to_vec());
             client.disconnect(ending);
-            client.connect_with(ending, &Connect { session, password, timeout_ms: 1000, ..Connect::default() });
+            client.connect_with(
+                ending,
+                &Connect { session, password, timeout_ms: 1000, ..Connect::default() },
+            );
         }
         client.expect_close(ending);
         let left = client.ask("owner", &request::read(op::CHILDREN, "/h", false)).expect("a reply");
-        assert!(!left.frame.windows(20).any(|part| part == [b'n'; 20]), "ephemerals of a dead session");
+        assert!(
+            !left.frame.windows(20).any(|part| part == [b'n'; 20]),
+            "ephemerals of a dead session"
+        );
     }
     client.finish();
     server.kill();

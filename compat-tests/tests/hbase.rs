@@ -1,5 +1,6 @@
-//! Runs HBase 2.6: two masters and two region servers on a local directory and one server of ours, and a cluster with Kerberos on a
-//! secure HDFS. `cargo xtask real hbase` and `cargo xtask real hbase-kerberos` download what these need and run them; CI does not.
+//! Runs HBase 2.6: two masters and two region servers on a local directory and one server of ours,
+//! and a cluster with Kerberos on a secure HDFS. `cargo xtask real hbase` and
+//! `cargo xtask real hbase-kerberos` download what these need and run them; CI does not.
 //!
 //! `OXKEEPER_ENSEMBLE_SUBJECT` runs them on Java's server, for comparison.
 
@@ -12,8 +13,10 @@ use cluster::{Cluster, Settings, settings};
 use oxkeeper_compat_tests::ensemble::ours;
 use oxkeeper_compat_tests::subject::{Options, Server, free_port};
 
-const ROLES: [(&str, &str); 2] =
-    [("master", "org.apache.hadoop.hbase.master.HMaster"), ("regionserver", "org.apache.hadoop.hbase.regionserver.HRegionServer")];
+const ROLES: [(&str, &str); 2] = [
+    ("master", "org.apache.hadoop.hbase.master.HMaster"),
+    ("regionserver", "org.apache.hadoop.hbase.regionserver.HRegionServer"),
+];
 
 /// Settings that every process of HBase needs. `host` is the name of this machine for HBase.
 fn common(cluster: &Cluster, process: &str, host: &str) -> Settings {
@@ -57,5 +60,7 @@ fn regions_and_the_master_role_move_when_servers_are_killed() {
         }
     }
     cluster.configure("client", "hbase-site.xml", &configure(&cluster, "client"));
-    cluster.converse("Load", &[], |cluster, wish| cluster.kill(wish.split(' ').nth(1).expect("a port")));
+    cluster.converse("Load", &[], |cluster, wish| {
+        cluster.kill(wish.split(' ').nth(1).expect("a port"))
+    });
 }

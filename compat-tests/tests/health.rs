@@ -1,5 +1,6 @@
-//! Makes a server sick in each way that operators know, and reads at every door what it says: the words, the probes, the metrics, the
-//! tools, the console, the log and the status of the service. Each table is one sickness. Partitions, full disks and slow syncs need root.
+//! Makes a server sick in each way that operators know, and reads at every door what it says: the
+//! words, the probes, the metrics, the tools, the console, the log and the status of the service.
+//! Each table is one sickness. Partitions, full disks and slow syncs need root.
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
@@ -7,7 +8,9 @@ use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::connect;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::small_disk::SmallDisk;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -46,9 +49,13 @@ enum Door {
     /// The events of the console's last hour.
     Console,
 }
-use Door::{Console, Hlth, Livez, Log, Metrics, Mntr, Monitor, Quorumz, Readyz, Service, Srvr, Status, Top};
+use Door::{
+    Console, Hlth, Livez, Log, Metrics, Mntr, Monitor, Quorumz, Readyz, Service, Srvr, Status, Top,
+};
 
-const DOORS: [Door; 13] = [Srvr, Mntr, Hlth, Readyz, Quorumz, Livez, Monitor, Metrics, Log, Service, Status, Top, Console];
+const DOORS: [Door; 13] = [
+    Srvr, Mntr, Hlth, Readyz, Quorumz, Livez, Monitor, Metrics, Log, Service, Status, Top, Console,
+];
 
 /// What a door says: the text contains this.
 type Table = &'static [(Door, &'static str)];
@@ -67,13 +74,20 @@ struct Patient {
 
 impl Patient {
     fn says(&self, door: Door) -> String {
-        let word = |word: &str| four_letter(self.address, word.as_bytes()).unwrap_or_else(|error| format!("{:?}", error.kind()));
+        let word = |word: &str| {
+            four_letter(self.address, word.as_bytes())
+                .unwrap_or_else(|error| format!("{:?}", error.kind()))
+        };
         let page = |path: &str| match http::get_at(self.admin, path) {
             Ok(answer) => format!("{} {}", answer.status, answer.text()),
             Err(error) => format!("{:?}", error.kind()),
         };
         let tool = |words: &[&str]| {
-            let output = Command::new(oxkeeper_program()).args(words).stdin(Stdio::null()).output().expect("the program runs");
+            let output = Command::new(oxkeeper_program())
+                .args(words)
+                .stdin(Stdio::null())
+                .output()
+                .expect("the program runs");
             let text = [output.stdout, output.stderr].concat();
             format!("{} {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text))
         };
@@ -92,13 +106,17 @@ impl Patient {
             Metrics => page("/metrics"),
             Log => {
                 let text = std::fs::read(&self.log).expect("a log");
-                String::from_utf8_lossy(text.get(self.healthy_bytes..).unwrap_or_default()).into_owned()
+                String::from_utf8_lossy(text.get(self.healthy_bytes..).unwrap_or_default())
+                    .into_owned()
             }
             Service => {
                 let mut datagram = [0; 4096];
-                while let Some(length) = self.service.as_ref().and_then(|service| service.recv(&mut datagram).ok()) {
+                while let Some(length) =
+                    self.service.as_ref().and_then(|service| service.recv(&mut datagram).ok())
+                {
                     let text = String::from_utf8_lossy(&datagram[..length]).into_owned();
-                    if let Some(status) = text.lines().find_map(|line| line.strip_prefix("STATUS=")) {
+                    if let Some(status) = text.lines().find_map(|line| line.strip_prefix("STATUS="))
+                    {
                         status.clone_into(&mut self.status.borrow_mut());
                     }
                 }
@@ -109,7 +127,8 @@ impl Patient {
 
     /// As [`Self::expect`], for a sickness of which every door has to tell.
     fn expect_everywhere(&self, what: &str, table: Table, meanwhile: impl FnMut()) {
-        let silent: Vec<Door> = DOORS.into_iter().filter(|door| table.iter().all(|(named, _)| named != door)).collect();
+        let silent: Vec<Door> =
+            DOORS.into_iter().filter(|door| table.iter().all(|(named, _)| named != door)).collect();
         assert!(silent.is_empty(), "{what}: the table lacks {silent:?}");
         self.expect(what, table, meanwhile);
     }
@@ -140,11 +159,21 @@ impl Patient {
 
 /// Returns the value as `VERDICT SERVING KIND:MEMBER...`, with all findings but notes.
 fn brief(json: &str) -> String {
-    let Ok(health) = serde_json::from_str::<serde_json::Value>(json) else { return json.to_owned() };
+    let Ok(health) = serde_json::from_str::<serde_json::Value>(json) else {
+        return json.to_owned();
+    };
     let word = |value: &serde_json::Value| value.as_str().unwrap_or("?").to_owned();
     let mut words = vec![word(&health["verdict"]), word(&health["serving"])];
-    for finding in health["findings"].as_array().expect("findings").iter().filter(|finding| finding["severity"] != "note") {
-        assert!(finding["since_ms"].as_i64() <= health["now_ms"].as_i64() && finding["remedy"] != "", "{finding}");
+    for finding in health["findings"]
+        .as_array()
+        .expect("findings")
+        .iter()
+        .filter(|finding| finding["severity"] != "note")
+    {
+        assert!(
+            finding["since_ms"].as_i64() <= health["now_ms"].as_i64() && finding["remedy"] != "",
+            "{finding}"
+        );
         words.push(match finding["member"].as_i64() {
             Some(member) => format!("{}:{member}", word(&finding["kind"])),
             None => word(&finding["kind"]),
@@ -172,7 +201,12 @@ impl Ward {
             let (path, service) = service_manager(&directory, index);
             let server = &mut ensemble.members[index].server;
             server.options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
-            patient(&format!("server {}", index + 1), server, SocketAddr::new(server.address().ip(), 8080), Some(service))
+            patient(
+                &format!("server {}", index + 1),
+                server,
+                SocketAddr::new(server.address().ip(), 8080),
+                Some(service),
+            )
         };
         let patients = (0..3).map(|index| patient(index, &mut ensemble)).collect();
         prepare(&mut ensemble);
@@ -191,7 +225,9 @@ impl Ward {
     /// Waits until all members serve and say so, whoever leads.
     fn recovers(&self) {
         self.ensemble.wait_for_leader();
-        self.patients.iter().for_each(|patient| patient.expect("all is well again", RECOVERED, || {}));
+        self.patients
+            .iter()
+            .for_each(|patient| patient.expect("all is well again", RECOVERED, || {}));
     }
 }
 
@@ -206,9 +242,22 @@ fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, Un
     (path.display().to_string(), service)
 }
 
-fn patient(name: &str, server: &Server, admin: SocketAddr, service: Option<UnixDatagram>) -> Patient {
+fn patient(
+    name: &str,
+    server: &Server,
+    admin: SocketAddr,
+    service: Option<UnixDatagram>,
+) -> Patient {
     let (address, log) = (server.address(), server.log_path());
-    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, service, status: RefCell::default() }
+    Patient {
+        name: name.to_owned(),
+        address,
+        admin,
+        log,
+        healthy_bytes: 0,
+        service,
+        status: RefCell::default(),
+    }
 }
 
 const LEADER_WELL: Table = &[
@@ -228,8 +277,14 @@ const FOLLOWER_WELL: Table = &[
     (Quorumz, "200 ok, follower"),
     (Service, "ok, follower"),
 ];
-const RECOVERED: Table =
-    &[(Hlth, " all"), (Hlth, "well all."), (Readyz, "200 ok, "), (Quorumz, "200 ok, "), (Service, "ok, "), (Log, "Health: over: ")];
+const RECOVERED: Table = &[
+    (Hlth, " all"),
+    (Hlth, "well all."),
+    (Readyz, "200 ok, "),
+    (Quorumz, "200 ok, "),
+    (Service, "ok, "),
+    (Log, "Health: over: "),
+];
 
 #[test]
 fn a_member_is_killed() {
@@ -256,8 +311,11 @@ fn a_member_is_killed() {
         (Console, "server 1 is missing"),
     ];
     ward.patients[2].expect_everywhere("a follower is killed", AT_THE_LEADER, || {});
-    const AT_THE_OTHER: Table =
-        &[(Hlth, "warning all member-missing:1."), (Readyz, "200 ok, follower"), (Log, "Health: server 1 is missing since ")];
+    const AT_THE_OTHER: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Readyz, "200 ok, follower"),
+        (Log, "Health: server 1 is missing since "),
+    ];
     ward.patients[1].expect("the other follower is killed", AT_THE_OTHER, || {});
     ward.ensemble.start(0);
     ward.patients.remove(0);
@@ -317,7 +375,11 @@ fn the_quorum_is_lost() {
     ward.ensemble.kill(1);
     ward.ensemble.kill(2);
     ward.patients[0].expect_everywhere("the others are killed", NO_QUORUM, || {});
-    assert!(ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing since "), "{}", ward.patients[0].says(Readyz));
+    assert!(
+        ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing since "),
+        "{}",
+        ward.patients[0].says(Readyz)
+    );
     ward.ensemble.start_all();
     ward.patients.truncate(1);
     ward.recovers();
@@ -328,9 +390,14 @@ fn a_member_is_cut_off() {
     let mut network = Network::new(3);
     let mut ward = Ward::of(Ensemble::at("health: partition", &plan(), network.site()), |_| {});
     ward.patients.iter_mut().for_each(Patient::falls_sick);
-    network.cut_only(&Network::links(3).into_iter().filter(|(from, to)| *from == 0 || *to == 0).collect());
-    const AT_THE_LEADER: Table =
-        &[(Hlth, "warning all member-missing:1."), (Readyz, "200 ok, leader"), (Log, "Health: server 1 is missing since ")];
+    network.cut_only(
+        &Network::links(3).into_iter().filter(|(from, to)| *from == 0 || *to == 0).collect(),
+    );
+    const AT_THE_LEADER: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Readyz, "200 ok, leader"),
+        (Log, "Health: server 1 is missing since "),
+    ];
     ward.patients[2].expect("a follower is cut off", AT_THE_LEADER, || {});
     ward.patients[0].expect_everywhere("it is cut off", NO_QUORUM, || {});
     network.heal();
@@ -338,9 +405,13 @@ fn a_member_is_cut_off() {
     ward.recovers();
 }
 
-/// Returns what monitors get from a member whose ensemble never had a quorum: all words, and the status and error of the commands.
+/// Returns what monitors get from a member whose ensemble never had a quorum: all words, and the
+/// status and error of the commands.
 fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
-    let mut ensemble = Ensemble::new(&format!("health: {subject} without a quorum"), &Plan::new(&[subject; 3], &[]).with_admin());
+    let mut ensemble = Ensemble::new(
+        &format!("health: {subject} without a quorum"),
+        &Plan::new(&[subject; 3], &[]).with_admin(),
+    );
     ensemble.spawn(0);
     let address = ensemble.address(0);
     let admin = SocketAddr::new(address.ip(), 8080);
@@ -353,11 +424,25 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
     }
     let mut answers: BTreeMap<String, Vec<String>> = WORDS
         .iter()
-        .map(|(word, shape)| ((*word).to_owned(), normalized(*shape, &four_letter(address, &bytes(word)).unwrap_or_default())))
+        .map(|(word, shape)| {
+            (
+                (*word).to_owned(),
+                normalized(*shape, &four_letter(address, &bytes(word)).unwrap_or_default()),
+            )
+        })
         .collect();
-    for command in
-        ["monitor", "server_stats", "stats", "leader", "zabstate", "is_read_only", "ruok", "connections", "watches", "voting_view"]
-    {
+    for command in [
+        "monitor",
+        "server_stats",
+        "stats",
+        "leader",
+        "zabstate",
+        "is_read_only",
+        "ruok",
+        "connections",
+        "watches",
+        "voting_view",
+    ] {
         let answer = http::get_at(admin, &format!("/commands/{command}")).expect("an answer");
         // With its 500 Java sends a page with the trace of an exception.
         let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -376,11 +461,23 @@ fn monitors_get_what_java_gives_them_without_a_quorum() {
 fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) {
     let (path, service) = service_manager(directory, 0);
     let admin = free_port();
-    let mut options = options.line("forceSync", "yes").line("admin.enableServer", "true").line("admin.serverPort", &admin.to_string());
+    let mut options = options
+        .line("forceSync", "yes")
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &admin.to_string());
     options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let mut patient = patient("the server", &server, SocketAddr::new(server.address().ip(), admin), Some(service));
-    patient.expect("all is well", &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")], || {});
+    let mut patient = patient(
+        "the server",
+        &server,
+        SocketAddr::new(server.address().ip(), admin),
+        Some(service),
+    );
+    patient.expect(
+        "all is well",
+        &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")],
+        || {},
+    );
     patient.falls_sick();
     (server, patient)
 }
@@ -389,7 +486,9 @@ fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) 
 fn the_disk_is_full() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
-    let options = Options::usual().line("preAllocSize", "64").line("dataDir", &disk.path.join("data").display().to_string());
+    let options = Options::usual()
+        .line("preAllocSize", "64")
+        .line("dataDir", &disk.path.join("data").display().to_string());
     let (server, patient) = alone(&directory, options);
     disk.fill();
     const FULL: Table = &[
@@ -409,9 +508,19 @@ fn the_disk_is_full() {
         (Console, "the disk is full"),
     ];
     // Each new session is a write.
-    patient.expect_everywhere("the disk is full", FULL, || drop(connect(server.address(), None, 1000)));
+    patient.expect_everywhere("the disk is full", FULL, || {
+        drop(connect(server.address(), None, 1000))
+    });
     disk.make_room();
-    patient.expect("there is room", &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Log, "Health: over: the disk is full")], || {});
+    patient.expect(
+        "there is room",
+        &[
+            (Hlth, "well all."),
+            (Readyz, "200 ok, standalone"),
+            (Log, "Health: over: the disk is full"),
+        ],
+        || {},
+    );
 }
 
 /// Slows the syncs of a process down, until it is dropped.
@@ -421,7 +530,16 @@ impl Strace {
     fn delay_syncs(process_id: u32, delay: Duration) -> Strace {
         let inject = format!("inject=fdatasync,fsync:delay_enter={}", delay.as_micros());
         let mut strace = Command::new("strace");
-        strace.args(["-f", "-qq", "-e", "trace=fdatasync,fsync", "-e", &inject, "-p", &process_id.to_string()]);
+        strace.args([
+            "-f",
+            "-qq",
+            "-e",
+            "trace=fdatasync,fsync",
+            "-e",
+            &inject,
+            "-p",
+            &process_id.to_string(),
+        ]);
         let child = strace.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Strace(child.expect("strace is there: run `cargo xtask prerequisites`"))
     }
@@ -456,7 +574,9 @@ fn the_disk_is_slow() {
         (Log, "of the transaction log "),
         (Service, "standalone, but "),
     ];
-    patient.expect_everywhere("the disk is slow", SLOW, || drop(connect(server.address(), None, 10_000)));
+    patient.expect_everywhere("the disk is slow", SLOW, || {
+        drop(connect(server.address(), None, 10_000))
+    });
     drop(slow);
 }
 
@@ -476,7 +596,11 @@ fn clock_ahead(directory: &Path) -> String {
     "#;
     let (source, library) = (directory.join("clock.c"), directory.join("clock.so"));
     std::fs::write(&source, SOURCE).expect("a file");
-    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl").status();
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .arg("-ldl")
+        .status();
     assert!(compiled.expect("there is a C compiler").success());
     library.display().to_string()
 }
@@ -505,15 +629,28 @@ fn a_clock_is_wrong() {
         (Service, "follower, but the clock is 3"),
     ];
     // The time in a transaction is the leader's.
-    ward.patients[0].expect_everywhere("the clock is an hour ahead", AHEAD, || drop(connect(leader, None, 1000)));
+    ward.patients[0].expect_everywhere("the clock is an hour ahead", AHEAD, || {
+        drop(connect(leader, None, 1000))
+    });
     ward.patients[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
 }
 
-/// Makes a certificate that ends after so many days, with its key, and puts it in place in one step.
+/// Makes a certificate that ends after so many days, with its key, and puts it in place in one
+/// step.
 fn certificate(file: &Path, days: u32) {
     let [key, certificate, new] = ["key", "crt", "new"].map(|end| file.with_extension(end));
     let mut openssl = Command::new("openssl");
-    openssl.args(["req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-subj", "/CN=localhost"]);
+    openssl.args([
+        "req",
+        "-x509",
+        "-nodes",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-subj",
+        "/CN=localhost",
+    ]);
     openssl.args(["-days", &days.to_string(), "-keyout"]).arg(&key).arg("-out").arg(&certificate);
     let output = openssl.output().expect("openssl runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -542,7 +679,11 @@ fn a_certificate_ends_soon() {
         (Status, "warning: the certificate of the port for clients ends in 9 days, for "),
         (Top, "the certificate of the port for clients ends in 9 days, for "),
         (Console, "the certificate of the port for clients ends in 9 days"),
-        (Readyz, "200 ok, standalone\nwarning: the certificate of the port for clients ends in 9 days since "),
+        (
+            Readyz,
+            "200 ok, standalone\nwarning: the certificate of the port for clients ends in 9 days \
+             since ",
+        ),
         (Quorumz, "200 ok, standalone"),
         (Livez, "200 ok"),
         (Metrics, "oxkeeper_findings{kind=\"certificate\"} 1.0"),
@@ -553,10 +694,25 @@ fn a_certificate_ends_soon() {
     certificate(&file, 1);
     const ENDS: Table = &[
         (Hlth, "critical all certificate."),
-        (Readyz, "200 ok, standalone\ncritical: the certificate of the port for clients ends within a day since "),
-        (Service, "standalone, but the certificate of the port for clients ends within a day since "),
+        (
+            Readyz,
+            "200 ok, standalone\ncritical: the certificate of the port for clients ends within a \
+             day since ",
+        ),
+        (
+            Service,
+            "standalone, but the certificate of the port for clients ends within a day since ",
+        ),
     ];
     patient.expect("a certificate ends today", ENDS, || {});
     certificate(&file, 365);
-    patient.expect("it is renewed", &[(Hlth, "well all."), (Log, "Health: over: the certificate "), (Service, "ok, standalone")], || {});
+    patient.expect(
+        "it is renewed",
+        &[
+            (Hlth, "well all."),
+            (Log, "Health: over: the certificate "),
+            (Service, "ok, standalone"),
+        ],
+        || {},
+    );
 }

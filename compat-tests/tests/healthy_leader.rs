@@ -1,8 +1,9 @@
-//! A healthy leader is never deposed: large writes on long or slow links, sessions that end together, long reads and reports cause
-//! no election among three members. A leader that is alive but commits nothing does not stop the ensemble for good.
+//! A healthy leader is never deposed: large writes on long or slow links, sessions that end
+//! together, long reads and reports cause no election among three members. A leader that is alive
+//! but commits nothing does not stop the ensemble for good.
 //!
-//! The namespaces need root. CI runs the cases of `USUAL`; `OXKEEPER_CASES` is `all` or a part of the names to run. For
-//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! The namespaces need root. CI runs the cases of `USUAL`; `OXKEEPER_CASES` is `all` or a part of
+//! the names to run. For `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -18,16 +19,23 @@ use oxkeeper_compat_tests::wire::{Request, op, request};
 
 const FOLLOWER: usize = 0;
 const LEADER: usize = 2;
-/// The timeout of the clients that must stay connected: the shortest one that the sample configuration allows.
+/// The timeout of the clients that must stay connected: the shortest one that the sample
+/// configuration allows.
 const BYSTANDER_TIMEOUT_MS: i32 = 4000;
-/// The timeout of the sessions that expire together. They must survive the creation of each other's znodes.
+/// The timeout of the sessions that expire together. They must survive the creation of each other's
+/// znodes.
 const EXPIRING_TIMEOUT_MS: i32 = 8000;
 /// The timeout of the clients that send no pings.
 const LONG_TIMEOUT_MS: i32 = 600_000;
 /// Znodes or watches in one request, and ephemerals of one session.
 const BATCH: usize = 1000;
 
-const USUAL: &[&str] = &["1 MB to the leader at 400 ms", "1000 sessions close together", "300 long reads", "the links for proposals stall"];
+const USUAL: &[&str] = &[
+    "1 MB to the leader at 400 ms",
+    "1000 sessions close together",
+    "300 long reads",
+    "the links for proposals stall",
+];
 
 #[derive(Clone, Copy)]
 enum Case {
@@ -43,14 +51,25 @@ fn cases() -> Vec<(String, Case)> {
     let mut cases = Vec::new();
     for (whom, member) in [("the leader", LEADER), ("a follower", FOLLOWER)] {
         for round_trip_ms in [150, 300, 400] {
-            cases.push((format!("1 MB to {whom} at {round_trip_ms} ms"), Case::LongLinks { member, round_trip_ms }));
+            cases.push((
+                format!("1 MB to {whom} at {round_trip_ms} ms"),
+                Case::LongLinks { member, round_trip_ms },
+            ));
         }
-        cases.push((format!("1 MB to {whom} at 16 Mbit/s"), Case::SlowLinks { member, megabits_per_second: 16 }));
+        cases.push((
+            format!("1 MB to {whom} at 16 Mbit/s"),
+            Case::SlowLinks { member, megabits_per_second: 16 },
+        ));
     }
     for (verb, by_expiry) in [("close", false), ("expire", true)] {
-        cases.push((format!("1000 sessions {verb} together"), Case::SessionsEnd { sessions: 1000, by_expiry }));
+        cases.push((
+            format!("1000 sessions {verb} together"),
+            Case::SessionsEnd { sessions: 1000, by_expiry },
+        ));
     }
-    cases.extend([300, 1000].map(|reads| (format!("{reads} long reads"), Case::LongReads { reads })));
+    cases.extend(
+        [300, 1000].map(|reads| (format!("{reads} long reads"), Case::LongReads { reads })),
+    );
     cases.push(("wchs with 1500000 watches".to_owned(), Case::WatchReport { watches: 1_500_000 }));
     cases.push(("the links for proposals stall".to_owned(), Case::StalledLinks));
     cases
@@ -59,20 +78,28 @@ fn cases() -> Vec<(String, Case)> {
 fn plan() -> Plan {
     let mut plan = Plan::new(&[ours(); 3], &[]).with_sample_times();
     plan.options.heap_mib = Some(1024);
-    plan.line("maxSessionTimeout", &LONG_TIMEOUT_MS.to_string()).line("maxClientCnxns", "0").line("forceSync", "no")
+    plan.line("maxSessionTimeout", &LONG_TIMEOUT_MS.to_string())
+        .line("maxClientCnxns", "0")
+        .line("forceSync", "no")
 }
 
-/// Starts three members behind links that `shape` has prepared. Bind the ensemble last, so that it is dropped before its network.
+/// Starts three members behind links that `shape` has prepared. Bind the ensemble last, so that it
+/// is dropped before its network.
 fn start(name: &str, shape: impl FnOnce(&mut Network)) -> (Network, Ensemble) {
     let mut network = Network::new(3);
     shape(&mut network);
-    let mut ensemble = Ensemble::at(&format!("healthy leader {}", name.replace('/', " per ")), &plan(), network.site());
+    let mut ensemble = Ensemble::at(
+        &format!("healthy leader {}", name.replace('/', " per ")),
+        &plan(),
+        network.site(),
+    );
     ensemble.start_led_by(LEADER);
     (network, ensemble)
 }
 
 fn try_open(address: SocketAddr) -> Option<ReadSession> {
-    connect(address, None, LONG_TIMEOUT_MS).map(|(connection, session)| ReadSession::from_connection(connection, session))
+    connect(address, None, LONG_TIMEOUT_MS)
+        .map(|(connection, session)| ReadSession::from_connection(connection, session))
 }
 
 fn open(address: SocketAddr) -> ReadSession {
@@ -97,13 +124,14 @@ fn epoch_of_write(address: SocketAddr) -> i64 {
     }
 }
 
-/// Writes through each member, which waits until it has applied all earlier writes. Returns the last epoch.
+/// Writes through each member, which waits until it has applied all earlier writes. Returns the
+/// last epoch.
 fn epoch_everywhere(ensemble: &Ensemble) -> i64 {
     ensemble.addresses().into_iter().map(epoch_of_write).max().expect("three members")
 }
 
-/// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up after another third. The last
-/// ping is sent after the work is done.
+/// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up
+/// after another third. The last ping is sent after the work is done.
 fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<(), ReceiveError> {
     let third = Duration::from_millis(BYSTANDER_TIMEOUT_MS as u64 / 3);
     loop {
@@ -117,8 +145,8 @@ fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<()
     }
 }
 
-/// Runs `work` beside a stream of small writes and an idle client on each of the members `watched`. Asserts that it succeeds, that
-/// the epoch stays, and that these clients stay connected.
+/// Runs `work` beside a stream of small writes and an idle client on each of the members `watched`.
+/// Asserts that it succeeds, that the epoch stays, and that these clients stay connected.
 fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() -> bool + Send) {
     let mut writer = open(ensemble.address(LEADER));
     writer.ask(&[small_write()]);
@@ -138,15 +166,22 @@ fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() 
         // The thread turns a panic into a value, so that the others are always stopped.
         let outcome = scope.spawn(|| (work(), epoch_everywhere(ensemble))).join();
         is_done.store(true, Ordering::Relaxed);
-        let ends = bystanders.into_iter().map(|thread| thread.map_or(Err(ReceiveError::Closed), |thread| thread.join().expect("no panic")));
-        let disconnected: Vec<_> = watched.iter().zip(ends).filter_map(|(index, end)| Some((index + 1, end.err()?))).collect();
+        let ends = bystanders.into_iter().map(|thread| {
+            thread.map_or(Err(ReceiveError::Closed), |thread| thread.join().expect("no panic"))
+        });
+        let disconnected: Vec<_> = watched
+            .iter()
+            .zip(ends)
+            .filter_map(|(index, end)| Some((index + 1, end.err()?)))
+            .collect();
         let (outcome, last_epoch) = outcome.expect("the work ends");
         (outcome, last_epoch - epoch, disconnected)
     });
     // A follower of ZooKeeper answers no ping while it forwards a large write.
     assert!(
         elections == 0 && (disconnected.is_empty() || ours() != Subject::Oxkeeper) && outcome,
-        "elections: {elections}; servers that lost their idle client: {disconnected:?}; the work succeeded: {outcome}"
+        "elections: {elections}; servers that lost their idle client: {disconnected:?}; the work \
+         succeeded: {outcome}"
     );
 }
 
@@ -156,24 +191,37 @@ fn succeeds(session: &mut ReadSession, requests: &[Request]) -> bool {
 
 /// One request that creates a znode with `BATCH` children.
 fn family(parent: &str, flags: i32) -> Request {
-    let children = (0..BATCH).map(|number| request::create_flags(&format!("{parent}/{number}"), flags));
-    request::multi(op::MULTI, &[request::create(parent, "")].into_iter().chain(children).collect::<Vec<_>>())
+    let children =
+        (0..BATCH).map(|number| request::create_flags(&format!("{parent}/{number}"), flags));
+    request::multi(
+        op::MULTI,
+        &[request::create(parent, "")].into_iter().chain(children).collect::<Vec<_>>(),
+    )
 }
 
 fn large_write(ensemble: &Ensemble, member: usize) {
     let mut session = open(ensemble.address(member));
-    assert_unnoticed(ensemble, &ensemble.all_members(), || succeeds(&mut session, &[request::create("/large", &"x".repeat(1_000_000))]));
+    assert_unnoticed(ensemble, &ensemble.all_members(), || {
+        succeeds(&mut session, &[request::create("/large", &"x".repeat(1_000_000))])
+    });
 }
 
 fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
     let limit = format!("--nofile={}:", sessions + 1000);
-    let raised = Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &limit]).status();
-    assert!(raised.expect("prlimit of util-linux runs").success(), "{sessions} open files exceed the hard limit: raise it");
+    let raised =
+        Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &limit]).status();
+    assert!(
+        raised.expect("prlimit of util-linux runs").success(),
+        "{sessions} open files exceed the hard limit: raise it"
+    );
     let timeout_ms = if by_expiry { EXPIRING_TIMEOUT_MS } else { LONG_TIMEOUT_MS };
-    let send_to_all = |owners: &mut [Connection], frame: Vec<u8>| owners.iter_mut().for_each(|owner| owner.send(&frame));
+    let send_to_all = |owners: &mut [Connection], frame: Vec<u8>| {
+        owners.iter_mut().for_each(|owner| owner.send(&frame))
+    };
     let (mut owners, mut pinged) = (Vec::new(), Instant::now());
     for number in 0..sessions {
-        let (mut owner, _) = connect(ensemble.address(number % 3), None, timeout_ms).expect("a session");
+        let (mut owner, _) =
+            connect(ensemble.address(number % 3), None, timeout_ms).expect("a session");
         owner.send(&family(&format!("/{number}"), 1).frame(1));
         owner.receive(TIMEOUT).map(|reply| assert_eq!(header(&reply).2, 0)).expect("an answer");
         owners.push(owner);
@@ -184,7 +232,12 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
     }
     // The same last sign of life lets all sessions expire in the same tick, or in two.
     send_to_all(&mut owners, request::ping().frame(-2));
-    let ephemerals = || ensemble.monitor(LEADER).get("ephemerals_count").map(|count| count.parse::<usize>().expect("a number"));
+    let ephemerals = || {
+        ensemble
+            .monitor(LEADER)
+            .get("ephemerals_count")
+            .map(|count| count.parse::<usize>().expect("a number"))
+    };
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
     assert_unnoticed(ensemble, &ensemble.all_members(), || {
         if !by_expiry {
@@ -202,28 +255,42 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
 fn long_reads(ensemble: &Ensemble, reads: usize) {
     let mut session = open(ensemble.address(LEADER));
     assert!(succeeds(&mut session, &[request::create("/wide", "")]));
-    assert!((0..100).all(|number| succeeds(&mut session, &[family(&format!("/wide/{number}"), 0)])), "the subtree is created");
-    assert_unnoticed(ensemble, &[], || succeeds(&mut session, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads]));
+    assert!(
+        (0..100).all(|number| succeeds(&mut session, &[family(&format!("/wide/{number}"), 0)])),
+        "the subtree is created"
+    );
+    assert_unnoticed(ensemble, &[], || {
+        succeeds(&mut session, &vec![request::path(op::ALL_CHILDREN_NUMBER, "/wide"); reads])
+    });
 }
 
 fn watch_report(ensemble: &Ensemble, watches: usize) {
     let mut session = open(ensemble.address(LEADER));
     for first in (0..watches).step_by(BATCH) {
-        let paths: Vec<String> = (first..first + BATCH).map(|number| format!("/absent/{number}")).collect();
+        let paths: Vec<String> =
+            (first..first + BATCH).map(|number| format!("/absent/{number}")).collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        assert!(succeeds(&mut session, &[request::set_watches(0, &[&[], &paths, &[]])]), "the watches are set");
+        assert!(
+            succeeds(&mut session, &[request::set_watches(0, &[&[], &paths, &[]])]),
+            "the watches are set"
+        );
     }
     assert_unnoticed(ensemble, &[], || {
         let report = || four_letter(ensemble.address(LEADER), b"wchs");
-        (0..3).all(|_| report().is_ok_and(|text| text.contains(&format!("Total watches:{watches}"))))
+        (0..3)
+            .all(|_| report().is_ok_and(|text| text.contains(&format!("Total watches:{watches}"))))
     });
 }
 
-/// The leader runs and answers on its election port, but no proposal reaches a follower. Writes must go on after `syncLimit`,
-/// either under a new leader or, as ZooKeeper sometimes does it, on new links to the same one.
+/// The leader runs and answers on its election port, but no proposal reaches a follower. Writes
+/// must go on after `syncLimit`, either under a new leader or, as ZooKeeper sometimes does it, on
+/// new links to the same one.
 fn stalled_links(network: &mut Network, ensemble: &Ensemble) {
     let epoch = epoch_everywhere(ensemble);
-    assert!(network.stall_connections(LEADER, 2888) >= 2, "both followers are connected to the quorum port");
+    assert!(
+        network.stall_connections(LEADER, 2888) >= 2,
+        "both followers are connected to the quorum port"
+    );
     println!("  elections: {}", epoch_everywhere(ensemble) - epoch);
 }
 
@@ -232,12 +299,18 @@ fn only_a_leader_without_progress_is_deposed() {
     run_fixed_cases("healthy leader", cases(), USUAL, |name, case| {
         let (mut network, ensemble) = start(name, |network| match case {
             Case::LongLinks { round_trip_ms, .. } => network.set_round_trip(round_trip_ms),
-            Case::SlowLinks { megabits_per_second, .. } => network.set_bandwidth(megabits_per_second),
+            Case::SlowLinks { megabits_per_second, .. } => {
+                network.set_bandwidth(megabits_per_second)
+            }
             _ => {}
         });
         match case {
-            Case::LongLinks { member, .. } | Case::SlowLinks { member, .. } => large_write(&ensemble, member),
-            Case::SessionsEnd { sessions, by_expiry } => sessions_end(&ensemble, sessions, by_expiry),
+            Case::LongLinks { member, .. } | Case::SlowLinks { member, .. } => {
+                large_write(&ensemble, member)
+            }
+            Case::SessionsEnd { sessions, by_expiry } => {
+                sessions_end(&ensemble, sessions, by_expiry)
+            }
             Case::LongReads { reads } => long_reads(&ensemble, reads),
             Case::WatchReport { watches } => watch_report(&ensemble, watches),
             Case::StalledLinks => stalled_links(&mut network, &ensemble),

@@ -1,5 +1,6 @@
-//! Members with files of another ensemble or an earlier time: they wait, refuse to join with a message, or are
-//! synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has the rules.
+//! Members with files of another ensemble or an earlier time: they wait, refuse to join with a
+//! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
+//! the rules.
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours};
 use oxkeeper_compat_tests::subject::Subject;
@@ -31,7 +32,12 @@ fn wait_for_log(ensemble: &Ensemble, index: usize, words: &[&str]) {
         if words.iter().any(|words| log.contains(words)) {
             return;
         }
-        assert!(begun.elapsed() < TIMEOUT, "server {} has not logged {words:?}: {}", index + 1, ensemble.modes());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "server {} has not logged {words:?}: {}",
+            index + 1,
+            ensemble.modes()
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -58,7 +64,8 @@ fn one_server_becomes_three() {
     ensemble.assert_same_everywhere();
 }
 
-/// The empty members have started an ensemble without the one with data. The remedy in its log loses nothing.
+/// The empty members have started an ensemble without the one with data. The remedy in its log
+/// loses nothing.
 #[test]
 fn a_server_keeps_its_data_when_the_others_start_without_it() {
     let mut ensemble = three("began without it", ours());
@@ -134,7 +141,10 @@ fn remove_history(ensemble: &Ensemble, index: usize) {
     let directory = ensemble.members[index].server.data_directory().join("version-2");
     let mut removed = 0;
     for entry in fs::read_dir(directory).expect("a directory").flatten() {
-        if ["log.", "snapshot."].iter().any(|beginning| entry.file_name().to_string_lossy().starts_with(beginning)) {
+        if ["log.", "snapshot."]
+            .iter()
+            .any(|beginning| entry.file_name().to_string_lossy().starts_with(beginning))
+        {
             fs::remove_file(entry.path()).expect("removable");
             removed += 1;
         }
@@ -182,7 +192,8 @@ fn a_member_without_its_history_wins_no_election() {
     ensemble.assert_same_everywhere();
 }
 
-/// Extends `zoo.cfg` from three servers to five, machine by machine: the third one first, together with the new ones.
+/// Extends `zoo.cfg` from three servers to five, machine by machine: the third one first, together
+/// with the new ones.
 #[test]
 fn a_longer_list_of_members_creates_no_second_ensemble() {
     let mut ensemble = Ensemble::new("three become five", &Plan::new(&[ours(); 5], &[]));
@@ -190,7 +201,11 @@ fn a_longer_list_of_members_creates_no_second_ensemble() {
         let file = ensemble.members[index].server.configuration();
         let text = fs::read_to_string(&file).expect("zoo.cfg");
         let is_old = |line: &&str| !line.starts_with("server.4") && !line.starts_with("server.5");
-        fs::write(&file, text.lines().filter(is_old).map(|line| format!("{line}\n")).collect::<String>()).expect("writable");
+        fs::write(
+            &file,
+            text.lines().filter(is_old).map(|line| format!("{line}\n")).collect::<String>(),
+        )
+        .expect("writable");
     }
     start(&mut ensemble, &[0, 1]);
     ensemble.start(2);

@@ -1,6 +1,6 @@
-//! Runs Kafka's brokers, which store their cluster in ZooKeeper, while the members of the ensemble are replaced by
-//! ours and its leader and a broker are killed. No message is lost, and no broker loses its session. `cargo xtask real
-//! kafka` downloads Kafka and runs this.
+//! Runs Kafka's brokers, which store their cluster in ZooKeeper, while the members of the ensemble
+//! are replaced by ours and its leader and a broker are killed. No message is lost, and no broker
+//! loses its session. `cargo xtask real kafka` downloads Kafka and runs this.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -15,8 +15,10 @@ use oxkeeper_compat_tests::tools::run;
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Short, so that a dead broker is detected soon.
 const SESSION_TIMEOUT_MS: u32 = 6_000;
-const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.log4j.ConsoleAppender\nlog4j.appender.err.target=System.err\n\
-    log4j.appender.err.layout=org.apache.log4j.PatternLayout\nlog4j.appender.err.layout.ConversionPattern=%d %p %c{1}: %m%n\n";
+const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.log4j.\
+                       ConsoleAppender\nlog4j.appender.err.target=System.err\nlog4j.appender.err.\
+                       layout=org.apache.log4j.PatternLayout\nlog4j.appender.err.layout.\
+                       ConversionPattern=%d %p %c{1}: %m%n\n";
 
 struct Broker {
     id: usize,
@@ -41,10 +43,17 @@ struct Kafka {
 
 fn java(directory: &Path, heap: &str, class: &str) -> Command {
     let jars = target_directory().join("clients/kafka");
-    assert!(jars.join("made-from").exists(), "{} is missing: cargo xtask real kafka", jars.display());
+    assert!(
+        jars.join("made-from").exists(),
+        "{} is missing: cargo xtask real kafka",
+        jars.display()
+    );
     let mut command = Command::new("java");
     command.args([heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
-    command.arg(format!("-Dlog4j.configuration=file:{}", directory.join("log4j.properties").display()));
+    command.arg(format!(
+        "-Dlog4j.configuration=file:{}",
+        directory.join("log4j.properties").display()
+    ));
     command.arg("-cp").arg(format!("{}/*", jars.display())).arg(class);
     command
 }
@@ -54,7 +63,12 @@ impl Kafka {
         let directory = TemporaryDirectory::new();
         fs::write(directory.path.join("log4j.properties"), LOGGING).expect("writable");
         let hosts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
-        let mut kafka = Kafka { directory, zookeeper: format!("{}/kafka", hosts.join(",")), brokers: Vec::new(), written: 0 };
+        let mut kafka = Kafka {
+            directory,
+            zookeeper: format!("{}/kafka", hosts.join(",")),
+            brokers: Vec::new(),
+            written: 0,
+        };
         for id in 1..=2 {
             kafka.spawn(id, free_port());
         }
@@ -65,23 +79,43 @@ impl Kafka {
         let place = &self.directory.path;
         let properties = place.join(format!("broker{id}.properties"));
         let lines = [
-            format!("broker.id={id}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nzookeeper.connect={}", self.zookeeper),
-            format!("log.dirs={}\nzookeeper.session.timeout.ms={SESSION_TIMEOUT_MS}", place.join(format!("data{id}")).display()),
-            "offsets.topic.replication.factor=2\noffsets.topic.num.partitions=2\ndefault.replication.factor=2\n".to_owned(),
+            format!(
+                "broker.id={id}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nzookeeper.connect={}",
+                self.zookeeper
+            ),
+            format!(
+                "log.dirs={}\nzookeeper.session.timeout.ms={SESSION_TIMEOUT_MS}",
+                place.join(format!("data{id}")).display()
+            ),
+            "offsets.topic.replication.factor=2\noffsets.topic.num.partitions=2\ndefault.\
+             replication.factor=2\n"
+                .to_owned(),
         ];
         fs::write(&properties, lines.join("\n")).expect("writable");
-        let log = File::options().create(true).append(true).open(place.join(format!("broker{id}.log"))).expect("writable");
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(place.join(format!("broker{id}.log")))
+            .expect("writable");
         let mut command = java(place, "-Xmx384m", "kafka.Kafka");
-        command.arg(properties).stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
+        command
+            .arg(properties)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("a descriptor"))
+            .stderr(log);
         self.brokers.push(Broker { id, port, child: command.spawn().expect("java runs") });
     }
 
     fn tool(&self, class: &str, arguments: &[&str], input: &str) -> String {
-        let servers: Vec<String> = self.brokers.iter().map(|broker| format!("127.0.0.1:{}", broker.port)).collect();
+        let servers: Vec<String> =
+            self.brokers.iter().map(|broker| format!("127.0.0.1:{}", broker.port)).collect();
         let mut command = java(&self.directory.path, "-Xmx192m", class);
         command.args(["--bootstrap-server", &servers.join(",")]).args(arguments);
         let outcome = run(command, &self.directory.path, input);
-        assert!(outcome.code == Some(0) && !outcome.errors.contains(" ERROR "), "{class} {arguments:?}: {outcome:?}");
+        assert!(
+            outcome.code == Some(0) && !outcome.errors.contains(" ERROR "),
+            "{class} {arguments:?}: {outcome:?}"
+        );
         outcome.output
     }
 }
@@ -91,24 +125,41 @@ impl Kafka {
     /// Creates a topic with a replica on each running broker.
     fn make_topic(&self, name: &str) {
         let replicas = self.brokers.len().to_string();
-        let words = ["--create", "--topic", name, "--partitions", "4", "--replication-factor", &replicas];
+        let words =
+            ["--create", "--topic", name, "--partitions", "4", "--replication-factor", &replicas];
         let printed = self.tool("org.apache.kafka.tools.TopicCommand", &words, "");
         assert!(printed.contains(&format!("Created topic {name}.")), "{printed}");
     }
 
     /// Appends the next numbers to the topic `numbers`, acknowledged by all replicas.
     fn write(&mut self, count: u32) {
-        let lines: String = (self.written..self.written + count).map(|number| format!("{number}\n")).collect();
-        self.tool("kafka.tools.ConsoleProducer", &["--topic", "numbers", "--producer-property", "acks=all"], &lines);
+        let lines: String =
+            (self.written..self.written + count).map(|number| format!("{number}\n")).collect();
+        self.tool(
+            "kafka.tools.ConsoleProducer",
+            &["--topic", "numbers", "--producer-property", "acks=all"],
+            &lines,
+        );
         self.written += count;
     }
 
     /// Returns all messages of the topic `numbers`, sorted.
     fn read(&self) -> Vec<u32> {
         let count = self.written.to_string();
-        let words = ["--topic", "numbers", "--from-beginning", "--timeout-ms", "30000", "--max-messages", &count];
+        let words = [
+            "--topic",
+            "numbers",
+            "--from-beginning",
+            "--timeout-ms",
+            "30000",
+            "--max-messages",
+            &count,
+        ];
         let printed = self.tool("org.apache.kafka.tools.consumer.ConsoleConsumer", &words, "");
-        let mut numbers: Vec<u32> = printed.lines().map(|line| line.parse().unwrap_or_else(|_| panic!("{line:?}"))).collect();
+        let mut numbers: Vec<u32> = printed
+            .lines()
+            .map(|line| line.parse().unwrap_or_else(|_| panic!("{line:?}")))
+            .collect();
         numbers.sort_unstable();
         numbers
     }
@@ -133,13 +184,20 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     let mut ensemble = Ensemble::new("under Kafka", &Plan::new(&[Subject::Java38; 3], &[]));
     ensemble.start_all();
     let mut kafka = Kafka::start(&ensemble.addresses());
-    wait_until("both brokers are registered", || (1..=2).all(|id| presence(ensemble.address(0), id).is_some()));
+    wait_until("both brokers are registered", || {
+        (1..=2).all(|id| presence(ensemble.address(0), id).is_some())
+    });
     let brokers = [1, 2].map(|id| presence(ensemble.address(0), id));
     kafka.make_topic("numbers");
     kafka.write(1000);
 
     let leader = ensemble.wait_for_leader();
-    let order: Vec<usize> = ensemble.all_members().into_iter().filter(|index| *index != leader).chain([leader]).collect();
+    let order: Vec<usize> = ensemble
+        .all_members()
+        .into_iter()
+        .filter(|index| *index != leader)
+        .chain([leader])
+        .collect();
     for index in order {
         ensemble.terminate(index);
         kafka.write(1000);
@@ -154,7 +212,11 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     kafka.make_topic("without-its-leader");
     kafka.write(1000);
     ensemble.start(leader);
-    assert_eq!([1, 2].map(|id| presence(ensemble.address(0), id)), brokers, "the brokers' first sessions are open");
+    assert_eq!(
+        [1, 2].map(|id| presence(ensemble.address(0), id)),
+        brokers,
+        "the brokers' first sessions are open"
+    );
 
     // Kills the controller: the other broker leads all partitions when its session has expired.
     let tree = tree_of(ensemble.address(0));

@@ -1,9 +1,9 @@
-//! Repeated kill -9 under write load on the same directory: no acknowledged write is lost or applied twice, sessions
-//! keep their ephemerals, and expired ones lose them. A Java server takes over the directory from time to time. Also
-//! tests SIGTERM and SIGSTOP.
+//! Repeated kill -9 under write load on the same directory: no acknowledged write is lost or
+//! applied twice, sessions keep their ephemerals, and expired ones lose them. A Java server takes
+//! over the directory from time to time. Also tests SIGTERM and SIGSTOP.
 //!
-//! `OXKEEPER_KILL_CYCLES` sets the number of cycles (CI: 100), `OXKEEPER_SEED` the load. kill -9 does not test syncs:
-//! `syncs` and the simulator do.
+//! `OXKEEPER_KILL_CYCLES` sets the number of cycles (CI: 100), `OXKEEPER_SEED` the load. kill -9
+//! does not test syncs: `syncs` and the simulator do.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,8 @@ const DEPTH: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
+    std::env::var(variable)
+        .map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
 /// Short logs and many snapshots, so that kills hit all of them.
@@ -31,13 +32,20 @@ fn options() -> Options {
 fn wait_for(progress: &AtomicU64, replies: u64) {
     let begun = Instant::now();
     while progress.load(Ordering::Relaxed) < replies {
-        assert!(begun.elapsed() < TIMEOUT, "{} replies of {replies}", progress.load(Ordering::Relaxed));
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "{} replies of {replies}",
+            progress.load(Ordering::Relaxed)
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 fn send_signal(server: &Server, name: &str) {
-    let status = Command::new("kill").args([name, &server.process_id().to_string()]).status().expect("kill runs");
+    let status = Command::new("kill")
+        .args([name, &server.process_id().to_string()])
+        .status()
+        .expect("kill runs");
     assert!(status.success(), "kill {name}");
 }
 
@@ -101,8 +109,16 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
         std::thread::sleep(Duration::from_millis(100));
         load.verify(server.address());
     }
-    println!("{cycles} kills, {} acknowledged writes, {} sessions expired", load.acknowledged(), load.expired_sessions());
-    assert!(load.acknowledged() > cycles * 100, "a load of {} writes is too small", load.acknowledged());
+    println!(
+        "{cycles} kills, {} acknowledged writes, {} sessions expired",
+        load.acknowledged(),
+        load.expired_sessions()
+    );
+    assert!(
+        load.acknowledged() > cycles * 100,
+        "a load of {} writes is too small",
+        load.acknowledged()
+    );
     assert_eq!(server.terminate().code(), Some(0));
 }
 

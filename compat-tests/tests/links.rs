@@ -1,7 +1,9 @@
-//! Links between members with unusual options, on Java's servers, ours, and both: a leader without clients, an oracle
-//! for two members, observer masters, forced synchronisations, unreachable and occupied ports, and early ACL checks.
+//! Links between members with unusual options, on Java's servers, ours, and both: a leader without
+//! clients, an oracle for two members, observer masters, forced synchronisations, unreachable and
+//! occupied ports, and early ACL checks.
 //!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
+//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -11,11 +13,17 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, Site, Synchronisation, TIMEOUT, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, Plan, Site, Synchronisation, TIMEOUT, ours, run_cases,
+};
 use oxkeeper_compat_tests::load::{connect, header};
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, four_letter, free_port, workspace};
+use oxkeeper_compat_tests::subject::{
+    Subject, TemporaryDirectory, four_letter, free_port, workspace,
+};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
-use oxkeeper_compat_tests::writer::{SequentialWriter, assert_consistent, assert_consistent_among, assert_present};
+use oxkeeper_compat_tests::writer::{
+    SequentialWriter, assert_consistent, assert_consistent_among, assert_present,
+};
 use serde_json::Value;
 
 /// Repeats a query until it returns something.
@@ -40,9 +48,15 @@ fn page(ensemble: &Ensemble, index: usize, command: &str) -> Value {
 /// Returns what clients and monitoring see of a leader that accepts no clients.
 fn seen_of_silent_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
     let mut seen = Vec::new();
-    for word in ["ruok", "srvr", "stat", "mntr", "conf", "cons", "isro", "dump", "wchs", "envi", "crst", "srst", "dirs", "hash", "gtmk"] {
+    for word in [
+        "ruok", "srvr", "stat", "mntr", "conf", "cons", "isro", "dump", "wchs", "envi", "crst",
+        "srst", "dirs", "hash", "gtmk",
+    ] {
         let answer = four_letter(ensemble.address(leader), word.as_bytes());
-        let answer = answer.map_or_else(|error| format!("{:?}", error.kind()), |text| text.lines().next().unwrap_or("nothing").to_owned());
+        let answer = answer.map_or_else(
+            |error| format!("{:?}", error.kind()),
+            |text| text.lines().next().unwrap_or("nothing").to_owned(),
+        );
         seen.push(format!("{word}: {answer}"));
     }
     let connected = Connection::open(ensemble.address(leader)).map(|mut connection| {
@@ -53,7 +67,13 @@ fn seen_of_silent_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
         Ok(Err(ReceiveError::Closed)) => "connect: closed".to_owned(),
         other => format!("connect: {:?}", other.map_err(|error| error.kind())),
     });
-    let pages = [("leader", "is_leader"), ("leader", "leader_id"), ("leader", "error"), ("stats", "error"), ("zabstate", "zabstate")];
+    let pages = [
+        ("leader", "is_leader"),
+        ("leader", "leader_id"),
+        ("leader", "error"),
+        ("stats", "error"),
+        ("zabstate", "zabstate"),
+    ];
     for (command, key) in pages {
         seen.push(format!("{command} {key}: {}", page(ensemble, leader, command)[key]));
     }
@@ -62,12 +82,15 @@ fn seen_of_silent_leader(ensemble: &Ensemble, leader: usize) -> Vec<String> {
 
 /// Finds the leader through the AdminServers, since its client port is closed.
 fn silent_leader(ensemble: &Ensemble) -> usize {
-    let leads = |index: &usize| ensemble.is_running(*index) && page(ensemble, *index, "leader")["is_leader"] == true;
+    let leads = |index: &usize| {
+        ensemble.is_running(*index) && page(ensemble, *index, "leader")["is_leader"] == true
+    };
     wait_for("nobody leads", || ensemble.voters().into_iter().find(leads))
 }
 
 fn start_with_silent_leader(name: &str, voters: [Subject; 3]) -> Ensemble {
-    let mut ensemble = Ensemble::new(name, &Plan::new(&voters, &[]).with_admin().line("leaderServes", "no"));
+    let mut ensemble =
+        Ensemble::new(name, &Plan::new(&voters, &[]).with_admin().line("leaderServes", "no"));
     [0, 2].into_iter().for_each(|index| ensemble.spawn(index));
     ensemble.wait_until_serving(0);
     assert_eq!(silent_leader(&ensemble), 2);
@@ -98,12 +121,15 @@ fn leave_clients_to_others(name: &str, voters: [Subject; 3], expected: &[String]
 fn a_leader_may_refuse_clients() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases = [[ox, ox, ox], [ox, java, java], [java, java, ox], [java, ox, ox]];
-    let cases = cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
+    let cases =
+        cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
     let reference = start_with_silent_leader("reference of silent leaders", [java; 3]);
     let expected = seen_of_silent_leader(&reference, 2);
     expected.iter().for_each(|line| println!("  {line}"));
     drop(reference);
-    run_cases("silent leader", cases.to_vec(), 1, Duration::ZERO, |name, voters| leave_clients_to_others(name, voters, &expected));
+    run_cases("silent leader", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
+        leave_clients_to_others(name, voters, &expected)
+    });
 }
 
 // --- The oracle ---
@@ -125,10 +151,14 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
 
     // Without the oracle, one of two members is no quorum.
     ensemble.kill(0);
-    wait_for("the leader continues alone without the oracle", || ensemble.mode(1).is_none().then_some(()));
+    wait_for("the leader continues alone without the oracle", || {
+        ensemble.mode(1).is_none().then_some(())
+    });
     // With the oracle it is. The file is read repeatedly.
     say(1, "1\n");
-    wait_for("the member does not lead with the oracle", || (ensemble.mode(1) == Some(Mode::Leader)).then_some(()));
+    wait_for("the member does not lead with the oracle", || {
+        (ensemble.mode(1) == Some(Mode::Leader)).then_some(())
+    });
     let mut alone = SequentialWriter::open(&ensemble, 1, "alone");
     alone.write(20);
     // The other member returns, and must not lead without the oracle.
@@ -137,15 +167,21 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
     let mut back = SequentialWriter::open(&ensemble, 0, "back");
     back.write(20);
 
-    // A leader with the oracle's permission continues when its follower dies, and stops when the permission ends.
+    // A leader with the oracle's permission continues when its follower dies, and stops when the
+    // permission ends.
     ensemble.kill(0);
     let mut still = SequentialWriter::open(&ensemble, 1, "still");
     still.write(20);
     say(1, "no");
-    wait_for("the leader continues although the permission has ended", || ensemble.mode(1).is_none().then_some(()));
+    wait_for("the leader continues although the permission has ended", || {
+        ensemble.mode(1).is_none().then_some(())
+    });
     ensemble.start_all();
     ensemble.wait_for_leader();
-    let written = [writer, alone, back, still].into_iter().flat_map(|writer| writer.acknowledged).collect::<Vec<_>>();
+    let written = [writer, alone, back, still]
+        .into_iter()
+        .flat_map(|writer| writer.acknowledged)
+        .collect::<Vec<_>>();
     assert_present(&ensemble, &written);
     ensemble.assert_same_everywhere();
 }
@@ -153,7 +189,8 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
 #[test]
 fn one_of_two_members_serves_with_the_oracle() {
     let (ox, java) = (ours(), Subject::Java39);
-    let cases = [[ox, ox], [java, ox], [ox, java]].map(|voters| (format!("{} and {}", voters[0], voters[1]), voters));
+    let cases = [[ox, ox], [java, ox], [ox, java]]
+        .map(|voters| (format!("{} and {}", voters[0], voters[1]), voters));
     run_cases("oracle", cases.to_vec(), 1, Duration::ZERO, live_by_the_oracle);
 }
 
@@ -175,7 +212,9 @@ fn master(ensemble: &Ensemble, observer: usize) -> Option<usize> {
 fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
     let is_follower = |index: &usize| ensemble.mode(*index) == Some(Mode::Follower);
     let follower = wait_for("the observer is not fed by a follower", || {
-        (ensemble.mode(observer) == Some(Mode::Observer)).then(|| master(ensemble, observer).filter(is_follower)).flatten()
+        (ensemble.mode(observer) == Some(Mode::Observer))
+            .then(|| master(ensemble, observer).filter(is_follower))
+            .flatten()
     });
     wait_for("the follower does not show it", || {
         let shown = page(ensemble, follower, "observers");
@@ -187,12 +226,18 @@ fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
 }
 
 fn be_fed(name: &str, fed: &Fed) {
-    let plan = Plan::new(&fed.voters, &fed.observers).with_admin().line("observerMasterPort", "2191");
+    let plan =
+        Plan::new(&fed.voters, &fed.observers).with_admin().line("observerMasterPort", "2191");
     let mut ensemble = Ensemble::new(&format!("fed {name}"), &plan);
     ensemble.start_led_by(2);
     let observers: Vec<usize> = (3..ensemble.members.len()).collect();
-    let masters: Vec<usize> = observers.iter().map(|observer| wait_until_fed(&ensemble, *observer)).collect();
-    assert_eq!(ensemble.monitor(2).get("synced_observers").map(String::as_str), Some("0"), "no observer follows the leader");
+    let masters: Vec<usize> =
+        observers.iter().map(|observer| wait_until_fed(&ensemble, *observer)).collect();
+    assert_eq!(
+        ensemble.monitor(2).get("synced_observers").map(String::as_str),
+        Some("0"),
+        "no observer follows the leader"
+    );
     println!("  fed by {masters:?}");
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(300, "all members serve");
@@ -242,7 +287,8 @@ fn observers_follow_observer_masters() {
         ([ox, java, ox], vec![ox, java]),
     ];
     let cases = cases.map(|(voters, observers)| {
-        let name = format!("{} {} led by {}, observers {observers:?}", voters[0], voters[1], voters[2]);
+        let name =
+            format!("{} {} led by {}, observers {observers:?}", voters[0], voters[1], voters[2]);
         (name, Fed { voters, observers })
     });
     run_cases("fed", cases.to_vec(), 1, Duration::ZERO, |name, fed| be_fed(name, &fed));
@@ -250,7 +296,8 @@ fn observers_follow_observer_masters() {
 
 // --- Reports about observers ---
 
-/// Returns the page `observers` after a known number of requests, without values that depend on time and pings.
+/// Returns the page `observers` after a known number of requests, without values that depend on
+/// time and pings.
 fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<String> {
     let mut writer = SequentialWriter::open(ensemble, observer, "counted");
     writer.write(10);
@@ -260,14 +307,21 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
     let reported = |asked: u64| {
         wait_for("the requests are not counted", || {
             let page = page(ensemble, feeder, "observers");
-            let link = page["observers"].as_array()?.iter().find(|link| link["sid"] == observer + 1)?.clone();
+            let link = page["observers"]
+                .as_array()?
+                .iter()
+                .find(|link| link["sid"] == observer + 1)?
+                .clone();
             (link["requests"] == asked).then_some(link)
         })
     };
     // The session, ten nodes, the sync.
     let link = reported(12);
     let number = |key: &str| link[key].as_i64().unwrap_or_else(|| panic!("{key}: {}", link[key]));
-    let now_ms = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("now").as_millis() as i64;
+    let now_ms = std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .expect("now")
+        .as_millis() as i64;
     let address = link["remote_socket_address"].as_str().expect("text");
     let mut lines = vec![
         format!("keys {:?}", link.as_object().expect("an object").keys().collect::<Vec<_>>()),
@@ -276,7 +330,10 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
         format!("sent as many at least: {}", number("packets_sent") >= 12),
         // Java's count of queued bytes can become negative.
         format!("nothing waits: {}", number("queued_packets")),
-        format!("established within a few minutes: {}", (now_ms - number("established")).abs() < 600_000),
+        format!(
+            "established within a few minutes: {}",
+            (now_ms - number("established")).abs() < 600_000
+        ),
         format!("the last zxid is of epoch {}", number("last_zxid") >> 32),
         format!("address: {}", address.starts_with("/127.") && address.contains(':')),
     ];
@@ -296,7 +353,8 @@ fn observers_are_reported_as_in_java() {
         if masters {
             plan = plan.line("observerMasterPort", "2191");
         }
-        let mut ensemble = Ensemble::new(&format!("observers reported by {voter}, {masters}"), &plan);
+        let mut ensemble =
+            Ensemble::new(&format!("observers reported by {voter}, {masters}"), &plan);
         ensemble.start_led_by(2);
         let feeder = if masters { wait_until_fed(&ensemble, 3) } else { 2 };
         observer_report(&ensemble, feeder, 3)
@@ -317,28 +375,48 @@ fn options_select_the_synchronisation() {
     let cases = [
         ("a snapshot is forced", "forceSnapshotSync", "true", 20, Synchronisation::Snap),
         ("nothing is forced", "forceSnapshotSync", "false", 20, Synchronisation::Diff),
-        ("the log on disk is not to be used", "snapshotSizeFactor", "-1", 700, Synchronisation::Snap),
-        ("as much of the log as is wanted", "snapshotSizeFactor", "1000000", 700, Synchronisation::Diff),
+        (
+            "the log on disk is not to be used",
+            "snapshotSizeFactor",
+            "-1",
+            700,
+            Synchronisation::Snap,
+        ),
+        (
+            "as much of the log as is wanted",
+            "snapshotSizeFactor",
+            "1000000",
+            700,
+            Synchronisation::Diff,
+        ),
     ];
-    let with_leaders = |case: (&'static str, &'static str, &'static str, usize, Synchronisation)| {
-        [java, ox].map(|leader| (format!("{}, {leader} leads", case.0), (case, leader)))
-    };
+    let with_leaders =
+        |case: (&'static str, &'static str, &'static str, usize, Synchronisation)| {
+            [java, ox].map(|leader| (format!("{}, {leader} leads", case.0), (case, leader)))
+        };
     let cases: Vec<_> = cases.into_iter().flat_map(with_leaders).collect();
-    run_cases("synchronised", cases, 1, Duration::ZERO, |name, ((_, key, value, absent_for, wanted), leader)| {
-        let learner = if leader == ox { java } else { ox };
-        let plan = Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
-        let mut ensemble = Ensemble::new(&format!("synchronised {name}"), &plan);
-        ensemble.start_led_by(2);
-        let mut writer = SequentialWriter::open(&ensemble, 2, "present");
-        writer.write(20);
-        ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
-        writer.write(absent_for);
-        let mark = ensemble.log_positions();
-        ensemble.start(0);
-        assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
-        assert_present(&ensemble, &writer.acknowledged);
-        ensemble.assert_same_everywhere();
-    });
+    run_cases(
+        "synchronised",
+        cases,
+        1,
+        Duration::ZERO,
+        |name, ((_, key, value, absent_for, wanted), leader)| {
+            let learner = if leader == ox { java } else { ox };
+            let plan =
+                Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
+            let mut ensemble = Ensemble::new(&format!("synchronised {name}"), &plan);
+            ensemble.start_led_by(2);
+            let mut writer = SequentialWriter::open(&ensemble, 2, "present");
+            writer.write(20);
+            ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
+            writer.write(absent_for);
+            let mark = ensemble.log_positions();
+            ensemble.start(0);
+            assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
+            assert_present(&ensemble, &writer.acknowledged);
+            ensemble.assert_same_everywhere();
+        },
+    );
 }
 
 // --- Several addresses ---
@@ -347,7 +425,8 @@ fn options_select_the_synchronisation() {
 fn a_member_is_reached_at_its_reachable_address() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases = [[ox, ox, ox], [java, ox, java], [ox, java, ox]];
-    let cases = cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
+    let cases =
+        cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
     run_cases("several addresses", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
         let mut plan = Plan { has_unreachable_addresses: true, ..Plan::new(&voters, &[]) };
         // Java ignores this option in zoo.cfg when it parses the server lines, so it is a property.
@@ -364,9 +443,11 @@ fn a_member_is_reached_at_its_reachable_address() {
     });
 }
 
-/// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the result is dropped.
+/// Occupies a port so that it neither accepts nor refuses connections: its queue is full until the
+/// result is dropped.
 fn silent_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) {
-    let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    let silent =
+        socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
     silent.bind(&SocketAddr::from((host, port)).into()).expect("the address is unused");
     silent.listen(0).expect("listens");
     let queued = TcpStream::connect((host, port)).expect("the first is taken");
@@ -384,10 +465,12 @@ fn a_leader_is_reached_behind_a_silent_address() {
         let mut plan = Plan::new(&voters, &[]).own_line(0, "server.2", &lines);
         plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
         if voters[0] != Subject::Oxkeeper {
-            // Java's learner waits for all addresses, by default for initLimit: just as long as its leader waits for it.
+            // Java's learner waits for all addresses, by default for initLimit: just as long as its
+            // leader waits for it.
             plan = plan.line("connectToLearnerMasterLimit", "4");
         }
-        let mut ensemble = Ensemble::at(&format!("silent address {} {}", voters[0], voters[1]), &plan, site);
+        let mut ensemble =
+            Ensemble::at(&format!("silent address {} {}", voters[0], voters[1]), &plan, site);
         ensemble.start_all();
         assert_eq!(ensemble.wait_for_leader(), 1, "the higher number wins");
         ensemble.wait_until_serving(0);
@@ -397,14 +480,21 @@ fn a_leader_is_reached_behind_a_silent_address() {
     }
 }
 
-/// A member returns with another address, as in Kubernetes. The name server is slow and the old address silent, so a
-/// server that waits for it would not find the next leader. Java's servers may take minutes.
+/// A member returns with another address, as in Kubernetes. The name server is slow and the old
+/// address silent, so a server that waits for it would not find the next leader. Java's servers may
+/// take minutes.
 #[test]
 fn a_moved_member_is_found_with_a_slow_name_server() {
     let directory = TemporaryDirectory::new();
     let (library, names) = (directory.path.join("late_names.so"), directory.path.join("names"));
     let source = workspace().join("compat-tests/c/late_names.c");
-    let compiled = Command::new("gcc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl").status().expect("gcc runs");
+    let compiled = Command::new("gcc")
+        .args(["-shared", "-fPIC", "-o"])
+        .arg(&library)
+        .arg(source)
+        .arg("-ldl")
+        .status()
+        .expect("gcc runs");
     assert!(compiled.success());
     let (site, earlier) = (Site::loopback(3), Site::loopback(1).hosts[0]);
     let _silent = [2888, 3888].map(|port| silent_port(earlier, port));
@@ -417,7 +507,8 @@ fn a_moved_member_is_found_with_a_slow_name_server() {
         plan = plan.own_line(index, "server.3", &format!("moved.test:2888:3888;{present}:2181"));
     }
     let text = |path: &Path| path.display().to_string();
-    plan.options.environment = vec![("LD_PRELOAD".to_owned(), text(&library)), ("LATE_NAMES".to_owned(), text(&names))];
+    plan.options.environment =
+        vec![("LD_PRELOAD".to_owned(), text(&library)), ("LATE_NAMES".to_owned(), text(&names))];
     let mut ensemble = Ensemble::at("moved", &plan, site);
     [0, 1].iter().for_each(|index| ensemble.spawn(*index));
     assert_eq!(ensemble.wait_for_leader_among(&[0, 1]), 1, "the higher number wins");
@@ -442,7 +533,9 @@ fn roll_over(name: &str, voters: &[Subject]) {
     // Number of transactions in each epoch that one of our servers leads.
     const LEFT: u32 = 300;
     let mut plan = Plan::new(voters, &[]);
-    for (index, _) in voters.iter().enumerate().filter(|(_, subject)| **subject == Subject::Oxkeeper) {
+    for (index, _) in
+        voters.iter().enumerate().filter(|(_, subject)| **subject == Subject::Oxkeeper)
+    {
         plan = plan.own_line(index, "testingonly.initialZxid", &(u32::MAX - LEFT).to_string());
     }
     let mut ensemble = Ensemble::new(&format!("rollover {name}"), &plan);
@@ -468,7 +561,9 @@ fn epochs_end_under_load() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases = [vec![java, ox, java, ox, ox], vec![ox; 5], vec![ox; 7]];
     let cases = cases.map(|voters| (format!("{} voters, {}", voters.len(), voters[0]), voters));
-    run_cases("rollover", cases.to_vec(), 1, Duration::ZERO, |name, voters| roll_over(name, &voters));
+    run_cases("rollover", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
+        roll_over(name, &voters)
+    });
 }
 
 // --- Ports ---
@@ -493,7 +588,9 @@ fn an_occupied_election_port_is_retried_as_configured() {
         ensemble.spawn(1);
         // More often than Java's default of three, and than in the cases before.
         let more = violations + 4;
-        wait_for("the server has stopped trying", || (fs::read_to_string(&log).ok()?.matches(complaint).count() >= more).then_some(()));
+        wait_for("the server has stopped trying", || {
+            (fs::read_to_string(&log).ok()?.matches(complaint).count() >= more).then_some(())
+        });
         drop(taken);
         wait_for("the server does not serve with a free port", || ensemble.mode(0));
         (status.code(), violations)
@@ -507,7 +604,8 @@ fn an_occupied_election_port_is_retried_as_configured() {
     });
 }
 
-/// A member that listens on all addresses is reachable at an address outside its configuration; another one is not.
+/// A member that listens on all addresses is reachable at an address outside its configuration;
+/// another one is not.
 #[test]
 fn members_may_listen_on_all_addresses() {
     let (ox, java) = (ours(), Subject::Java39);
@@ -517,9 +615,13 @@ fn members_may_listen_on_all_addresses() {
         let mut plan = Plan::new(&voters, &[]).own_line(1, "quorumListenOnAllIPs", "true");
         for (index, [quorum, election]) in ports.iter().enumerate() {
             let host = site.hosts[index];
-            plan = plan.line(&format!("server.{}", index + 1), &format!("{host}:{quorum}:{election};{host}:2181"));
+            plan = plan.line(
+                &format!("server.{}", index + 1),
+                &format!("{host}:{quorum}:{election};{host}:2181"),
+            );
         }
-        let mut ensemble = Ensemble::at(&format!("all addresses {} {}", voters[0], voters[1]), &plan, site);
+        let mut ensemble =
+            Ensemble::at(&format!("all addresses {} {}", voters[0], voters[1]), &plan, site);
         ensemble.start_all();
         // It has the higher number, and an empty history as the other.
         assert_eq!(ensemble.wait_for_leader(), 1);
@@ -529,47 +631,66 @@ fn members_may_listen_on_all_addresses() {
     }
 }
 
-/// A follower stops trying to reach a leader after the configured number of ticks, long before initLimit. A waiting
-/// leader gives up when that follower starts another election.
+/// A follower stops trying to reach a leader after the configured number of ticks, long before
+/// initLimit. A waiting leader gives up when that follower starts another election.
 #[test]
 fn waiting_for_a_leader_ends_as_configured() {
     for subject in [Subject::Java39, ours()] {
         let site = Site::loopback(2);
         // Connections are not accepted, since the queue's only place is taken.
         let _silent = silent_port(site.hosts[1], 2889);
-        let mut plan = Plan::new(&[subject; 2], &[]).line("connectToLearnerMasterLimit", "1").line("leader.maxTimeToWaitForEpoch", "1");
+        let mut plan = Plan::new(&[subject; 2], &[])
+            .line("connectToLearnerMasterLimit", "1")
+            .line("leader.maxTimeToWaitForEpoch", "1");
         plan.init_limit = 1200;
         let lies = format!("{0}:2889:3888;{0}:2181", site.hosts[1]);
-        let mut ensemble = Ensemble::at(&format!("silent port {subject}"), &plan.own_line(0, "server.2", &lies), site);
+        let mut ensemble = Ensemble::at(
+            &format!("silent port {subject}"),
+            &plan.own_line(0, "server.2", &lies),
+            site,
+        );
         [0, 1].into_iter().for_each(|index| ensemble.spawn(index));
         // Without these limits, the second election would begin after ten minutes.
         for index in 0..2 {
             let log = ensemble.members[index].server.log_path();
-            let elections = || fs::read_to_string(&log).map_or(0, |text| text.matches("New election. My id").count());
-            wait_for(&format!("server {} does not give up", index + 1), || (elections() >= 2).then_some(()));
+            let elections = || {
+                fs::read_to_string(&log)
+                    .map_or(0, |text| text.matches("New election. My id").count())
+            };
+            wait_for(&format!("server {} does not give up", index + 1), || {
+                (elections() >= 2).then_some(())
+            });
         }
     }
 }
 
 // --- The last packets of a link ---
 
-/// Returns the kinds of packets that a log lists for one direction, for each block. Also checks that each block has
-/// the announced length, within the limit.
+/// Returns the kinds of packets that a log lists for one direction, for each block. Also checks
+/// that each block has the announced length, within the limit.
 fn logged_packets(log: &str, way: &str, most: usize) -> Vec<Vec<String>> {
     let mut blocks = Vec::new();
     let lines: Vec<&str> = log.lines().collect();
     for (index, line) in lines.iter().enumerate() {
-        let Some((head, peer)) = line.split_once(&format!(" timestamps for messages {way} ")) else { continue };
+        let Some((head, peer)) = line.split_once(&format!(" timestamps for messages {way} "))
+        else {
+            continue;
+        };
         let Some((_, count)) = head.split_once("- Last ") else { continue };
         let count: usize = count.parse().expect("a number");
         assert!((1..=most).contains(&count), "{line}");
         let begin = format!("- {way} {}  TimeStamp: ", peer.strip_suffix(':').expect("a colon"));
-        let kinds = lines[index + 1..].iter().filter_map(|line| line.split_once(&begin)).take(count).map(|(_, rest)| {
-            let (at, kind) = rest.split_once(" Type: ").expect("a time and a kind");
-            let shape: String = at.chars().map(|one| if one.is_ascii_digit() { '0' } else { one }).collect();
-            assert_eq!(shape, "0000-00-00 00:00:00,000", "{line}");
-            kind.trim_end().to_owned()
-        });
+        let kinds = lines[index + 1..]
+            .iter()
+            .filter_map(|line| line.split_once(&begin))
+            .take(count)
+            .map(|(_, rest)| {
+                let (at, kind) = rest.split_once(" Type: ").expect("a time and a kind");
+                let shape: String =
+                    at.chars().map(|one| if one.is_ascii_digit() { '0' } else { one }).collect();
+                assert_eq!(shape, "0000-00-00 00:00:00,000", "{line}");
+                kind.trim_end().to_owned()
+            });
         let kinds: Vec<String> = kinds.collect();
         assert_eq!(kinds.len(), count, "{line}");
         blocks.push(kinds);
@@ -581,24 +702,30 @@ fn logged_packets(log: &str, way: &str, most: usize) -> Vec<Vec<String>> {
 #[test]
 fn the_last_packets_of_a_broken_link_are_logged() {
     for subject in [Subject::Java39, ours()] {
-        let plan = Plan::new(&[subject; 2], &[]).line("messageTracker.Enabled", "true").line("messageTracker.BufferSize", "3");
+        let plan = Plan::new(&[subject; 2], &[])
+            .line("messageTracker.Enabled", "true")
+            .line("messageTracker.BufferSize", "3");
         let mut ensemble = Ensemble::new(&format!("packets {subject}"), &plan);
         ensemble.start_all();
         for kills_leader in [false, true] {
             let leader = ensemble.wait_for_leader();
-            let (killed, other) = if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
+            let (killed, other) =
+                if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
             let log = ensemble.members[other].server.log_path();
             let before = fs::read_to_string(&log).map_or(0, |text| text.len());
             ensemble.kill(killed);
-            let reported = wait_for(&format!("{subject}: server {} logs no packets", other + 1), || {
-                let text = fs::read_to_string(&log).ok()?;
-                let text = text.get(before..)?;
-                // The second direction is logged last.
-                let (head, rest) = text.rsplit_once(" timestamps for messages sentBuffer to ")?;
-                let count: usize = head.rsplit_once("- Last ")?.1.parse().ok()?;
-                let is_whole = rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
-                is_whole.then(|| text.to_owned())
-            });
+            let reported =
+                wait_for(&format!("{subject}: server {} logs no packets", other + 1), || {
+                    let text = fs::read_to_string(&log).ok()?;
+                    let text = text.get(before..)?;
+                    // The second direction is logged last.
+                    let (head, rest) =
+                        text.rsplit_once(" timestamps for messages sentBuffer to ")?;
+                    let count: usize = head.rsplit_once("- Last ")?.1.parse().ok()?;
+                    let is_whole =
+                        rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
+                    is_whole.then(|| text.to_owned())
+                });
             // Java's learner always keeps ten.
             let most = if kills_leader && subject == Subject::Java39 { 10 } else { 3 };
             for way in ["receivedBuffer from", "sentBuffer to"] {
@@ -618,7 +745,10 @@ fn the_last_packets_of_a_broken_link_are_logged() {
                     "PROPOSAL",
                     "COMMIT",
                 ];
-                assert!(blocks[0].iter().all(|kind| expected.contains(&kind.as_str())), "{subject}: {blocks:?}");
+                assert!(
+                    blocks[0].iter().all(|kind| expected.contains(&kind.as_str())),
+                    "{subject}: {blocks:?}"
+                );
             }
             ensemble.start(killed);
         }
@@ -629,7 +759,8 @@ fn the_last_packets_of_a_broken_link_are_logged() {
 
 /// Returns the error of writes that ACLs forbid, and whether each reply has a zxid.
 fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
-    let (mut connection, _) = wait_for("no session", || connect(ensemble.address(index), None, 20_000));
+    let (mut connection, _) =
+        wait_for("no session", || connect(ensemble.address(index), None, 20_000));
     let shut = format!("/shut{index}");
     let own = format!("/own{index}");
     let read_only = [acl(1, "world", "anyone")];
@@ -661,7 +792,8 @@ fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
 #[test]
 fn members_check_acls_early_if_configured() {
     let (ox, java) = (ours(), Subject::Java39);
-    let cases = [[ox, java, ox], [java, ox, java]].map(|voters| (format!("led by {}", voters[2]), voters));
+    let cases =
+        [[ox, java, ox], [java, ox, java]].map(|voters| (format!("led by {}", voters[2]), voters));
     run_cases("refused before the order", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
         let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
         let mut ensemble = Ensemble::new(&format!("refused before the order {name}"), &plan);

@@ -1,7 +1,9 @@
-//! Local sessions (`localSessionsEnabled`) and their upgrade to global ones (`localSessionsUpgradingEnabled`): one
-//! conversation through follower, leader and observer, each compared with the same role in a Java ensemble.
+//! Local sessions (`localSessionsEnabled`) and their upgrade to global ones
+//! (`localSessionsUpgradingEnabled`): one conversation through follower, leader and observer, each
+//! compared with the same role in a Java ensemble.
 //!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
+//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::time::Duration;
 
@@ -31,8 +33,11 @@ fn start(name: &str, members: Members, upgrading: bool) -> Ensemble {
 fn counts(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     let lines_of = |word: &[u8], begins: &[&str]| -> Vec<String> {
         let text = four_letter(ensemble.address(seat), word).unwrap_or_default();
-        let mut lines: Vec<String> =
-            text.lines().filter(|line| begins.iter().any(|begin| line.starts_with(begin))).map(str::to_owned).collect();
+        let mut lines: Vec<String> = text
+            .lines()
+            .filter(|line| begins.iter().any(|begin| line.starts_with(begin)))
+            .map(str::to_owned)
+            .collect();
         lines.sort();
         lines
     };
@@ -42,7 +47,10 @@ fn counts(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     let sets = lines_of(b"dump", &["Local Session Sets", "Global Session", "Sessions with"]);
     lines.extend(sets.into_iter().map(|line| {
         line.split_once("Sets (").map_or(line.clone(), |(before, behind)| {
-            format!("{before}Sets {}", behind.split_once('/').map_or(behind, |(_, sessions)| sessions))
+            format!(
+                "{before}Sets {}",
+                behind.split_once('/').map_or(behind, |(_, sessions)| sessions)
+            )
         })
     }));
     client.note("numbers of sessions");
@@ -65,7 +73,13 @@ fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     client.ask("a", &request::set_data("/local", Some(b"y"), -1));
     client.ask("a", &request::create_as(op::CREATE_CONTAINER, "/local/c", None, &open(), 4));
     client.ask("a", &request::create_flags("/local/s", 2));
-    client.ask("a", &request::multi(op::MULTI, &[request::create("/local/m", "x"), request::check("/local", 1)]));
+    client.ask(
+        "a",
+        &request::multi(
+            op::MULTI,
+            &[request::create("/local/m", "x"), request::check("/local", 1)],
+        ),
+    );
     client.ask("a", &request::path(op::SYNC, "/"));
     client.ask("a", &request::path(op::EPHEMERALS, "/"));
     client.ask("a", &request::bare(op::WHO_AM_I));
@@ -102,7 +116,8 @@ fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
 /// Creates the first ephemeral node, which upgrades the session.
 fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgrading: bool) {
     let others = |client: &mut Conversation, name: &str, from: &str| {
-        let (other, role) = SEATS.into_iter().find(|(other, _)| *other != seat).expect("there are three");
+        let (other, role) =
+            SEATS.into_iter().find(|(other, _)| *other != seat).expect("there are three");
         client.note(format!("at the {role}"));
         client.address = ensemble.address(other);
         client.reconnect(name, from);
@@ -112,16 +127,33 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
         ("create", request::create_flags("/local/e", 1)),
         ("sequential", request::create_flags("/local/q", 3)),
         ("create2", request::create_as(op::CREATE2, "/local/e2", None, &open(), 1)),
-        ("in a multi", request::multi(op::MULTI, &[request::create("/local/n", "x"), request::create_flags("/local/em", 1)])),
+        (
+            "in a multi",
+            request::multi(
+                op::MULTI,
+                &[request::create("/local/n", "x"), request::create_flags("/local/em", 1)],
+            ),
+        ),
         ("below nothing", request::create_flags("/nowhere/e", 1)),
-        ("without a right", request::create_as(op::CREATE, "/local/e", None, &[acl(31, "nobody", "x")], 1)),
+        (
+            "without a right",
+            request::create_as(op::CREATE, "/local/e", None, &[acl(31, "nobody", "x")], 1),
+        ),
         ("at a wrong path", request::create_flags("/local//e", 1)),
         ("with a wrong flag", request::create_flags("/local/w", 9)),
-        ("a container with the flag", request::create_as(op::CREATE_CONTAINER, "/local/k", None, &open(), 1)),
+        (
+            "a container with the flag",
+            request::create_as(op::CREATE_CONTAINER, "/local/k", None, &open(), 1),
+        ),
     ] {
         client.note(format!("ephemeral: {what}"));
         client.connect("e");
-        let behind = [write.clone(), request::read(op::EXISTS, "/local/e", false), request::set_data("/local", Some(b"1"), -1), write];
+        let behind = [
+            write.clone(),
+            request::read(op::EXISTS, "/local/e", false),
+            request::set_data("/local", Some(b"1"), -1),
+            write,
+        ];
         client.pipeline("e", &behind);
         client.ask("e", &request::path(op::EPHEMERALS, "/"));
         counts(client, ensemble, seat);
@@ -142,8 +174,8 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
     close(client, "last");
 }
 
-/// Removes permitted differences from a learner's transcript: all counts of zxids. Our learners refuse some requests
-/// themselves, while Java's pass them to the leader, which uses a zxid.
+/// Removes permitted differences from a learner's transcript: all counts of zxids. Our learners
+/// refuse some requests themselves, while Java's pass them to the leader, which uses a zxid.
 fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
     let masked = |line: &String| match line.find(" z+") {
         Some(at) if !is_leader => {
@@ -176,7 +208,8 @@ fn compare(name: &str, members: Members, upgrading: bool) {
             (expected.join().expect("the reference"), mine)
         });
         println!("  {role}: {} lines compared", theirs.len());
-        let [theirs, mine] = [theirs, mine].map(|transcript| comparable(&transcript, seat == LEADER));
+        let [theirs, mine] =
+            [theirs, mine].map(|transcript| comparable(&transcript, seat == LEADER));
         for text in differences(&theirs, &mine) {
             report += &format!("{role}\n{text}");
         }
@@ -188,8 +221,11 @@ fn compare(name: &str, members: Members, upgrading: bool) {
 #[test]
 fn local_sessions_behave_as_in_java() {
     let (ox, java) = (ours(), Subject::Java39);
-    let mixtures: [(&str, Members); 3] =
-        [("ours alone", [ox; 4]), ("ours under java", [ox, java, java, ox]), ("java under ours", [java, java, ox, java])];
+    let mixtures: [(&str, Members); 3] = [
+        ("ours alone", [ox; 4]),
+        ("ours under java", [ox, java, java, ox]),
+        ("java under ours", [java, java, ox, java]),
+    ];
     let mut cases = Vec::new();
     for (what, members) in mixtures {
         for upgrading in [true, false] {
@@ -197,5 +233,7 @@ fn local_sessions_behave_as_in_java() {
             cases.push((format!("{what}, {how}"), (members, upgrading)));
         }
     }
-    run_cases("ensemble", cases, 1, Duration::from_secs(10), |name, (members, upgrading)| compare(name, members, upgrading));
+    run_cases("ensemble", cases, 1, Duration::from_secs(10), |name, (members, upgrading)| {
+        compare(name, members, upgrading)
+    });
 }

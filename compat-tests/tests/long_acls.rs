@@ -1,4 +1,5 @@
-//! Long ACLs and many identities: what fits into a transaction is served with linear work, and the rest is refused before it is built.
+//! Long ACLs and many identities: what fits into a transaction is served with linear work, and the
+//! rest is refused before it is built.
 
 use oxkeeper_compat_tests::ensemble::TIMEOUT;
 use oxkeeper_compat_tests::load::{connect, header};
@@ -10,7 +11,8 @@ const BAD_ARGUMENTS: i32 = -8;
 const AUTH_FAILED: i32 = -115;
 const EVENT_XID: i32 = -1;
 
-/// Returns a function that sends a request on a new connection, and returns the error and the whole reply.
+/// Returns a function that sends a request on a new connection, and returns the error and the whole
+/// reply.
 fn client(server: &Server) -> impl FnMut(Request) -> (i32, Vec<u8>) + use<> {
     let mut connection = connect(server.address(), None, 60_000).expect("a session").0;
     move |request| {
@@ -30,8 +32,11 @@ fn login(number: usize) -> Request {
 }
 
 fn peak_memory_mib(server: &Server) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", server.process_id())).expect("the server runs");
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    let status = fs::read_to_string(format!("/proc/{}/status", server.process_id()))
+        .expect("the server runs");
+    let kib = status.lines().find_map(|line| {
+        line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok()
+    });
     kib.expect("Linux reports it") >> 10
 }
 
@@ -40,40 +45,56 @@ fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut ask = client(&server);
     assert!((0..500).all(|number| ask(login(number)).0 == 0));
-    let auth = |count: usize| (0..count).map(|number| acl(31, "auth", &number.to_string())).collect::<Vec<_>>();
+    let auth = |count: usize| {
+        (0..count).map(|number| acl(31, "auth", &number.to_string())).collect::<Vec<_>>()
+    };
     assert_eq!(ask(request::create_acl("/fits", &auth(50))).0, 0);
-    let creates: Vec<Request> = (0..100).map(|number| request::create_acl(&format!("/n{number}"), &auth(50))).collect();
-    for request in [request::create_acl("/n", &auth(5000)), request::set_acl("/fits", &auth(5000), -1), request::multi(op::MULTI, &creates)]
-    {
+    let creates: Vec<Request> =
+        (0..100).map(|number| request::create_acl(&format!("/n{number}"), &auth(50))).collect();
+    for request in [
+        request::create_acl("/n", &auth(5000)),
+        request::set_acl("/fits", &auth(5000), -1),
+        request::multi(op::MULTI, &creates),
+    ] {
         assert_eq!(ask(request).0, BAD_ARGUMENTS);
     }
     assert_eq!(ask(request::create("/n0", "")).0, 0, "the multi has left nothing behind");
     assert!(peak_memory_mib(&server) < 150, "{} MiB", peak_memory_mib(&server));
-    assert_eq!(fs::read_to_string(server.log_path()).expect("a log").matches("is refused: ").count(), 3);
+    assert_eq!(
+        fs::read_to_string(server.log_path()).expect("a log").matches("is refused: ").count(),
+        3
+    );
 }
 
 #[test]
 fn one_identity_too_many_ends_its_connection_only() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let (mut ask, mut other) = (client(&server), client(&server));
-    let refusal = (0..10_000).map(|number| (number, ask(login(number)).0)).find(|(_, error)| *error != 0);
+    let refusal =
+        (0..10_000).map(|number| (number, ask(login(number)).0)).find(|(_, error)| *error != 0);
     assert_eq!(refusal, Some((8191, AUTH_FAILED)));
     assert!(server.log_tail().contains("a connection may have 8192 identities"));
     assert_eq!(other(request::create("/n", "")).0, 0);
 }
 
-/// With work in proportion to entries times operations, each of the multis here would block the server for minutes.
+/// With work in proportion to entries times operations, each of the multis here would block the
+/// server for minutes.
 #[test]
 fn a_long_acl_serves_multis_of_many_operations() {
     const OPERATIONS: usize = 30_000;
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let mut ask = client(&server);
-    let strangers = (0..38_000).map(|number| acl(31, "ip", &format!("10.0.{}.{}", number >> 8, number & 255)));
+    let strangers =
+        (0..38_000).map(|number| acl(31, "ip", &format!("10.0.{}.{}", number >> 8, number & 255)));
     let entries: Vec<_> = strangers.chain([acl(31, "ip", "127.0.0.0/8")]).collect();
     assert_eq!(ask(request::create_acl("/n", &entries)).0, 0);
     assert_eq!(ask(request::add_watch("/n", 0)).0, 0);
     let many = |one: fn() -> Request| (0..OPERATIONS).map(|_| one()).collect::<Vec<_>>();
-    assert_eq!(ask(request::multi(op::MULTI_READ, &many(|| request::read(op::DATA, "/n", false)))).0, 0);
-    let (error, reply) = ask(request::multi(op::MULTI, &many(|| request::set_data("/n", None, -1))));
+    assert_eq!(
+        ask(request::multi(op::MULTI_READ, &many(|| request::read(op::DATA, "/n", false)))).0,
+        0
+    );
+    let (error, reply) =
+        ask(request::multi(op::MULTI, &many(|| request::set_data("/n", None, -1))));
     assert!(error == 0 && multi_errors(&reply).iter().all(|error| *error == 0));
 }

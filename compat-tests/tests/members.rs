@@ -1,10 +1,10 @@
-//! Compares each member of an ensemble with the member of the same role in a Java ensemble: the usual scripts and the
-//! four-letter words, through leader, follower and observer. In mixtures this includes Java's members, whose replies
-//! depend on a leader that may be ours.
+//! Compares each member of an ensemble with the member of the same role in a Java ensemble: the
+//! usual scripts and the four-letter words, through leader, follower and observer. In mixtures this
+//! includes Java's members, whose replies depend on a leader that may be ours.
 //!
-//! CI runs a selection of roles. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
-//! `OXKEEPER_SCRIPT` selects scripts by a part of their names, `OXKEEPER_SHOWN` sets the number of printed
-//! differences.
+//! CI runs a selection of roles. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
+//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`. `OXKEEPER_SCRIPT` selects scripts by a part of their
+//! names, `OXKEEPER_SHOWN` sets the number of printed differences.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,13 +26,16 @@ const FOLLOWER: usize = 0;
 const LEADER: usize = 2;
 const OBSERVER: usize = 3;
 
-/// Excludes scripts with invalid frames: a Java leader does not answer a learner's undecodable request, which blocks
-/// all writing sessions of the learner. `scripts` tests them on standalone servers.
+/// Excludes scripts with invalid frames: a Java leader does not answer a learner's undecodable
+/// request, which blocks all writing sessions of the learner. `scripts` tests them on standalone
+/// servers.
 const UNSTABLE: &str = "frames: ";
 
 /// Scripts with intended differences, and their reasons (docs/compatibility.md).
-const KNOWN: &[(&str, &str)] =
-    &[("connect: wrong passwords at a take-over", "a wrong password does not close the connection that holds the session")];
+const KNOWN: &[(&str, &str)] = &[(
+    "connect: wrong passwords at a take-over",
+    "a wrong password does not close the connection that holds the session",
+)];
 
 fn start(name: &str, members: Members) -> Ensemble {
     let mut plan = Plan::new(&members[..3], &members[3..]);
@@ -61,7 +64,11 @@ fn transcripts(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<S
         (script.run)(&mut client);
         client.finish();
         if begun.elapsed() > Duration::from_secs(4) {
-            println!("  {}: {:.1} s (timeout of a reply is 8 s)", script.name, begun.elapsed().as_secs_f32());
+            println!(
+                "  {}: {:.1} s (timeout of a reply is 8 s)",
+                script.name,
+                begun.elapsed().as_secs_f32()
+            );
         }
         (script.name, client.transcript)
     };
@@ -102,17 +109,23 @@ fn counted(mntr: &str) -> Vec<String> {
         "zk_sum_zookeeper_write_per_namespace",
         "zk_sum_words1_write_per_namespace",
     ];
-    let is_of_learner = |key: &str| key.contains("_learner_handler_qp_") || key.ends_with("_ack_latency");
-    let is_wanted = |key: &str| KEYS.contains(&key) || (key.starts_with("zk_cnt_") && is_of_learner(key));
+    let is_of_learner =
+        |key: &str| key.contains("_learner_handler_qp_") || key.ends_with("_ack_latency");
+    let is_wanted =
+        |key: &str| KEYS.contains(&key) || (key.starts_with("zk_cnt_") && is_of_learner(key));
     let lines = mntr.lines().filter_map(|line| line.split_once('\t'));
-    let mut found: Vec<String> = lines.filter(|(key, value)| is_wanted(key) && *value != "0").map(|(key, _)| key.to_owned()).collect();
+    let mut found: Vec<String> = lines
+        .filter(|(key, value)| is_wanted(key) && *value != "0")
+        .map(|(key, _)| key.to_owned())
+        .collect();
     found.sort();
     found
 }
 
 /// Returns the replies to the four-letter words after requests at every member.
 fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>> {
-    let mut clients: Vec<Conversation> = ensemble.addresses().into_iter().map(Conversation::begin).collect();
+    let mut clients: Vec<Conversation> =
+        ensemble.addresses().into_iter().map(Conversation::begin).collect();
     for (index, client) in clients.iter_mut().enumerate() {
         client.connect("a");
         let base = format!("/words{index}");
@@ -128,19 +141,28 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
         assert!(!client.is_lost(), "server {} stopped answering", index + 1);
     }
     clients[seat].ask("a", &request::path(op::SYNC, "/"));
-    let answer =
-        |word: &'static str| four_letter(ensemble.address(seat), &bytes(word)).unwrap_or_else(|error| format!("{:?}", error.kind()));
+    let answer = |word: &'static str| {
+        four_letter(ensemble.address(seat), &bytes(word))
+            .unwrap_or_else(|error| format!("{:?}", error.kind()))
+    };
     // Before `srst` resets the counters.
     let (srvr, mntr) = (answer("srvr"), answer("mntr"));
-    let mut answers: BTreeMap<&str, Vec<String>> = WORDS.iter().map(|(word, shape)| (*word, normalized(*shape, &answer(word)))).collect();
+    let mut answers: BTreeMap<&str, Vec<String>> =
+        WORDS.iter().map(|(word, shape)| (*word, normalized(*shape, &answer(word)))).collect();
     // Values that the masks hide, but that must not differ.
     let exact = |text: &str, wanted: &[&str]| -> Vec<String> {
-        let mut lines: Vec<String> =
-            text.lines().filter(|line| wanted.iter().any(|begin| line.starts_with(begin))).map(str::to_owned).collect();
+        let mut lines: Vec<String> = text
+            .lines()
+            .filter(|line| wanted.iter().any(|begin| line.starts_with(begin)))
+            .map(str::to_owned)
+            .collect();
         lines.sort();
         lines
     };
-    answers.insert("srvr: role and size", exact(&answer("srvr"), &["Mode: ", "Node count: ", "Outstanding: "]));
+    answers.insert(
+        "srvr: role and size",
+        exact(&answer("srvr"), &["Mode: ", "Node count: ", "Outstanding: "]),
+    );
     answers.insert(
         "mntr: the quorum",
         exact(
@@ -165,17 +187,37 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
     answers.insert("srvr: proposals", exact(&srvr, &["Proposal sizes "]));
     answers.insert(
         "mntr: proposals",
-        exact(&mntr, &["zk_last_proposal_size", "zk_min_proposal_size", "zk_max_proposal_size", "zk_avg_zookeeper_write_per_namespace"]),
+        exact(
+            &mntr,
+            &[
+                "zk_last_proposal_size",
+                "zk_min_proposal_size",
+                "zk_max_proposal_size",
+                "zk_avg_zookeeper_write_per_namespace",
+            ],
+        ),
     );
     answers.insert("mntr: what is counted", counted(&mntr));
-    let conf =
-        exact(&answer("conf"), &["serverId", "initLimit", "syncLimit", "electionAlg", "peerType", "membership", "tickTime", "minSession"]);
+    let conf = exact(
+        &answer("conf"),
+        &[
+            "serverId",
+            "initLimit",
+            "syncLimit",
+            "electionAlg",
+            "peerType",
+            "membership",
+            "tickTime",
+            "minSession",
+        ],
+    );
     answers.insert("conf: the quorum", conf);
     answers
 }
 
-/// Removes permitted differences from a transcript: zxids from before the script, and for learners all counts of
-/// zxids. Our learners refuse some requests themselves, while Java's pass them to the leader, which uses a zxid.
+/// Removes permitted differences from a transcript: zxids from before the script, and for learners
+/// all counts of zxids. Our learners refuse some requests themselves, while Java's pass them to the
+/// leader, which uses a zxid.
 fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
     let line = |line: &String| {
         let mut out = String::new();
@@ -183,7 +225,9 @@ fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
         while let Some(at) = rest.find(" z") {
             let (before, behind) = rest.split_at(at + 2);
             out += before;
-            let digits = behind.get(1..).map_or(0, |text| text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+            let digits = behind
+                .get(1..)
+                .map_or(0, |text| text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
             let hides = match behind.chars().next() {
                 Some('-') => digits > 0,
                 Some('+') => digits > 0 && !is_leader,
@@ -200,14 +244,20 @@ fn compare(name: &str, members: Members, seat: usize) {
     let reference = start(&format!("reference of {name}"), [Subject::Java39; 4]);
     let subject = start(&format!("members {name}"), members);
     let mut report = String::new();
-    let shown: usize = std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(6);
+    let shown: usize =
+        std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(6);
     let (theirs, mine) = (words(&reference, seat), words(&subject, seat));
     for (word, theirs) in &theirs {
         let mine = &mine[word];
         if theirs != mine {
             report += &format!("== {word}\n");
-            theirs.iter().filter(|line| !mine.contains(line)).for_each(|line| report += &format!("  reference {line}\n"));
-            mine.iter().filter(|line| !theirs.contains(line)).for_each(|line| report += &format!("  subject {line}\n"));
+            theirs
+                .iter()
+                .filter(|line| !mine.contains(line))
+                .for_each(|line| report += &format!("  reference {line}\n"));
+            mine.iter()
+                .filter(|line| !theirs.contains(line))
+                .for_each(|line| report += &format!("  subject {line}\n"));
         }
     }
     // Runs both at the same time, since they mostly wait.
@@ -219,9 +269,11 @@ fn compare(name: &str, members: Members, seat: usize) {
     let mut steps = 0;
     for (script, theirs) in &theirs {
         steps += theirs.len();
-        let [theirs, mine] = [theirs, &mine[script]].map(|transcript| comparable(transcript, seat == LEADER));
+        let [theirs, mine] =
+            [theirs, &mine[script]].map(|transcript| comparable(transcript, seat == LEADER));
         let found = differences(&theirs, &mine);
-        let is_known = members[seat] == Subject::Oxkeeper && KNOWN.iter().any(|(name, _)| name == script);
+        let is_known =
+            members[seat] == Subject::Oxkeeper && KNOWN.iter().any(|(name, _)| name == script);
         if is_known && found.is_empty() {
             report += &format!("== {script}: no longer differs\n");
         } else if !is_known && !found.is_empty() {
@@ -238,8 +290,11 @@ fn compare(name: &str, members: Members, seat: usize) {
 fn every_role_behaves_as_in_a_java_ensemble() {
     let (ox, java) = (ours(), Subject::Java39);
     let seats = [(FOLLOWER, "follower"), (LEADER, "leader"), (OBSERVER, "observer")];
-    let ensembles: [(&str, Members); 3] =
-        [("ours under java", [ox, java, java, ox]), ("java under ours", [java, java, ox, java]), ("ours alone", [ox; 4])];
+    let ensembles: [(&str, Members); 3] = [
+        ("ours under java", [ox, java, java, ox]),
+        ("java under ours", [java, java, ox, java]),
+        ("ours alone", [ox; 4]),
+    ];
     let mut cases = Vec::new();
     for (what, members) in ensembles {
         for (seat, role) in seats {
@@ -249,7 +304,9 @@ fn every_role_behaves_as_in_a_java_ensemble() {
             }
         }
     }
-    run_cases("seat", cases, 1, Duration::from_secs(20), |name, (members, seat)| compare(name, members, seat));
+    run_cases("seat", cases, 1, Duration::from_secs(20), |name, (members, seat)| {
+        compare(name, members, seat)
+    });
 }
 
 /// Statistics begin anew in each term of a leader.
@@ -257,10 +314,13 @@ fn every_role_behaves_as_in_a_java_ensemble() {
 fn statistics_begin_anew_in_each_term() {
     const WRITES: usize = 2000;
     for subject in [Subject::Java39, ours()] {
-        let mut ensemble = Ensemble::new(&format!("terms of {subject}"), &Plan::new(&[subject; 3], &[]));
+        let mut ensemble =
+            Ensemble::new(&format!("terms of {subject}"), &Plan::new(&[subject; 3], &[]));
         ensemble.start_led_by(LEADER);
         SequentialWriter::open(&ensemble, FOLLOWER, "first").write(WRITES);
-        let received = |ensemble: &Ensemble| ensemble.monitor(FOLLOWER)["packets_received"].parse::<usize>().expect("a number");
+        let received = |ensemble: &Ensemble| {
+            ensemble.monitor(FOLLOWER)["packets_received"].parse::<usize>().expect("a number")
+        };
         assert!(received(&ensemble) >= WRITES, "{subject}");
         ensemble.kill(LEADER);
         ensemble.wait_for_leader_among(&[0, 1]);
@@ -274,7 +334,10 @@ fn statistics_begin_anew_in_each_term() {
 #[test]
 fn reports_under_load_do_not_block_members() {
     for subject in [Subject::Java39, ours()] {
-        let mut ensemble = Ensemble::new(&format!("reports of {subject}"), &Plan::new(&[subject; 3], &[]).with_admin());
+        let mut ensemble = Ensemble::new(
+            &format!("reports of {subject}"),
+            &Plan::new(&[subject; 3], &[]).with_admin(),
+        );
         ensemble.start_all();
         // Java's reports take longest.
         let rounds = if subject == Subject::Oxkeeper { 1000 } else { 30 };
@@ -290,17 +353,30 @@ fn reports_under_load_do_not_block_members() {
                         writer.write_over(&path, 100);
                     }
                 });
-                let report = |what: &'static [&'static str], ask: fn(&Ensemble, usize, &str) -> bool| {
-                    scope.spawn(move || {
-                        let silent: Vec<_> = what.iter().cycle().take(rounds).filter(|what| !ask(ensemble, index, what)).collect();
-                        reporting.fetch_sub(1, Ordering::Relaxed);
-                        assert!(silent.is_empty(), "server {} of {subject} did not answer {silent:?}", index + 1);
-                    })
-                };
+                let report =
+                    |what: &'static [&'static str], ask: fn(&Ensemble, usize, &str) -> bool| {
+                        scope.spawn(move || {
+                            let silent: Vec<_> = what
+                                .iter()
+                                .cycle()
+                                .take(rounds)
+                                .filter(|what| !ask(ensemble, index, what))
+                                .collect();
+                            reporting.fetch_sub(1, Ordering::Relaxed);
+                            assert!(
+                                silent.is_empty(),
+                                "server {} of {subject} did not answer {silent:?}",
+                                index + 1
+                            );
+                        })
+                    };
                 report(&["mntr", "srvr", "stat", "conf"], |ensemble, index, word| {
-                    four_letter(ensemble.address(index), word.as_bytes()).is_ok_and(|text| !text.is_empty())
+                    four_letter(ensemble.address(index), word.as_bytes())
+                        .is_ok_and(|text| !text.is_empty())
                 });
-                report(&["monitor", "stats", "leader"], |ensemble, index, command| !ensemble.admin(index, command).is_empty());
+                report(&["monitor", "stats", "leader"], |ensemble, index, command| {
+                    !ensemble.admin(index, command).is_empty()
+                });
             }
         });
         ensemble.assert_same_everywhere();

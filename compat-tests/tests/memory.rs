@@ -1,5 +1,6 @@
-//! Runs members with little memory and a much larger log: a starting server, a leader and a returning learner must
-//! each read it in parts. The limit is a control group where possible, else RLIMIT_DATA of each process.
+//! Runs members with little memory and a much larger log: a starting server, a leader and a
+//! returning learner must each read it in parts. The limit is a control group where possible, else
+//! RLIMIT_DATA of each process.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,12 +25,14 @@ const DATA_BYTES: usize = 20_000;
 fn memory(process: u32, line: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("a running server");
     let found = status.lines().find_map(|found| found.strip_prefix(line)).expect("it has memory");
-    found.split_whitespace().next().and_then(|number| number.parse::<u64>().ok()).expect("a number") * 1024
+    found.split_whitespace().next().and_then(|number| number.parse::<u64>().ok()).expect("a number")
+        * 1024
 }
 
 /// Limits the memory of processes.
 enum MemoryLimit {
-    /// Control groups below this directory, one for each process, and the file that moves this process back.
+    /// Control groups below this directory, one for each process, and the file that moves this
+    /// process back.
     Groups { parent: PathBuf, home: PathBuf, limit: &'static str },
     /// RLIMIT_DATA, which counts the writable memory of one process, used or not.
     Data { bytes: u64 },
@@ -40,8 +43,14 @@ impl MemoryLimit {
     fn new(idle_data_bytes: u64) -> MemoryLimit {
         let mounts = fs::read_to_string("/proc/mounts").expect("readable");
         let own = fs::read_to_string("/proc/self/cgroup").expect("readable");
-        let of = |is_mine: &dyn Fn(&str) -> bool| own.lines().find(|line| is_mine(line)).and_then(|line| line.rsplit(':').next());
-        for mount in mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>()).filter(|mount| mount.len() > 3) {
+        let of = |is_mine: &dyn Fn(&str) -> bool| {
+            own.lines().find(|line| is_mine(line)).and_then(|line| line.rsplit(':').next())
+        };
+        for mount in mounts
+            .lines()
+            .map(|line| line.split(' ').collect::<Vec<_>>())
+            .filter(|mount| mount.len() > 3)
+        {
             let (limit, path) = match mount[2] {
                 "cgroup2" => ("memory.max", of(&|line| line.starts_with("0::"))),
                 "cgroup" if mount[3].split(',').any(|option| option == "memory") => {
@@ -50,8 +59,13 @@ impl MemoryLimit {
                 _ => continue,
             };
             let home = Path::new(mount[1]).join(path.unwrap_or("/").trim_start_matches('/'));
-            // A sibling of our own group, since in version 2 a group with processes has no children.
-            let parent = if home == Path::new(mount[1]) { home.clone() } else { home.parent().expect("below the mount").to_owned() };
+            // A sibling of our own group, since in version 2 a group with processes has no
+            // children.
+            let parent = if home == Path::new(mount[1]) {
+                home.clone()
+            } else {
+                home.parent().expect("below the mount").to_owned()
+            };
             let limit = MemoryLimit::Groups { parent, home: home.join("cgroup.procs"), limit };
             if limit.enter("probe").is_ok_and(|()| limit.leave().is_ok()) {
                 limit.remove("probe");
@@ -88,7 +102,9 @@ impl MemoryLimit {
     }
 
     fn limit_own_data(soft: &str) -> std::io::Result<()> {
-        let status = Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &format!("--data={soft}:")]).status()?;
+        let status = Command::new("prlimit")
+            .args(["--pid", &std::process::id().to_string(), &format!("--data={soft}:")])
+            .status()?;
         if status.success() { Ok(()) } else { Err(std::io::Error::other("prlimit --data")) }
     }
 
@@ -171,10 +187,19 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     let mut ensemble = Ensemble::new("memory", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     // Measures the idle servers first.
     ensemble.start_all();
-    let idle = ensemble.all_members().into_iter().map(|index| memory(ensemble.members[index].server.process_id(), "VmData:"));
+    let idle = ensemble
+        .all_members()
+        .into_iter()
+        .map(|index| memory(ensemble.members[index].server.process_id(), "VmData:"));
     let limit = MemoryLimit::new(idle.max().expect("there are three"));
-    println!("limited by {}", if matches!(limit, MemoryLimit::Data { .. }) { "RLIMIT_DATA" } else { "control groups" });
-    ensemble.all_members().into_iter().for_each(|index| assert_eq!(ensemble.terminate(index).code(), Some(0)));
+    println!(
+        "limited by {}",
+        if matches!(limit, MemoryLimit::Data { .. }) { "RLIMIT_DATA" } else { "control groups" }
+    );
+    ensemble
+        .all_members()
+        .into_iter()
+        .for_each(|index| assert_eq!(ensemble.terminate(index).code(), Some(0)));
     let mut members = Limited { ensemble, limit };
     // One member is no quorum; it serves with the second one.
     let Limited { ensemble, limit } = &mut members;
@@ -200,7 +225,9 @@ fn a_start_a_leader_and_a_learner_hold_a_window_of_a_long_log() {
     members.assert_small(learner, "the learner");
     members.assert_small(leader, "the leader");
     assert_eq!(members.ensemble.terminate(other).code(), Some(0));
-    let logs = fs::read_dir(members.ensemble.members[other].server.data_directory().join("version-2")).expect("it has files");
+    let logs =
+        fs::read_dir(members.ensemble.members[other].server.data_directory().join("version-2"))
+            .expect("it has files");
     let logs = logs.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("log."));
     let log_bytes: u64 = logs.map(|file| file.metadata().expect("it is there").len()).sum();
     assert!(log_bytes > (WRITES * DATA_BYTES) as u64, "{log_bytes} bytes of log");

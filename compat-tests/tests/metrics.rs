@@ -1,5 +1,6 @@
-//! Prometheus metrics: names, types and labels equal those of Java 3.9.5, both live and as captured from each role of
-//! an ensemble. promtool accepts the page, `monitor` uses the provider's names, and values count what happened.
+//! Prometheus metrics: names, types and labels equal those of Java 3.9.5, both live and as captured
+//! from each role of an ensemble. promtool accepts the page, `monitor` uses the provider's names,
+//! and values count what happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -9,7 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::{Load, ReadSession};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace,
+};
 use oxkeeper_compat_tests::wire::{op, request};
 
 const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
@@ -56,12 +59,15 @@ struct Family {
     samples: BTreeMap<String, f64>,
 }
 
-/// Returns the page once it counts all requests of `history`, since both servers count shortly after they reply.
+/// Returns the page once it counts all requests of `history`, since both servers count shortly
+/// after they reply.
 fn settled(port: u16) -> BTreeMap<String, Family> {
     let begun = std::time::Instant::now();
     loop {
         let seen = families(&page(port));
-        let is_counted = |name: &str, key: &str, count: f64| seen[name].samples.get(key).is_some_and(|counted| *counted >= count);
+        let is_counted = |name: &str, key: &str, count: f64| {
+            seen[name].samples.get(key).is_some_and(|counted| *counted >= count)
+        };
         if is_counted("read_per_namespace", "read_per_namespace_count{key=\"words\"}", 20.0)
             && is_counted("write_per_namespace", "write_per_namespace_count{key=\"words\"}", 101.0)
             && is_counted("readlatency", "readlatency_count", 20.0)
@@ -75,7 +81,10 @@ fn settled(port: u16) -> BTreeMap<String, Family> {
 
 fn page(port: u16) -> String {
     let answer = http::get(port, "/metrics").expect("an answer");
-    assert_eq!((answer.status, answer.field("content-type")), (200, Some("text/plain; version=0.0.4; charset=utf-8")));
+    assert_eq!(
+        (answer.status, answer.field("content-type")),
+        (200, Some("text/plain; version=0.0.4; charset=utf-8"))
+    );
     answer.text()
 }
 
@@ -98,7 +107,9 @@ fn families(text: &str) -> BTreeMap<String, Family> {
                 while let Some((label, text)) = rest.split_once("=\"") {
                     family.labels.insert(label.trim_start_matches(',').to_owned());
                     let bytes = text.as_bytes();
-                    let end = (0..bytes.len()).find(|at| bytes[*at] == b'"' && !text[..*at].ends_with('\\')).expect("an end");
+                    let end = (0..bytes.len())
+                        .find(|at| bytes[*at] == b'"' && !text[..*at].ends_with('\\'))
+                        .expect("an end");
                     rest = &text[end + 1..];
                 }
             }
@@ -109,7 +120,8 @@ fn families(text: &str) -> BTreeMap<String, Family> {
 }
 
 /// Prefixes of Java's families that describe the JVM.
-const JVM: &[&str] = &["jvm_threads", "jvm_memory", "jvm_gc", "jvm_classes", "jvm_buffer", "jvm_info"];
+const JVM: &[&str] =
+    &["jvm_threads", "jvm_memory", "jvm_gc", "jvm_classes", "jvm_buffer", "jvm_info"];
 
 #[test]
 fn names_types_and_labels_are_those_of_java() {
@@ -122,7 +134,10 @@ fn names_types_and_labels_are_those_of_java() {
         })
         .collect();
     let (reference, mine) = (&seen[0], &seen[1]);
-    for (name, theirs) in reference.iter().filter(|(name, _)| !JVM.iter().any(|beginning| name.starts_with(beginning))) {
+    for (name, theirs) in reference
+        .iter()
+        .filter(|(name, _)| !JVM.iter().any(|beginning| name.starts_with(beginning)))
+    {
         let ours = mine.get(name).unwrap_or_else(|| panic!("{name} is missing"));
         assert_eq!(ours.kind, theirs.kind, "{name}");
         // Compares the samples' labels.
@@ -131,14 +146,26 @@ fn names_types_and_labels_are_those_of_java() {
         assert_eq!(keys(ours), keys(theirs), "{name}");
     }
     for name in mine.keys() {
-        assert!(reference.contains_key(name) || name.starts_with("oxkeeper_"), "{name} is not a Java metric and lacks our prefix");
+        assert!(
+            reference.contains_key(name) || name.starts_with("oxkeeper_"),
+            "{name} is not a Java metric and lacks our prefix"
+        );
     }
     // Values that do not depend on time are equal.
-    for name in ["znode_count", "ephemerals_count", "approximate_data_size", "global_sessions", "write_per_namespace", "read_per_namespace"]
-    {
+    for name in [
+        "znode_count",
+        "ephemerals_count",
+        "approximate_data_size",
+        "global_sessions",
+        "write_per_namespace",
+        "read_per_namespace",
+    ] {
         assert_eq!(mine[name].samples, reference[name].samples, "{name}");
     }
-    assert_eq!(mine["readlatency"].samples["readlatency_count"], reference["readlatency"].samples["readlatency_count"]);
+    assert_eq!(
+        mine["readlatency"].samples["readlatency_count"],
+        reference["readlatency"].samples["readlatency_count"]
+    );
 }
 
 /// Every metric of the captured roles is in our table with the same type, or belongs to the JVM.
@@ -155,7 +182,10 @@ fn the_table_has_what_the_roles_show() {
             let by_role = oxkeeper_role_gauges();
             match mine.get(name) {
                 Some(family) => assert_eq!(family.kind, kind, "{name}"),
-                None => assert!(role != "standalone" && kind == "gauge" && by_role.contains(&name), "{name} of a {role} is missing"),
+                None => assert!(
+                    role != "standalone" && kind == "gauge" && by_role.contains(&name),
+                    "{name} of a {role} is missing"
+                ),
             }
             compared += 1;
         }
@@ -166,7 +196,11 @@ fn the_table_has_what_the_roles_show() {
 /// Gauges of ensemble members, which the server's table contains.
 fn oxkeeper_role_gauges() -> BTreeSet<&'static str> {
     use oxkeeper_monitor::metrics::{Gauge, GaugeKind};
-    Gauge::ALL.iter().filter(|gauge| gauge.detail() == GaugeKind::RoleInteger).map(|gauge| gauge.name()).collect()
+    Gauge::ALL
+        .iter()
+        .filter(|gauge| gauge.detail() == GaugeKind::RoleInteger)
+        .map(|gauge| gauge.name())
+        .collect()
 }
 
 /// promtool reports no problem that it does not report for Java's page.
@@ -185,7 +219,8 @@ fn promtool_reads_it() {
             .expect("promtool is there: run `cargo xtask prerequisites`");
         promtool.stdin.take().expect("piped").write_all(text.as_bytes()).expect("taken");
         let output = promtool.wait_with_output().expect("it ends");
-        let printed = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned()
+            + &String::from_utf8_lossy(&output.stdout);
         // Exit code 3 stands for problems of style, others for an invalid page.
         assert!(matches!(output.status.code(), Some(0 | 3)), "{subject}: {printed}");
         printed.lines().map(str::to_owned).collect::<BTreeSet<_>>()
@@ -207,8 +242,8 @@ fn is_known(key: &str) -> bool {
     !key.starts_with("oxkeeper_") && !JVM.iter().any(|beginning| key.starts_with(beginning))
 }
 
-/// With this provider the AdminServer's `monitor` uses its names of metrics. `mntr` stays what it is without it, which collectors
-/// parse; Java changes it, too.
+/// With this provider the AdminServer's `monitor` uses its names of metrics. `mntr` stays what it
+/// is without it, which collectors parse; Java changes it, too.
 #[test]
 fn monitor_spells_as_the_provider_does_and_mntr_stays_plain() {
     let monitors: Vec<BTreeSet<String>> = [Subject::Java39, Subject::Oxkeeper]
@@ -221,21 +256,35 @@ fn monitor_spells_as_the_provider_does_and_mntr_stays_plain() {
                 history(&mut Conversation::begin(reference.address()));
                 assert_eq!(keys_of_mntr(&started.server), keys_of_mntr(&reference));
             }
-            let monitor: serde_json::Value =
-                serde_json::from_slice(&http::get(started.admin, "/commands/monitor").expect("an answer").body).expect("JSON");
+            let monitor: serde_json::Value = serde_json::from_slice(
+                &http::get(started.admin, "/commands/monitor").expect("an answer").body,
+            )
+            .expect("JSON");
             let kind = |value: &serde_json::Value| if value.is_f64() { "decimal" } else { "other" };
             let latency = &monitor["max_latency"];
             assert!(latency.is_f64(), "{subject}: {latency}");
             let quantile = &monitor["snapshottime{quantile=\"0.5\"}"];
             assert!(quantile.is_string() || quantile.is_f64(), "{subject}: {quantile}");
-            let monitor = monitor.as_object().expect("an object").iter().map(|(key, value)| format!("{key} {}", kind(value)));
+            let monitor = monitor
+                .as_object()
+                .expect("an object")
+                .iter()
+                .map(|(key, value)| format!("{key} {}", kind(value)));
             // A quantile without values is the text NaN, which depends on timing.
-            let monitor = monitor.map(|key| if key.contains("quantile") { key.replace(" other", "").replace(" decimal", "") } else { key });
+            let monitor = monitor.map(|key| {
+                if key.contains("quantile") {
+                    key.replace(" other", "").replace(" decimal", "")
+                } else {
+                    key
+                }
+            });
             monitor.filter(|key| is_known(key)).collect()
         })
         .collect();
-    let (missing, more): (Vec<_>, Vec<_>) =
-        (monitors[0].difference(&monitors[1]).collect(), monitors[1].difference(&monitors[0]).collect());
+    let (missing, more): (Vec<_>, Vec<_>) = (
+        monitors[0].difference(&monitors[1]).collect(),
+        monitors[1].difference(&monitors[0]).collect(),
+    );
     assert!(missing.is_empty() && more.is_empty(), "missing {missing:#?}, more {more:#?}");
     assert!(monitors[0].len() > 250, "{}", monitors[0].len());
 }
@@ -244,7 +293,9 @@ fn monitor_spells_as_the_provider_does_and_mntr_stays_plain() {
 #[test]
 fn the_page_needs_no_provider() {
     let admin = free_port();
-    let options = Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &admin.to_string());
+    let options = Options::usual()
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &admin.to_string());
     let server = Server::start(Subject::Oxkeeper, &options);
     // The first question switches the buckets of all distributions on.
     page(admin);
@@ -274,20 +325,29 @@ fn the_http_server_behaves_as_in_java() {
             let answer = http::ask(started.metrics, method, target, &[], &[]).expect("an answer");
             assert_eq!(answer.status, status, "{subject} {method} {target}");
         }
-        let named = http::get(started.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count").expect("an answer").text();
+        let named =
+            http::get(started.metrics, "/metrics?name[]=znode_count&name%5B%5D=readlatency_count")
+                .expect("an answer")
+                .text();
         let lines: BTreeSet<&str> = named.lines().filter(|line| !line.starts_with('#')).collect();
         let wanted: BTreeSet<&str> = ["znode_count 5.0", "readlatency_count 0.0"].into();
         assert_eq!(lines, wanted, "{subject}");
 
         let directory = TemporaryDirectory::new();
-        let options = Options::usual().line("metricsProvider.className", PROVIDER).line("metricsProvider.httpPort", &port);
+        let options = Options::usual()
+            .line("metricsProvider.className", PROVIDER)
+            .line("metricsProvider.httpPort", &port);
         let mut server = Server::spawn_in(subject, &options, &directory.path);
         assert_eq!(server.wait_for_exit().code(), Some(1), "{subject}: {}", server.log_tail());
 
-        let options = Options::usual().line("metricsProvider.className", "org.apache.zookeeper.metrics.impl.NullMetricsProvider");
+        let options = Options::usual().line(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
+        );
         let server = Server::start(subject, &options);
         let mntr = four_letter(server.address(), b"mntr").expect("an answer");
-        let keys: Vec<&str> = mntr.lines().map(|line| line.split('\t').next().unwrap_or_default()).collect();
+        let keys: Vec<&str> =
+            mntr.lines().map(|line| line.split('\t').next().unwrap_or_default()).collect();
         assert_eq!(keys, ["zk_version", "zk_server_state"], "{subject}");
     }
 }
@@ -324,7 +384,15 @@ fn slow_requests_are_logged() {
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     let mut strace = Command::new("strace")
-        .args(["-f", "-qq", "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:delay_enter=400000", "-p"])
+        .args([
+            "-f",
+            "-qq",
+            "-e",
+            "trace=fdatasync,fsync",
+            "-e",
+            "inject=fdatasync,fsync:delay_enter=400000",
+            "-p",
+        ])
         .arg(server.process_id().to_string())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -343,16 +411,21 @@ fn slow_requests_are_logged() {
     };
     let _ = Command::new("kill").arg(strace.id().to_string()).status();
     let _ = strace.wait();
-    let line = log.lines().find(|line| line.contains("Slow request: ")).unwrap_or_else(|| panic!("{log}"));
-    assert!(line.contains("Slow request: CREA took ") && line.contains(" ms: a sync of the log took "), "{line}");
+    let line =
+        log.lines().find(|line| line.contains("Slow request: ")).unwrap_or_else(|| panic!("{log}"));
+    assert!(
+        line.contains("Slow request: CREA took ") && line.contains(" ms: a sync of the log took "),
+        "{line}"
+    );
 }
 
-/// Reports need the tree, the sessions and the connections of each reactor, all of which are in use. They must not
-/// deadlock with reads and writes.
+/// Reports need the tree, the sessions and the connections of each reactor, all of which are in
+/// use. They must not deadlock with reads and writes.
 #[test]
 fn reports_under_load_do_not_block_requests() {
     for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let started = start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
+        let started =
+            start_with(subject, Options::usual().line("admin.rateLimiterIntervalInMS", "0"));
         let address = started.server.address();
         let mut load = Load::new(4, 16, 7);
         // Java's reports take longest.
@@ -365,7 +438,8 @@ fn reports_under_load_do_not_block_requests() {
                     scope.spawn(move || {
                         let mut session = ReadSession::open(address);
                         let base = format!("/client{reader}");
-                        let reads = [op::DATA, op::EXISTS, op::CHILDREN].map(|code| request::read(code, &base, false));
+                        let reads = [op::DATA, op::EXISTS, op::CHILDREN]
+                            .map(|code| request::read(code, &base, false));
                         let many: Vec<_> = reads.iter().cycle().take(60).cloned().collect();
                         while !is_over.load(Ordering::Relaxed) {
                             session.ask(&many);
@@ -374,15 +448,25 @@ fn reports_under_load_do_not_block_requests() {
                 }
                 let askers = [
                     scope.spawn(|| {
-                        for word in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"].repeat(rounds) {
-                            let text = four_letter(address, word.as_bytes()).unwrap_or_else(|error| panic!("{word}: {error}"));
+                        for word in ["mntr", "srvr", "stat", "cons", "dump", "wchs", "wchp", "dirs"]
+                            .repeat(rounds)
+                        {
+                            let text = four_letter(address, word.as_bytes())
+                                .unwrap_or_else(|error| panic!("{word}: {error}"));
                             assert!(!text.is_empty(), "{word}");
                         }
                     }),
                     scope.spawn(|| {
-                        for command in ["monitor", "stats", "connections", "sessions", "watch_summary", "hash"].repeat(rounds) {
+                        for command in
+                            ["monitor", "stats", "connections", "sessions", "watch_summary", "hash"]
+                                .repeat(rounds)
+                        {
                             let answer = http::get(started.admin, &format!("/commands/{command}"));
-                            assert_eq!(answer.unwrap_or_else(|error| panic!("{command}: {error}")).status, 200, "{command}");
+                            assert_eq!(
+                                answer.unwrap_or_else(|error| panic!("{command}: {error}")).status,
+                                200,
+                                "{command}"
+                            );
                         }
                     }),
                     scope.spawn(|| {
@@ -395,7 +479,10 @@ fn reports_under_load_do_not_block_requests() {
                 is_over.store(true, Ordering::Relaxed);
                 assert!(ends.iter().all(Result::is_ok), "a report of {subject} is missing");
             });
-            assert!(progress.load(Ordering::Relaxed) > 0, "no write was answered during the reports");
+            assert!(
+                progress.load(Ordering::Relaxed) > 0,
+                "no write was answered during the reports"
+            );
         });
         load.verify(address);
     }
@@ -414,14 +501,18 @@ const UNPROTECTED: [&str; 6] = [
 fn unprotected(server: &Server) -> [i64; 6] {
     let mntr = four_letter(server.address(), b"mntr").expect("an answer");
     UNPROTECTED.map(|key| {
-        let value = mntr.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(key)?.strip_prefix('\t'));
+        let value = mntr
+            .lines()
+            .find_map(|line| line.strip_prefix("zk_")?.strip_prefix(key)?.strip_prefix('\t'));
         value.unwrap_or_else(|| panic!("{key}: {mntr}")).parse().expect("an integer")
     })
 }
 
 #[test]
 fn clients_without_protection_are_counted() {
-    let store = |name: &str| workspace().join("crates/keystore/tests/stores").join(name).display().to_string();
+    let store = |name: &str| {
+        workspace().join("crates/keystore/tests/stores").join(name).display().to_string()
+    };
     let counted = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
         let admin = free_port();
         let options = Options::usual()
@@ -429,7 +520,10 @@ fn clients_without_protection_are_counted() {
             .line("secureClientPort", &free_port().to_string())
             .line("ssl.keyStore.location", &store("server.pem"))
             .line("ssl.trustStore.location", &store("ca.pem"))
-            .line("authProvider.ensemble", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider")
+            .line(
+                "authProvider.ensemble",
+                "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
+            )
             .line("ensembleAuthName", "ours")
             .line("admin.enableServer", "true")
             .line("admin.serverAddress", "127.0.0.1")
@@ -443,7 +537,8 @@ fn clients_without_protection_are_counted() {
             assert_eq!(http::get(admin, "/commands/ruok").expect("an answer").status, 200);
         }
         let mut client = Conversation::begin(server.address());
-        for (name, ensemble) in [("a", &b"ours"[..]), ("b", b""), ("c", b"ours"), ("d", b"theirs")] {
+        for (name, ensemble) in [("a", &b"ours"[..]), ("b", b""), ("c", b"ours"), ("d", b"theirs")]
+        {
             client.connect(name);
             client.ask(name, &request::auth("ensemble", ensemble));
         }

@@ -1,17 +1,21 @@
-//! Ensembles of Java's servers and ours in every mixture and with each kind of leader, under a recorded load: kill -9
-//! of leaders and followers, and each way of synchronisation between each pair of servers. The tests assert who leads
-//! and which synchronisation ran.
+//! Ensembles of Java's servers and ours in every mixture and with each kind of leader, under a
+//! recorded load: kill -9 of leaders and followers, and each way of synchronisation between each
+//! pair of servers. The tests assert who leads and which synchronisation ran.
 //!
-//! CI runs a selection that depends on the commit. `OXKEEPER_CASES=all` runs all cases, `OXKEEPER_CASES=<text>` those
-//! whose names contain the text, and `OXKEEPER_SEED` selects others. `OXKEEPER_ENSEMBLE_SUBJECT=java395` replaces our
-//! server by a Java one.
+//! CI runs a selection that depends on the commit. `OXKEEPER_CASES=all` runs all cases,
+//! `OXKEEPER_CASES=<text>` those whose names contain the text, and `OXKEEPER_SEED` selects others.
+//! `OXKEEPER_ENSEMBLE_SUBJECT=java395` replaces our server by a Java one.
 
 use std::time::Duration;
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, Synchronisation, ours, run_cases, sent_synchronisations, tree_of};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, Plan, Synchronisation, ours, run_cases, sent_synchronisations, tree_of,
+};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
-use oxkeeper_compat_tests::writer::{Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail};
+use oxkeeper_compat_tests::writer::{
+    Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
+};
 
 /// CI's time for the mixtures, and for the synchronisations.
 const MIXTURES_BUDGET: Duration = Duration::from_secs(60);
@@ -28,12 +32,22 @@ fn mixtures() -> Vec<(String, Mixture)> {
     let ox = ours();
     let mut voters = vec![[ox, ox, ox]];
     for java in [Subject::Java39, Subject::Java38] {
-        voters.extend([[java, java, ox], [ox, java, java], [java, ox, java], [java, ox, ox], [ox, java, ox], [ox, ox, java]]);
+        voters.extend([
+            [java, java, ox],
+            [ox, java, java],
+            [java, ox, java],
+            [java, ox, ox],
+            [ox, java, ox],
+            [ox, ox, java],
+        ]);
     }
     let mut cases = Vec::new();
     for voters in voters {
         for observers in [vec![], vec![Subject::Java39], vec![ox]] {
-            let name = format!("{} {} led by {}, observers {observers:?}", voters[0], voters[1], voters[2]);
+            let name = format!(
+                "{} {} led by {}, observers {observers:?}",
+                voters[0], voters[1], voters[2]
+            );
             cases.push((name, Mixture { voters: voters.to_vec(), observers }));
         }
     }
@@ -56,14 +70,18 @@ fn large_mixtures() -> Vec<(String, Mixture)> {
     ];
     let named = cases.map(|(voters, observers)| {
         let names: Vec<String> = voters.iter().map(Subject::to_string).collect();
-        (format!("of {}: {}, observers {observers:?}", voters.len(), names.join(" ")), Mixture { voters, observers })
+        (
+            format!("of {}: {}, observers {observers:?}", voters.len(), names.join(" ")),
+            Mixture { voters, observers },
+        )
     });
     named.to_vec()
 }
 
 /// Kills followers, leader and observers in turn, under load.
 fn survive_kills(name: &str, mixture: &Mixture) {
-    let mut ensemble = Ensemble::new(&format!("mixture {name}"), &Plan::new(&mixture.voters, &mixture.observers));
+    let mut ensemble =
+        Ensemble::new(&format!("mixture {name}"), &Plan::new(&mixture.voters, &mixture.observers));
     let last = mixture.voters.len() - 1;
     ensemble.start_led_by(last);
     for (index, member) in ensemble.members.iter().enumerate() {
@@ -88,7 +106,10 @@ fn survive_kills(name: &str, mixture: &Mixture) {
 
     ensemble.kill(last);
     let gap = load.wait_for(1, "the leader is killed");
-    println!("  {:.0} ms from kill -9 of the leader to the next acknowledged write", gap.as_secs_f64() * 1000.0);
+    println!(
+        "  {:.0} ms from kill -9 of the leader to the next acknowledged write",
+        gap.as_secs_f64() * 1000.0
+    );
     let leader = ensemble.wait_for_leader();
     assert_ne!(leader, last);
     load.wait_for(100, "another one leads");
@@ -105,7 +126,11 @@ fn survive_kills(name: &str, mixture: &Mixture) {
         ensemble.kill(index);
         load.wait_for(100, "the observer is killed");
         ensemble.start(index);
-        assert_eq!(ensemble.synchronisation(leader, index, &mark), Synchronisation::Diff, "a short absence");
+        assert_eq!(
+            ensemble.synchronisation(leader, index, &mark),
+            Synchronisation::Diff,
+            "a short absence"
+        );
         load.wait_for(50, "the observer is back");
     }
     assert_consistent(&ensemble, load);
@@ -113,12 +138,16 @@ fn survive_kills(name: &str, mixture: &Mixture) {
 
 #[test]
 fn mixtures_lose_no_write() {
-    run_cases("mixture", mixtures(), 2, MIXTURES_BUDGET, |name, mixture| survive_kills(name, &mixture));
+    run_cases("mixture", mixtures(), 2, MIXTURES_BUDGET, |name, mixture| {
+        survive_kills(name, &mixture)
+    });
 }
 
 #[test]
 fn larger_mixtures_lose_no_write() {
-    run_cases("large mixture", large_mixtures(), 1, Duration::ZERO, |name, mixture| survive_kills(name, &mixture));
+    run_cases("large mixture", large_mixtures(), 1, Duration::ZERO, |name, mixture| {
+        survive_kills(name, &mixture)
+    });
 }
 
 /// Why a learner needs a certain synchronisation.
@@ -130,7 +159,8 @@ enum Cause {
     LongAbsence,
     /// Its files were deleted.
     EmptyDirectory,
-    /// As leader, it logged writes that no other member has. The others have a new leader, but no new writes.
+    /// As leader, it logged writes that no other member has. The others have a new leader, but no
+    /// new writes.
     UncommittedTail,
     /// The same, but the others have new writes.
     UncommittedTailAndNews,
@@ -153,8 +183,13 @@ impl Need {
             Cause::ShortAbsence | Cause::LongAbsence => Synchronisation::Diff,
             Cause::EmptyDirectory => Synchronisation::Snap,
             Cause::UncommittedTail => Synchronisation::Trunc,
-            // Java does not truncate across the beginning of an epoch, so neither do we for Java's learners.
-            Cause::UncommittedTailAndNews if [self.leader, self.learner] != [Subject::Oxkeeper; 2] => Synchronisation::Snap,
+            // Java does not truncate across the beginning of an epoch, so neither do we for Java's
+            // learners.
+            Cause::UncommittedTailAndNews
+                if [self.leader, self.learner] != [Subject::Oxkeeper; 2] =>
+            {
+                Synchronisation::Snap
+            }
             Cause::UncommittedTailAndNews => Synchronisation::Trunc,
         }
     }
@@ -163,7 +198,13 @@ impl Need {
 fn needs() -> Vec<(String, Need)> {
     let ox = ours();
     let mut cases = Vec::new();
-    let pairs = [(Subject::Java39, ox), (ox, Subject::Java39), (Subject::Java38, ox), (ox, Subject::Java38), (ox, ox)];
+    let pairs = [
+        (Subject::Java39, ox),
+        (ox, Subject::Java39),
+        (Subject::Java38, ox),
+        (ox, Subject::Java38),
+        (ox, ox),
+    ];
     for (leader, learner) in pairs {
         for (cause, is_observer) in [
             (Cause::ShortAbsence, false),
@@ -176,7 +217,10 @@ fn needs() -> Vec<(String, Need)> {
         ] {
             let role = if is_observer { "observer" } else { "follower" };
             let need = Need { leader, learner, is_observer, cause };
-            cases.push((format!("{cause:?} of {role} {learner} under {leader}: {:?}", need.wanted()), need));
+            cases.push((
+                format!("{cause:?} of {role} {learner} under {leader}: {:?}", need.wanted()),
+                need,
+            ));
         }
     }
     cases
@@ -184,14 +228,21 @@ fn needs() -> Vec<(String, Need)> {
 
 fn satisfy(name: &str, need: &Need) {
     match need.cause {
-        Cause::ShortAbsence | Cause::LongAbsence | Cause::EmptyDirectory => synchronise_after_absence(name, need),
-        Cause::UncommittedTail | Cause::UncommittedTailAndNews => synchronise_former_leader(name, need),
+        Cause::ShortAbsence | Cause::LongAbsence | Cause::EmptyDirectory => {
+            synchronise_after_absence(name, need)
+        }
+        Cause::UncommittedTail | Cause::UncommittedTailAndNews => {
+            synchronise_former_leader(name, need)
+        }
     }
 }
 
 fn synchronise_after_absence(name: &str, need: &Need) {
-    let (voters, observers) =
-        if need.is_observer { ([need.leader; 3], vec![need.learner]) } else { ([need.learner, need.leader, need.leader], vec![]) };
+    let (voters, observers) = if need.is_observer {
+        ([need.leader; 3], vec![need.learner])
+    } else {
+        ([need.learner, need.leader, need.leader], vec![])
+    };
     let learner = if need.is_observer { 3 } else { 0 };
     // Allows a DIFF from the log, however long.
     let plan = Plan::new(&voters, &observers).line("snapshotSizeFactor", "1000000");
@@ -218,7 +269,10 @@ fn synchronise_after_absence(name: &str, need: &Need) {
     assert_eq!(ensemble.wait_for_leader(), 2);
     // The learner takes part afterwards, and can start on the synchronised files.
     writer.write(20);
-    let again = sent_synchronisations(&ensemble.log_since(2, &mark)).iter().filter(|(sid, _)| *sid == learner as i64 + 1).count();
+    let again = sent_synchronisations(&ensemble.log_since(2, &mark))
+        .iter()
+        .filter(|(sid, _)| *sid == learner as i64 + 1)
+        .count();
     assert_eq!(again, 1, "one synchronisation was enough");
     ensemble.kill(learner);
     let mark = ensemble.log_positions();
@@ -269,16 +323,22 @@ fn synchronise_former_leader(name: &str, need: &Need) {
 
 #[test]
 fn every_synchronisation_in_every_direction() {
-    run_cases("synchronisation", needs(), 2, SYNCHRONISATIONS_BUDGET, |name, need| satisfy(name, &need));
+    run_cases("synchronisation", needs(), 2, SYNCHRONISATIONS_BUDGET, |name, need| {
+        satisfy(name, &need)
+    });
 }
 
 /// Returns the digests that a server lists, by zxid.
 fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
-    four_letter(ensemble.address(index), b"hash").unwrap_or_default().lines().map(str::to_owned).collect()
+    four_letter(ensemble.address(index), b"hash")
+        .unwrap_or_default()
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
-/// The shadow of `docs/migrate.md`: an observer that the members' configuration does not list follows them and
-/// compares digests.
+/// The shadow of `docs/migrate.md`: an observer that the members' configuration does not list
+/// follows them and compares digests.
 fn shadow(name: &str, java: Subject) {
     let plan = Plan { observers_are_shadows: true, ..Plan::new(&[java; 3], &[ours()]) };
     let mut ensemble = Ensemble::new(&format!("shadow of {name}"), &plan);
@@ -288,7 +348,11 @@ fn shadow(name: &str, java: Subject) {
     let mark = ensemble.log_positions();
     ensemble.start(3);
     assert_eq!(ensemble.mode(3), Some(Mode::Observer), "{}", ensemble.modes());
-    assert_eq!(ensemble.synchronisation(2, 3, &mark), Synchronisation::Snap, "the shadow starts empty");
+    assert_eq!(
+        ensemble.synchronisation(2, 3, &mark),
+        Synchronisation::Snap,
+        "the shadow starts empty"
+    );
     // It may stop and start: no member waits for it.
     load.wait_for(300, "it follows");
     ensemble.pause(3);

@@ -1,4 +1,5 @@
-//! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and started.
+//! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and
+//! started.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,7 +12,8 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::subject::{
-    Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, target_directory, workspace,
+    Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
+    oxkeeper_program, target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
@@ -22,7 +24,11 @@ fn dist() -> &'static Path {
     let built = DIST.get_or_init(|| {
         let directory = TemporaryDirectory::new();
         let mut command = Command::new("cargo");
-        command.args(["xtask", "dist", "--quick", "--program"]).arg(oxkeeper_program()).arg("--out").arg(&directory.path);
+        command
+            .args(["xtask", "dist", "--quick", "--program"])
+            .arg(oxkeeper_program())
+            .arg("--out")
+            .arg(&directory.path);
         command.arg("--libraries").arg(libraries());
         let outcome = run(command, &workspace(), "");
         assert_eq!(outcome.code, Some(0), "{}{}", outcome.output, outcome.errors);
@@ -31,17 +37,23 @@ fn dist() -> &'static Path {
     &built.path
 }
 
-/// The directory of the C library that the earlier step `cargo xtask install-capi --debug` has built.
+/// The directory of the C library that the earlier step `cargo xtask install-capi --debug` has
+/// built.
 fn libraries() -> PathBuf {
     let directory = target_directory().join("debug");
     let library = directory.join("libzookeeper_mt.so");
-    assert!(library.exists(), "{} is missing: run `cargo xtask install-capi --prefix target/capi --debug`", library.display());
+    assert!(
+        library.exists(),
+        "{} is missing: run `cargo xtask install-capi --prefix target/capi --debug`",
+        library.display()
+    );
     directory
 }
 
 fn built(ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(dist()).expect("built").flatten().map(|entry| entry.path());
-    let mut found: Vec<PathBuf> = entries.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
+    let mut found: Vec<PathBuf> =
+        entries.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
     found.sort();
     assert!(!found.is_empty(), "no {ending} was built");
     found
@@ -65,7 +77,9 @@ fn text(path: &Path) -> &str {
 
 fn wait_until_serving(port: u16, log: impl Fn() -> String) {
     let start = Instant::now();
-    while !four_letter(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), b"srvr").is_ok_and(|text| text.contains("Mode:")) {
+    while !four_letter(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), b"srvr")
+        .is_ok_and(|text| text.contains("Mode:"))
+    {
         assert!(start.elapsed() < Duration::from_secs(60), "nothing serves on {port}: {}", log());
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -85,51 +99,97 @@ impl Drop for Running {
 fn debian_packages_pass_lintian() {
     let packages = built(".deb");
     let mut arguments = vec!["--allow-root", "--fail-on", "error"];
-    // lintian checks each of the thousand objects in the development packages' archives, which takes too long for CI.
+    // lintian checks each of the thousand objects in the development packages' archives, which
+    // takes too long for CI.
     let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-    arguments.extend(packages.iter().map(|path| text(path)).filter(|path| is_long || !path.contains("-dev_")));
+    arguments.extend(
+        packages.iter().map(|path| text(path)).filter(|path| is_long || !path.contains("-dev_")),
+    );
     must("lintian", &arguments);
-    let server = packages.iter().find(|path| text(path).contains("/oxkeeper_")).expect("the server's package");
+    let server = packages
+        .iter()
+        .find(|path| text(path).contains("/oxkeeper_"))
+        .expect("the server's package");
     let fields = must("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
-    for wanted in ["Provides: zookeeper (= 3.9.5), zookeeperd", "Conflicts: zookeeper, zookeeperd", "Replaces: zookeeper, zookeeperd"] {
+    for wanted in [
+        "Provides: zookeeper (= 3.9.5), zookeeperd",
+        "Conflicts: zookeeper, zookeeperd",
+        "Replaces: zookeeper, zookeeperd",
+    ] {
         assert!(fields.contains(wanted), "{wanted}: {fields}");
     }
     let content = must("dpkg-deb", &["-c", text(server)]);
-    for wanted in ["./usr/share/zookeeper/bin/zkServer.sh", "./lib/systemd/system/oxkeeper.service", "./usr/lib/sysusers.d/oxkeeper.conf"] {
-        assert!(content.lines().any(|line| line.ends_with(wanted) && line.contains("root/root")), "{wanted}: {content}");
+    for wanted in [
+        "./usr/share/zookeeper/bin/zkServer.sh",
+        "./lib/systemd/system/oxkeeper.service",
+        "./usr/lib/sysusers.d/oxkeeper.conf",
+    ] {
+        assert!(
+            content.lines().any(|line| line.ends_with(wanted) && line.contains("root/root")),
+            "{wanted}: {content}"
+        );
     }
-    let of_program = packages.iter().find(|path| text(path).contains("/oxkeeper-bin_")).expect("the program's package");
+    let of_program = packages
+        .iter()
+        .find(|path| text(path).contains("/oxkeeper-bin_"))
+        .expect("the program's package");
     let content = must("dpkg-deb", &["-c", text(of_program)]);
-    for wanted in ["./usr/bin/oxkeeper", "man1/oxkeeper.1.gz", "man1/oxkeeper-backup.1.gz", "completions/oxkeeper"] {
+    for wanted in [
+        "./usr/bin/oxkeeper",
+        "man1/oxkeeper.1.gz",
+        "man1/oxkeeper-backup.1.gz",
+        "completions/oxkeeper",
+    ] {
         assert!(content.lines().any(|line| line.ends_with(wanted)), "{wanted}: {content}");
     }
 }
 
-/// The C library's packages: replaced packages, content, and a program that is built with header and library.
+/// The C library's packages: replaced packages, content, and a program that is built with header
+/// and library.
 #[test]
 fn the_c_library_is_packaged_for_programs_and_for_builds() {
     let packages = built(".deb");
     let directory = TemporaryDirectory::new();
     for kind in ["mt", "st"] {
-        for (name, stands_for) in [(format!("liboxkeeper-{kind}2_"), "2"), (format!("liboxkeeper-{kind}-dev_"), "-dev")] {
-            let package = packages.iter().find(|path| text(path).contains(&name)).unwrap_or_else(|| panic!("no {name}"));
-            let fields = must("dpkg-deb", &["-f", text(package), "Provides", "Conflicts", "Replaces"]);
+        for (name, stands_for) in
+            [(format!("liboxkeeper-{kind}2_"), "2"), (format!("liboxkeeper-{kind}-dev_"), "-dev")]
+        {
+            let package = packages
+                .iter()
+                .find(|path| text(path).contains(&name))
+                .unwrap_or_else(|| panic!("no {name}"));
+            let fields =
+                must("dpkg-deb", &["-f", text(package), "Provides", "Conflicts", "Replaces"]);
             for field in ["Provides", "Conflicts", "Replaces"] {
-                assert!(fields.contains(&format!("{field}: libzookeeper-{kind}{stands_for}")), "{field}: {fields}");
+                assert!(
+                    fields.contains(&format!("{field}: libzookeeper-{kind}{stands_for}")),
+                    "{field}: {fields}"
+                );
             }
             must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
         }
     }
-    let libraries = fs::read_dir(directory.path.join("usr/lib")).expect("there").flatten().next().expect("the architecture's").path();
+    let libraries = fs::read_dir(directory.path.join("usr/lib"))
+        .expect("there")
+        .flatten()
+        .next()
+        .expect("the architecture's")
+        .path();
     let source = directory.path.join("version.c");
-    let code =
-        "#include <stdio.h>\n#include <zookeeper/zookeeper.h>\nint main(void) { puts(zoo_version_str()); return zerror(ZOK) == 0; }\n";
+    let code = "#include <stdio.h>\n#include <zookeeper/zookeeper.h>\nint main(void) { \
+                puts(zoo_version_str()); return zerror(ZOK) == 0; }\n";
     fs::write(&source, code).expect("writable");
-    for (kind, links) in [("mt", vec!["-lzookeeper_mt"]), ("st", vec!["-lzookeeper_st"]), ("archive", vec!["-l:libzookeeper_st.a", "-lm"])]
-    {
+    for (kind, links) in [
+        ("mt", vec!["-lzookeeper_mt"]),
+        ("st", vec!["-lzookeeper_st"]),
+        ("archive", vec!["-l:libzookeeper_st.a", "-lm"]),
+    ] {
         let program = directory.path.join(kind);
         let mut arguments = vec!["-o", text(&program), text(&source), "-DTHREADED"];
-        let (include, library) = (format!("-I{}", text(&directory.path.join("usr/include"))), format!("-L{}", text(&libraries)));
+        let (include, library) = (
+            format!("-I{}", text(&directory.path.join("usr/include"))),
+            format!("-L{}", text(&libraries)),
+        );
         arguments.extend([include.as_str(), library.as_str()]);
         arguments.extend(links);
         must("gcc", &arguments);
@@ -144,12 +204,21 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
 fn two_builds_are_the_same() {
     let again = TemporaryDirectory::new();
     let (program, libraries) = (oxkeeper_program(), libraries());
-    let what = ["--program", text(&program), "--libraries", text(&libraries), "--out", text(&again.path)];
-    must("cargo", &[&["xtask", "dist", "deb", "tarball", "image", "debug-image", "--quick"][..], &what].concat());
+    let what =
+        ["--program", text(&program), "--libraries", text(&libraries), "--out", text(&again.path)];
+    must(
+        "cargo",
+        &[&["xtask", "dist", "deb", "tarball", "image", "debug-image", "--quick"][..], &what]
+            .concat(),
+    );
     for ending in [".deb", ".tar.gz", "-image.tar"] {
         for path in built(ending) {
             let other = again.path.join(path.file_name().expect("a name"));
-            assert!(fs::read(&path).expect("built") == fs::read(other).expect("built"), "{} differs", path.display());
+            assert!(
+                fs::read(&path).expect("built") == fs::read(other).expect("built"),
+                "{} differs",
+                path.display()
+            );
         }
     }
 }
@@ -159,8 +228,11 @@ fn the_unit_is_sound_and_hardened() {
     let directory = TemporaryDirectory::new();
     let unit = directory.path.join("oxkeeper.service");
     // The program is not installed on this machine.
-    let source = fs::read_to_string(workspace().join("packaging/systemd/oxkeeper.service")).expect("there");
-    let source: String = source.replace("/usr/share/zookeeper/bin/zkServer.sh", "/bin/true").replace("Documentation=man:oxkeeper(1)\n", "");
+    let source =
+        fs::read_to_string(workspace().join("packaging/systemd/oxkeeper.service")).expect("there");
+    let source: String = source
+        .replace("/usr/share/zookeeper/bin/zkServer.sh", "/bin/true")
+        .replace("Documentation=man:oxkeeper(1)\n", "");
     fs::write(&unit, source).expect("writable");
     let verdict = program("systemd-analyze", &["verify", "--man=no", text(&unit)]);
     assert!(verdict.code == Some(0) && !verdict.errors.contains("oxkeeper.service"), "{verdict:?}");
@@ -171,30 +243,53 @@ fn the_unit_is_sound_and_hardened() {
 #[test]
 fn scripts_pass_shellcheck() {
     let packaging = workspace().join("packaging");
-    let mut files: Vec<PathBuf> = fs::read_dir(packaging.join("bin")).expect("there").flatten().map(|entry| entry.path()).collect();
-    files.extend(["postinst", "prerm", "postrm"].map(|name| packaging.join("deb/oxkeeper").join(name)));
+    let mut files: Vec<PathBuf> = fs::read_dir(packaging.join("bin"))
+        .expect("there")
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
+    files.extend(
+        ["postinst", "prerm", "postrm"].map(|name| packaging.join("deb/oxkeeper").join(name)),
+    );
     for file in files {
-        // Excludes warnings about sourced files, intended word splitting, and variables of sourced files.
+        // Excludes warnings about sourced files, intended word splitting, and variables of sourced
+        // files.
         let shell = if text(&file).contains("/bin/") { "--shell=bash" } else { "--shell=sh" };
-        must("shellcheck", &[shell, "--exclude=SC1090,SC1091,SC2034,SC2048,SC2086,SC2154,SC2206", text(&file)]);
+        must(
+            "shellcheck",
+            &[shell, "--exclude=SC1090,SC1091,SC2034,SC2048,SC2086,SC2154,SC2206", text(&file)],
+        );
     }
 }
 
 /// Changes a package's scripts to use another root directory.
 fn package_below(root: &Path) {
     let bin = root.join("usr/share/zookeeper/bin");
-    for directory in [&bin, &root.join("etc/zookeeper/conf_mine"), &root.join("etc/default"), &root.join("var/log/zookeeper")] {
+    for directory in [
+        &bin,
+        &root.join("etc/zookeeper/conf_mine"),
+        &root.join("etc/default"),
+        &root.join("var/log/zookeeper"),
+    ] {
         fs::create_dir_all(directory).expect("writable");
     }
-    for (from, name) in [("bin/zkServer.sh", "zkServer.sh"), ("deb/zkEnv.sh", "zkEnv.sh"), ("deb/oxkeeper/postinst", "postinst")] {
+    for (from, name) in [
+        ("bin/zkServer.sh", "zkServer.sh"),
+        ("deb/zkEnv.sh", "zkEnv.sh"),
+        ("deb/oxkeeper/postinst", "postinst"),
+    ] {
         let script = fs::read_to_string(workspace().join("packaging").join(from)).expect("there");
         let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_program()));
-        let below = ["/etc/", "/var/", "/usr/share/", "/run/"].iter().fold(script, |script, directory| {
-            // Only at the beginning of a path.
-            [" ", "=", "\"", "-", "`"].iter().fold(script, |script, before| {
-                script.replace(&format!("{before}{directory}"), &format!("{before}{}{directory}", root.display()))
-            })
-        });
+        let below =
+            ["/etc/", "/var/", "/usr/share/", "/run/"].iter().fold(script, |script, directory| {
+                // Only at the beginning of a path.
+                [" ", "=", "\"", "-", "`"].iter().fold(script, |script, before| {
+                    script.replace(
+                        &format!("{before}{directory}"),
+                        &format!("{before}{}{directory}", root.display()),
+                    )
+                })
+            });
         fs::write(bin.join(name), below).expect("writable");
     }
 }
@@ -208,58 +303,104 @@ fn the_service_reads_the_files_of_variables_as_a_shell_does() {
     let (port, conf, logs) = (free_port(), root.join("etc/zookeeper/conf"), root.join("logs"));
     std::os::unix::fs::symlink("conf_mine", &conf).expect("a link");
     let elsewhere = root.join("mine.cfg");
-    let lines =
-        format!("dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n", root.join("data").display());
+    let lines = format!(
+        "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n",
+        root.join("data").display()
+    );
     fs::write(&elsewhere, lines).expect("writable");
     fs::write(conf.join("zoo.cfg"), "dataDir=/nonexistent\nclientPort=1\n").expect("writable");
     // One file has Windows line endings.
     let environment = format!(
-        "ZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\r\nZOOCFGDIR={}\r\nZOOCFG={}\r\nZOO_LOG_DIR={}\r\n\
-         ZOO_LOG4J_PROP=INFO,ROLLINGFILE\r\nJAVA_OPTS=\"\"\r\nJAVA_OPTS=\"$JAVA_OPTS -Djute.maxbuffer=4000000\"\r\n",
+        "ZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\r\nZOOCFGDIR={}\r\nZOOCFG={}\r\n\
+         ZOO_LOG_DIR={}\r\nZOO_LOG4J_PROP=INFO,ROLLINGFILE\r\nJAVA_OPTS=\"\"\r\nJAVA_OPTS=\"\
+         $JAVA_OPTS -Djute.maxbuffer=4000000\"\r\n",
         conf.display(),
         elsewhere.display(),
         logs.display()
     );
     fs::write(conf.join("environment"), environment).expect("writable");
-    fs::write(root.join("etc/default/zookeeper"), "export SERVER_JVMFLAGS=-Dzookeeper.snapCount=777\n").expect("writable");
-    fs::write(conf.join("java.env"), "export JVMFLAGS=\"-Xmx1g -Dzookeeper.maxCnxns=99 $JVMFLAGS\"\n").expect("writable");
+    fs::write(
+        root.join("etc/default/zookeeper"),
+        "export SERVER_JVMFLAGS=-Dzookeeper.snapCount=777\n",
+    )
+    .expect("writable");
+    fs::write(
+        conf.join("java.env"),
+        "export JVMFLAGS=\"-Xmx1g -Dzookeeper.maxCnxns=99 $JVMFLAGS\"\n",
+    )
+    .expect("writable");
     let printed = root.join("printed");
     let output = fs::File::create(&printed).expect("writable");
     let mut command = Command::new("bash");
-    command.arg(root.join("usr/share/zookeeper/bin/zkServer.sh")).arg("start-foreground").env_clear().env("PATH", "/usr/bin:/bin");
-    let running = Running(command.stdout(output.try_clone().expect("a file")).stderr(output).spawn().expect("bash runs"));
+    command
+        .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
+        .arg("start-foreground")
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin");
+    let running = Running(
+        command
+            .stdout(output.try_clone().expect("a file"))
+            .stderr(output)
+            .spawn()
+            .expect("bash runs"),
+    );
     wait_until_serving(port, || fs::read_to_string(&printed).unwrap_or_default());
-    let line = fs::read_to_string(format!("/proc/{}/cmdline", running.0.id())).expect("it runs").replace('\0', " ");
-    for wanted in ["-Djute.maxbuffer=4000000", "-Dzookeeper.snapCount=777", "-Dzookeeper.maxCnxns=99", "QuorumPeerMain", "/mine.cfg"] {
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", running.0.id()))
+        .expect("it runs")
+        .replace('\0', " ");
+    for wanted in [
+        "-Djute.maxbuffer=4000000",
+        "-Dzookeeper.snapCount=777",
+        "-Dzookeeper.maxCnxns=99",
+        "QuorumPeerMain",
+        "/mine.cfg",
+    ] {
         assert!(line.contains(wanted), "{wanted}: {line}");
     }
     // Tools that read the log file continue to work, and the journal has the same lines.
     for log in [logs.join("zookeeper.log"), printed] {
         let text = fs::read_to_string(&log).unwrap_or_default();
-        assert!(text.contains("binding to port") && !text.contains("would miss"), "{}: {text}", log.display());
+        assert!(
+            text.contains("binding to port") && !text.contains("would miss"),
+            "{}: {text}",
+            log.display()
+        );
     }
 }
 
-/// A configuration of Debian's server, without AdminServer and with settings that only root can read.
+/// A configuration of Debian's server, without AdminServer and with settings that only root can
+/// read.
 #[test]
 fn an_upgrade_opens_no_port_and_loses_no_settings() {
-    for (configuration, arguments, is_closed) in
-        [("conf_mine", &["configure"][..], true), ("conf_mine", &["configure", "0.1.0"], false), ("conf_oxkeeper", &["configure"], false)]
-    {
+    for (configuration, arguments, is_closed) in [
+        ("conf_mine", &["configure"][..], true),
+        ("conf_mine", &["configure", "0.1.0"], false),
+        ("conf_oxkeeper", &["configure"], false),
+    ] {
         let directory = TemporaryDirectory::new();
         let root = &directory.path;
         package_below(root);
         let (conf, stubs) = (root.join("etc/zookeeper/conf"), root.join("stubs"));
         fs::create_dir_all(root.join("etc/zookeeper").join(configuration)).expect("writable");
-        std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf).expect("a link");
+        std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf)
+            .expect("a link");
         // The script creates it.
         let data = root.join("data");
-        fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display())).expect("writable");
+        fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display()))
+            .expect("writable");
         fs::write(conf.join("environment"), "JAVA_OPTS=-Da=b\n").expect("writable");
         must("chmod", &["600", text(&conf.join("environment"))]);
         // Replaces the commands that would change users and services of this machine.
         fs::create_dir(&stubs).expect("writable");
-        for name in ["getent", "chown", "chgrp", "update-alternatives", "deb-systemd-helper", "deb-systemd-invoke", "systemctl"] {
+        for name in [
+            "getent",
+            "chown",
+            "chgrp",
+            "update-alternatives",
+            "deb-systemd-helper",
+            "deb-systemd-invoke",
+            "systemctl",
+        ] {
             fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
             must("chmod", &["755", text(&stubs.join(name))]);
         }
@@ -270,12 +411,23 @@ fn an_upgrade_opens_no_port_and_loses_no_settings() {
         assert_eq!(outcome.code, Some(0), "{outcome:?}");
         let settings = root.join("etc/default/oxkeeper");
         assert_eq!(settings.exists(), is_closed, "{configuration} {arguments:?}: {outcome:?}");
-        assert_eq!(must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(), "640", "{outcome:?}");
+        assert_eq!(
+            must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
+            "640",
+            "{outcome:?}"
+        );
         if is_closed {
             let mut print = Command::new("bash");
-            print.arg(root.join("usr/share/zookeeper/bin/zkServer.sh")).arg("print-cmd").env_clear().env("PATH", "/usr/bin:/bin");
+            print
+                .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
+                .arg("print-cmd")
+                .env_clear()
+                .env("PATH", "/usr/bin:/bin");
             let printed = run(print, root, "");
-            assert!(printed.output.contains("-Dzookeeper.admin.enableServer=false -Da=b"), "{printed:?}");
+            assert!(
+                printed.output.contains("-Dzookeeper.admin.enableServer=false -Da=b"),
+                "{printed:?}"
+            );
         }
     }
 }
@@ -285,7 +437,12 @@ fn the_tarball_runs_as_apaches_does() {
     let directory = TemporaryDirectory::new();
     let archive = &built("-bin.tar.gz")[0];
     must("tar", &["xzf", text(archive), "-C", text(&directory.path)]);
-    let home = fs::read_dir(&directory.path).expect("unpacked").flatten().next().expect("one directory").path();
+    let home = fs::read_dir(&directory.path)
+        .expect("unpacked")
+        .flatten()
+        .next()
+        .expect("one directory")
+        .path();
     for wanted in [
         "bin/oxkeeper",
         "bin/zkCli.sh",
@@ -302,7 +459,9 @@ fn the_tarball_runs_as_apaches_does() {
     let data = directory.path.join("data");
     fs::create_dir(&data).expect("writable");
     let sample = fs::read_to_string(home.join("conf/zoo_sample.cfg")).expect("there");
-    let text_of = sample.replace("dataDir=/tmp/zookeeper", &format!("dataDir={}", data.display())).replace("2181", &port.to_string());
+    let text_of = sample
+        .replace("dataDir=/tmp/zookeeper", &format!("dataDir={}", data.display()))
+        .replace("2181", &port.to_string());
     fs::write(home.join("conf/zoo.cfg"), text_of + "admin.enableServer=false\n").expect("writable");
     let script = |arguments: &[&str]| {
         let mut command = Command::new(home.join("bin/zkServer.sh"));
@@ -352,15 +511,33 @@ fn runs_in_a_chroot(image: &Path) {
     let config = fs::read_to_string(blob(&digest_after(&manifest, "\"config\""))).expect("there");
     // What `docker load` reads.
     let docker = fs::read_to_string(layout.join("manifest.json")).expect("there");
-    let [config_digest, layer_digest] = ["\"config\"", "layers"].map(|key| digest_after(&manifest, key));
-    assert!(docker.contains(&config_digest) && docker.contains(&layer_digest) && docker.contains("\"oxkeeper:"), "{docker}");
-    for wanted in ["\"ZOO_DATA_DIR=/data\"", "\"/docker-entrypoint.sh\"", "\"2181/tcp\"", "\"7000/tcp\"", "\"/datalog\""] {
+    let [config_digest, layer_digest] =
+        ["\"config\"", "layers"].map(|key| digest_after(&manifest, key));
+    assert!(
+        docker.contains(&config_digest)
+            && docker.contains(&layer_digest)
+            && docker.contains("\"oxkeeper:"),
+        "{docker}"
+    );
+    for wanted in [
+        "\"ZOO_DATA_DIR=/data\"",
+        "\"/docker-entrypoint.sh\"",
+        "\"2181/tcp\"",
+        "\"7000/tcp\"",
+        "\"/datalog\"",
+    ] {
         assert!(config.contains(wanted), "{wanted}: {config}");
     }
     let root = directory.path.join("root");
     fs::create_dir(&root).expect("writable");
     must("tar", &["xzf", text(&blob(&digest_after(&manifest, "layers"))), "-C", text(&root)]);
-    let sum = must("sh", &["-c", &format!("gzip -dc {} | sha256sum", text(&blob(&digest_after(&manifest, "layers"))))]);
+    let sum = must(
+        "sh",
+        &[
+            "-c",
+            &format!("gzip -dc {} | sha256sum", text(&blob(&digest_after(&manifest, "layers")))),
+        ],
+    );
     assert_eq!(sum[..64], digest_after(&config, "diff_ids"), "the layer's digest");
     let port = free_port();
     let servers = format!("server.3=localhost:2888:3888;{port}");
@@ -377,11 +554,19 @@ fn runs_in_a_chroot(image: &Path) {
         command
     };
     let out = fs::File::create(&log).expect("writable");
-    let running =
-        Running(enter(&["/docker-entrypoint.sh"]).stdout(out.try_clone().expect("a file")).stderr(out).spawn().expect("chroot runs"));
+    let running = Running(
+        enter(&["/docker-entrypoint.sh"])
+            .stdout(out.try_clone().expect("a file"))
+            .stderr(out)
+            .spawn()
+            .expect("chroot runs"),
+    );
     wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
     let configured = fs::read_to_string(root.join("conf/zoo.cfg")).expect("written");
-    assert!(configured.contains("snapCount=777\n") && configured.contains(&format!("{servers}\n")), "{configured}");
+    assert!(
+        configured.contains("snapCount=777\n") && configured.contains(&format!("{servers}\n")),
+        "{configured}"
+    );
     assert_eq!(fs::read_to_string(root.join("data/myid")).expect("written"), "3\n");
     let status = run(enter(&["/usr/bin/zkServer.sh", "status"]), &workspace(), "");
     assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
@@ -389,9 +574,17 @@ fn runs_in_a_chroot(image: &Path) {
     let owner = must("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
     assert_eq!(owner.trim(), "1000");
     if text(image).contains("debug") {
-        let asked = run(enter(&["sh", "-c", &format!("echo srvr | nc 127.0.0.1 {port}")]), &workspace(), "");
+        let asked = run(
+            enter(&["sh", "-c", &format!("echo srvr | nc 127.0.0.1 {port}")]),
+            &workspace(),
+            "",
+        );
         assert!(asked.output.contains("Mode: standalone"), "{asked:?}");
-        let ordinal = run(enter(&["bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]), &workspace(), "");
+        let ordinal = run(
+            enter(&["bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]),
+            &workspace(),
+            "",
+        );
         assert_eq!(ordinal.output, "5\n", "{ordinal:?}");
     } else {
         assert!(!root.join("bin/sh").exists(), "the plain image has no shell");
@@ -401,15 +594,18 @@ fn runs_in_a_chroot(image: &Path) {
     drop(running);
     // An existing configuration is kept.
     fs::write(root.join("conf/zoo.cfg"), configured.replace("777", "778")).expect("writable");
-    let version = run(enter(&["/docker-entrypoint.sh", "zkServer.sh", "version"]), &workspace(), "");
+    let version =
+        run(enter(&["/docker-entrypoint.sh", "zkServer.sh", "version"]), &workspace(), "");
     assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.5"), "{version:?}");
     assert!(fs::read_to_string(root.join("conf/zoo.cfg")).expect("there").contains("778"));
 }
 
-/// The library of Podman, Buildah and others takes the archive for one of Docker's and for one of OCI.
+/// The library of Podman, Buildah and others takes the archive for one of Docker's and for one of
+/// OCI.
 fn is_read_by_engines(image: &Path, directory: &Path) {
     for kind in ["docker-archive", "oci-archive"] {
-        let (from, to) = (format!("{kind}:{}", text(image)), format!("oci:{}:tag", text(&directory.join(kind))));
+        let (from, to) =
+            (format!("{kind}:{}", text(image)), format!("oci:{}:tag", text(&directory.join(kind))));
         must("skopeo", &["copy", "--insecure-policy", &from, &to]);
         let read = must("skopeo", &["inspect", "--config", &to]);
         assert!(read.contains("\"/docker-entrypoint.sh\""), "{kind}: {read}");
@@ -424,8 +620,25 @@ fn the_static_program_runs_in_an_empty_root() {
     let directory = TemporaryDirectory::new();
     let ordinary = oxkeeper_program();
     let out = directory.path.join("out");
-    must("cargo", &["xtask", "dist", "static", "--build-static", "--debug", "--program", text(&ordinary), "--out", text(&out)]);
-    let archive = fs::read_dir(&out).expect("built").flatten().map(|entry| entry.path()).find(|path| text(path).ends_with(".tar.gz"));
+    must(
+        "cargo",
+        &[
+            "xtask",
+            "dist",
+            "static",
+            "--build-static",
+            "--debug",
+            "--program",
+            text(&ordinary),
+            "--out",
+            text(&out),
+        ],
+    );
+    let archive = fs::read_dir(&out)
+        .expect("built")
+        .flatten()
+        .map(|entry| entry.path())
+        .find(|path| text(path).ends_with(".tar.gz"));
     let unpacked = directory.path.join("unpacked");
     fs::create_dir(&unpacked).expect("writable");
     must("tar", &["xzf", text(&archive.expect("a tarball")), "-C", text(&unpacked)]);
@@ -435,21 +648,37 @@ fn the_static_program_runs_in_an_empty_root() {
     fs::copy(found.trim(), root.join("oxkeeper")).expect("copy");
     fs::write(root.join("etc/hosts"), "127.0.0.1 localhost member.example\n").expect("writable");
     let port = free_port();
-    let lines = format!("dataDir=/data\nadmin.enableServer=false\nclientPort={port}\nclientPortAddress=member.example\n");
+    let lines = format!(
+        "dataDir=/data\nadmin.enableServer=false\nclientPort={port}\nclientPortAddress=member.\
+         example\n"
+    );
     fs::write(root.join("zoo.cfg"), lines).expect("writable");
     let log = directory.path.join("log");
     let file = fs::File::create(&log).expect("writable");
     let enter = |arguments: &[&str]| {
         let mut command = Command::new("chroot");
-        command.arg(&root).arg("/oxkeeper").args(arguments).env_clear().env("PATH", "/usr/sbin:/usr/bin");
+        command
+            .arg(&root)
+            .arg("/oxkeeper")
+            .args(arguments)
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin");
         command
     };
-    let running = enter(&["server", "/zoo.cfg"]).stdout(file.try_clone().expect("a file")).stderr(file).spawn().expect("chroot runs");
+    let running = enter(&["server", "/zoo.cfg"])
+        .stdout(file.try_clone().expect("a file"))
+        .stderr(file)
+        .spawn()
+        .expect("chroot runs");
     let _running = Running(running);
     wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
     let status = run(enter(&["status", &format!("member.example:{port}")]), &directory.path, "");
     assert!(status.code == Some(0) && status.output.contains("standalone"), "{status:?}");
-    let read = run(enter(&["cli", "-server", &format!("member.example:{port}"), "ls", "/"]), &directory.path, "");
+    let read = run(
+        enter(&["cli", "-server", &format!("member.example:{port}"), "ls", "/"]),
+        &directory.path,
+        "",
+    );
     assert!(read.code == Some(0) && read.output.contains("[zookeeper]"), "{read:?}");
 }
 
@@ -465,7 +694,11 @@ fn the_rpm_installs_into_a_root() {
     must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
     let version = program(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
     assert!(version.output.contains("Apache ZooKeeper 3.9.5"), "{version:?}");
-    for wanted in ["etc/zookeeper/conf_oxkeeper/zoo.cfg", "usr/lib/systemd/system/oxkeeper.service", "var/lib/zookeeper"] {
+    for wanted in [
+        "etc/zookeeper/conf_oxkeeper/zoo.cfg",
+        "usr/lib/systemd/system/oxkeeper.service",
+        "var/lib/zookeeper",
+    ] {
         assert!(root.join(wanted).exists(), "{wanted}");
     }
     must("rpm", &["--root", text(&root), "--noscripts", "-V", "--nodeps", "oxkeeper"]);
@@ -481,7 +714,8 @@ fn systemd_is_notified_of_start_health_and_stop() {
         let socket = match name.strip_prefix('@') {
             Some(name) => {
                 use std::os::linux::net::SocketAddrExt as _;
-                let address = std::os::unix::net::SocketAddr::from_abstract_name(name).expect("short");
+                let address =
+                    std::os::unix::net::SocketAddr::from_abstract_name(name).expect("short");
                 UnixDatagram::bind_addr(&address).expect("free")
             }
             None => UnixDatagram::bind(&path).expect("free"),
@@ -490,9 +724,18 @@ fn systemd_is_notified_of_start_health_and_stop() {
         let home = directory.path.join(name.trim_start_matches('@').replace('/', "-"));
         let server = Server::prepare(Subject::Oxkeeper, &Options::default(), &home);
         let mut command = server.command();
-        command.arg(server.configuration()).env("NOTIFY_SOCKET", &name).env("WATCHDOG_USEC", "200000");
+        command
+            .arg(server.configuration())
+            .env("NOTIFY_SOCKET", &name)
+            .env("WATCHDOG_USEC", "200000");
         let log = fs::File::create(home.join("log")).expect("writable");
-        let running = Running(command.stdout(log.try_clone().expect("a file")).stderr(log).spawn().expect("ours runs"));
+        let running = Running(
+            command
+                .stdout(log.try_clone().expect("a file"))
+                .stderr(log)
+                .spawn()
+                .expect("ours runs"),
+        );
         let mut printed = Vec::new();
         let mut receive = || {
             let mut buffer = [0; 512];
@@ -502,10 +745,18 @@ fn systemd_is_notified_of_start_health_and_stop() {
         };
         let first = receive();
         assert!(first.starts_with("READY=1\n"), "{first}");
-        assert!(four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:")), "ready, but does not serve");
+        assert!(
+            four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:")),
+            "ready, but does not serve"
+        );
         let next: Vec<String> = (0..4).map(|_| receive()).collect();
-        let (health, pulse): (Vec<&String>, Vec<&String>) = next.iter().partition(|text| text.starts_with("STATUS="));
-        assert!(health.iter().all(|text| *text == "STATUS=ok, standalone") && pulse.iter().all(|text| *text == "WATCHDOG=1"), "{next:?}");
+        let (health, pulse): (Vec<&String>, Vec<&String>) =
+            next.iter().partition(|text| text.starts_with("STATUS="));
+        assert!(
+            health.iter().all(|text| *text == "STATUS=ok, standalone")
+                && pulse.iter().all(|text| *text == "WATCHDOG=1"),
+            "{next:?}"
+        );
         assert!(pulse.len() > 1, "{next:?}");
         must("kill", &["-TERM", &running.0.id().to_string()]);
         while receive() != "STOPPING=1" {}
@@ -531,8 +782,8 @@ impl Drop for Mounted {
     }
 }
 
-/// A root directory with a distribution. After [`Root::boot`], systemd runs in it as process 1 of its own namespaces,
-/// on this machine's network.
+/// A root directory with a distribution. After [`Root::boot`], systemd runs in it as process 1 of
+/// its own namespaces, on this machine's network.
 struct Root {
     path: PathBuf,
     directory: TemporaryDirectory,
@@ -570,31 +821,59 @@ struct Booted {
 impl Booted {
     fn start(root: &Path) -> Booted {
         let mounts = fs::read_to_string("/proc/mounts").expect("readable");
-        let groups = mounts.lines().filter_map(|line| line.split_once(" cgroup2 ")?.0.split_once(' ')).map(|(_, at)| at).next();
-        let group = Path::new(groups.expect("this test needs cgroup2")).join(format!("oxkeeper-test-{}", std::process::id()));
+        let groups = mounts
+            .lines()
+            .filter_map(|line| line.split_once(" cgroup2 ")?.0.split_once(' '))
+            .map(|(_, at)| at)
+            .next();
+        let group = Path::new(groups.expect("this test needs cgroup2"))
+            .join(format!("oxkeeper-test-{}", std::process::id()));
         fs::create_dir(&group).expect("root may make a control group");
         let enter = format!(
-            "echo $$ > {}/cgroup.procs; exec unshare --mount --pid --ipc --uts --cgroup --fork sh -c \"$1\" sh \"$2\"",
+            "echo $$ > {}/cgroup.procs; exec unshare --mount --pid --ipc --uts --cgroup --fork sh \
+             -c \"$1\" sh \"$2\"",
             text(&group)
         );
         let log = fs::File::create(root.join("root/systemd.log")).expect("writable");
         let mut command = Command::new("sh");
-        command.args(["-c", &enter, "sh", ENTER]).arg(root).stdout(log.try_clone().expect("a file")).stderr(log);
-        let mut booted = Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
+        command
+            .args(["-c", &enter, "sh", ENTER])
+            .arg(root)
+            .stdout(log.try_clone().expect("a file"))
+            .stderr(log);
+        let mut booted =
+            Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
         let begun = Instant::now();
         while !booted.is_up() {
             let printed = fs::read_to_string(root.join("root/systemd.log")).unwrap_or_default();
-            assert!(begun.elapsed() < Duration::from_secs(120), "systemd does not come up: {printed}");
+            assert!(
+                begun.elapsed() < Duration::from_secs(120),
+                "systemd does not come up: {printed}"
+            );
             std::thread::sleep(Duration::from_millis(200));
         }
         booted
     }
 
     fn is_up(&mut self) -> bool {
-        self.first = program("pgrep", &["-P", &self.outside.id().to_string()]).output.trim().to_owned();
+        self.first =
+            program("pgrep", &["-P", &self.outside.id().to_string()]).output.trim().to_owned();
         // Before that, the process is still the shell in this machine's root.
-        let is_systemd = fs::read_to_string(format!("/proc/{}/comm", self.first)).is_ok_and(|name| name.trim() == "systemd");
-        let enter = ["-t", &self.first, "-m", "-p", "-u", "-i", "-C", "-r", "-w", "systemctl", "is-system-running"];
+        let is_systemd = fs::read_to_string(format!("/proc/{}/comm", self.first))
+            .is_ok_and(|name| name.trim() == "systemd");
+        let enter = [
+            "-t",
+            &self.first,
+            "-m",
+            "-p",
+            "-u",
+            "-i",
+            "-C",
+            "-r",
+            "-w",
+            "systemctl",
+            "is-system-running",
+        ];
         is_systemd && program("nsenter", &enter).output.trim() == "running"
     }
 }
@@ -608,7 +887,21 @@ impl Drop for Booted {
         let _ = self.outside.wait();
         // The group also lists processes that the kernel is still removing.
         for _ in 0..100 {
-            let below = program("find", &[text(&self.group), "-depth", "-mindepth", "1", "-type", "d", "-exec", "rmdir", "{}", "+"]);
+            let below = program(
+                "find",
+                &[
+                    text(&self.group),
+                    "-depth",
+                    "-mindepth",
+                    "1",
+                    "-type",
+                    "d",
+                    "-exec",
+                    "rmdir",
+                    "{}",
+                    "+",
+                ],
+            );
             if below.code == Some(0) && fs::remove_dir(&self.group).is_ok() {
                 return;
             }
@@ -622,7 +915,10 @@ impl Root {
         assert!(is_root(), "this test needs root for its chroot");
         let directory = TemporaryDirectory::new();
         let path = directory.path.join("root");
-        must("debootstrap", &["--variant=minbase", &format!("--include={packages}"), "bookworm", text(&path)]);
+        must(
+            "debootstrap",
+            &["--variant=minbase", &format!("--include={packages}"), "bookworm", text(&path)],
+        );
         // Java's package needs `/proc`.
         let mounted = Mounted::proc(&path);
         let root = Root { path, directory, _proc: mounted, booted: None };
@@ -656,7 +952,10 @@ impl Root {
                 command
             }
         };
-        command.args(["sh", "-ec", script]).env("DEBIAN_FRONTEND", "noninteractive").env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+        command
+            .args(["sh", "-ec", script])
+            .env("DEBIAN_FRONTEND", "noninteractive")
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         run(command, &self.directory.path, "")
     }
 
@@ -674,112 +973,193 @@ impl Root {
     fn until(&self, what: &str, is_so: impl Fn() -> bool) {
         let begun = Instant::now();
         while !is_so() {
-            let log = self.run("systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper");
+            let log = self.run(
+                "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper",
+            );
             assert!(begun.elapsed() < Duration::from_secs(60), "{what}: {}", log.output);
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 }
 
-/// Tests the unit under systemd: it is ready when the server serves, runs as its user, is restarted after a hang, a
-/// kill, or a corrected configuration, and stops cleanly.
+/// Tests the unit under systemd: it is ready when the server serves, runs as its user, is restarted
+/// after a hang, a kill, or a corrected configuration, and stops cleanly.
 fn serves_as_a_service(root: &Root, port: u16) {
-    let serves = || four_letter((Ipv4Addr::LOCALHOST, port).into(), b"srvr").is_ok_and(|text| text.contains("Mode:"));
+    let serves = || {
+        four_letter((Ipv4Addr::LOCALHOST, port).into(), b"srvr")
+            .is_ok_and(|text| text.contains("Mode:"))
+    };
     assert_eq!(root.property("ActiveState"), "active");
     assert!(serves(), "Type=notify: active is ready");
     let pid = root.property("MainPID");
     assert_eq!(root.must(&format!("stat -c %U /proc/{pid}")).trim(), "zookeeper");
     assert_eq!(root.must("systemctl is-enabled oxkeeper zookeeper").trim(), "enabled\nalias");
-    root.must("mkdir -p /run/systemd/system/oxkeeper.service.d; printf '[Service]\\nWatchdogSec=2\\n' > /run/systemd/system/oxkeeper.service.d/test.conf; systemctl daemon-reload; systemctl restart oxkeeper");
+    root.must(
+        "mkdir -p /run/systemd/system/oxkeeper.service.d; printf '[Service]\\nWatchdogSec=2\\n' > \
+         /run/systemd/system/oxkeeper.service.d/test.conf; systemctl daemon-reload; systemctl \
+         restart oxkeeper",
+    );
     let pid = root.property("MainPID");
     std::thread::sleep(Duration::from_secs(5));
-    assert_eq!((root.property("MainPID"), root.property("NRestarts").as_str()), (pid.clone(), "0"), "the watchdog is satisfied");
+    assert_eq!(
+        (root.property("MainPID"), root.property("NRestarts").as_str()),
+        (pid.clone(), "0"),
+        "the watchdog is satisfied"
+    );
     root.must(&format!("kill -STOP {pid}"));
-    root.until("who hangs is started again", || root.property("NRestarts") == "1" && root.property("ActiveState") == "active" && serves());
+    root.until("who hangs is started again", || {
+        root.property("NRestarts") == "1" && root.property("ActiveState") == "active" && serves()
+    });
     assert_ne!(root.property("MainPID"), pid);
     root.must(&format!("kill -9 {}", root.property("MainPID")));
     root.until("who was killed is started again", || {
         root.property("NRestarts") == "2" && root.property("ActiveState") == "active" && serves()
     });
     root.must("systemctl stop oxkeeper");
-    assert_eq!((root.property("Result").as_str(), root.property("ExecMainStatus").as_str(), serves()), ("success", "0", false));
-    root.must("cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> /etc/zookeeper/conf/zoo.cfg");
+    assert_eq!(
+        (root.property("Result").as_str(), root.property("ExecMainStatus").as_str(), serves()),
+        ("success", "0", false)
+    );
+    root.must(
+        "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> \
+         /etc/zookeeper/conf/zoo.cfg",
+    );
     assert_ne!(root.run("systemctl start oxkeeper").code, Some(0));
     // More often than systemd's default limit of 5 starts in 10 seconds.
-    root.until("it is tried again", || root.property("NRestarts").parse::<u32>().is_ok_and(|count| count > 5));
+    root.until("it is tried again", || {
+        root.property("NRestarts").parse::<u32>().is_ok_and(|count| count > 5)
+    });
     root.must("cat /root/right > /etc/zookeeper/conf/zoo.cfg");
-    root.until("it serves as soon as it can", || root.property("ActiveState") == "active" && serves());
+    root.until("it serves as soon as it can", || {
+        root.property("ActiveState") == "active" && serves()
+    });
 }
 
-/// Replaces Debian's packages and their data by ours in a running system, and back, in a new root directory.
+/// Replaces Debian's packages and their data by ours in a running system, and back, in a new root
+/// directory.
 #[test]
 #[ignore = "waits for cargo xtask soak: a debootstrap and a JRE are fetched"]
 fn debians_packages_are_replaced_and_restored() {
     let mut root = Root::make("adduser,init-system-helpers,ca-certificates,systemd,systemd-sysv");
-    root.must("apt-get -qq update; apt-get -qq -y --no-install-recommends install zookeeper zookeeperd zookeeper-bin");
+    root.must(
+        "apt-get -qq update; apt-get -qq -y --no-install-recommends install zookeeper zookeeperd \
+         zookeeper-bin",
+    );
     // A custom configuration, and data of Debian's server.
     let port = free_port();
     let own = "dataDir=/var/lib/zookeeper\ntickTime=2000\nadmin.enableServer=false\n# mine\n";
     fs::create_dir(root.path.join("etc/zookeeper/conf_mine")).expect("writable");
-    fs::write(root.path.join("etc/zookeeper/conf_mine/zoo.cfg"), format!("{own}clientPort={port}\n")).expect("writable");
-    let super_user = format!("JAVA_OPTS=\"-Dzookeeper.DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\"\n");
+    fs::write(
+        root.path.join("etc/zookeeper/conf_mine/zoo.cfg"),
+        format!("{own}clientPort={port}\n"),
+    )
+    .expect("writable");
+    let super_user = format!(
+        "JAVA_OPTS=\"-Dzookeeper.DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\"\n"
+    );
     fs::write(root.path.join("etc/zookeeper/conf_mine/environment"), super_user).expect("writable");
-    root.must("update-alternatives --install /etc/zookeeper/conf zookeeper-conf /etc/zookeeper/conf_mine 50");
+    root.must(
+        "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
+         /etc/zookeeper/conf_mine 50",
+    );
     let made = Server::start(Subject::Java38, &Options::usual());
     let mut client = Conversation::begin(made.address());
     client.connect("a");
     client.ask("a", &request::create("/kept", "from Debian's"));
     client.disconnect("a");
     let expected: Vec<String> = dump(made.address());
-    must("cp", &["-r", text(&made.data_directory().join("version-2")), text(&root.path.join("var/lib/zookeeper/"))]);
+    must(
+        "cp",
+        &[
+            "-r",
+            text(&made.data_directory().join("version-2")),
+            text(&root.path.join("var/lib/zookeeper/")),
+        ],
+    );
     drop(made);
     root.must("chown -R zookeeper:zookeeper /var/lib/zookeeper");
     for package in built(".deb") {
-        fs::copy(&package, root.path.join("root").join(package.file_name().expect("a name"))).expect("copy");
+        fs::copy(&package, root.path.join("root").join(package.file_name().expect("a name")))
+            .expect("copy");
     }
     root.boot();
-    let installed = root.must("apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb");
-    assert!(installed.contains("the configuration in /etc/zookeeper/conf_mine is taken over"), "{installed}");
-    let states = root.must("dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|zookeeperd|oxkeeper)'");
-    assert!(states.contains("oxkeeper installed") && !states.contains("zookeeper installed"), "{states}");
+    let installed = root.must(
+        "apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb",
+    );
+    assert!(
+        installed.contains("the configuration in /etc/zookeeper/conf_mine is taken over"),
+        "{installed}"
+    );
+    let states = root.must(
+        "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E \
+         '^(zookeeper|zookeeperd|oxkeeper)'",
+    );
+    assert!(
+        states.contains("oxkeeper installed") && !states.contains("zookeeper installed"),
+        "{states}"
+    );
     // The package has started the service on the old data.
     wait_until_serving(port, || root.run("journalctl --no-pager -u oxkeeper").output);
     let kept: Vec<String> = dump((Ipv4Addr::LOCALHOST, port).into());
-    let of_kept = |lines: &[String]| lines.iter().filter(|line| line.starts_with("/kept")).cloned().collect::<Vec<_>>();
+    let of_kept = |lines: &[String]| {
+        lines.iter().filter(|line| line.starts_with("/kept")).cloned().collect::<Vec<_>>()
+    };
     assert_eq!(of_kept(&kept), of_kept(&expected));
     let status = root.must("/usr/share/zookeeper/bin/zkServer.sh status");
     assert!(status.contains("Mode: standalone"), "{status}");
-    let read = root.must(&format!("/usr/share/zookeeper/bin/zkCli.sh -server 127.0.0.1:{port} get /kept 2>&1"));
+    let read = root.must(&format!(
+        "/usr/share/zookeeper/bin/zkCli.sh -server 127.0.0.1:{port} get /kept 2>&1"
+    ));
     assert!(read.contains("from Debian's"), "{read}");
     // Debian's C program, linked with Debian's library, runs with ours.
-    root.must("apt-get -qq -y --no-install-recommends install /root/liboxkeeper-mt2_*.deb /root/liboxkeeper-st2_*.deb");
+    root.must(
+        "apt-get -qq -y --no-install-recommends install /root/liboxkeeper-mt2_*.deb \
+         /root/liboxkeeper-st2_*.deb",
+    );
     // Debian's package requires its exact revision, which ours provides too.
-    root.must("test -x /usr/lib/zookeeper/bin/cli_mt; ldd /usr/lib/zookeeper/bin/cli_mt | grep -q 'libzookeeper_mt.so.2 => /'");
+    root.must(
+        "test -x /usr/lib/zookeeper/bin/cli_mt; ldd /usr/lib/zookeeper/bin/cli_mt | grep -q \
+         'libzookeeper_mt.so.2 => /'",
+    );
     let library = root.must("dpkg-query -S libzookeeper_mt.so.2");
     assert!(library.starts_with("liboxkeeper-mt2"), "{library}");
-    let read = root.must(&format!("/usr/lib/zookeeper/bin/cli_mt 127.0.0.1:{port} 'cmd:get /kept' 2>&1"));
+    let read =
+        root.must(&format!("/usr/lib/zookeeper/bin/cli_mt 127.0.0.1:{port} 'cmd:get /kept' 2>&1"));
     assert!(read.contains("from Debian's"), "{read}");
     for dev in ["mt", "st"] {
         root.must(&format!(
-            "dpkg -i /root/liboxkeeper-{dev}-dev_*.deb; test -e /usr/include/zookeeper/zookeeper.h; dpkg --purge liboxkeeper-{dev}-dev"
+            "dpkg -i /root/liboxkeeper-{dev}-dev_*.deb; test -e \
+             /usr/include/zookeeper/zookeeper.h; dpkg --purge liboxkeeper-{dev}-dev"
         ));
     }
-    root.must("apt-get -qq -y --no-install-recommends install libzookeeper-mt2; apt-get -qq -y purge liboxkeeper-st2 zookeeper-bin");
+    root.must(
+        "apt-get -qq -y --no-install-recommends install libzookeeper-mt2; apt-get -qq -y purge \
+         liboxkeeper-st2 zookeeper-bin",
+    );
     serves_as_a_service(&root, port);
     root.must("systemctl stop oxkeeper");
     root.deny_services();
     // Replaces our packages by Debian's, with the same data.
     root.must("apt-get -qq -y --no-install-recommends install zookeeper");
-    let states = root.must("dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|oxkeeper) '");
+    let states = root.must(
+        "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|oxkeeper) '",
+    );
     assert!(states.contains("zookeeper installed"), "{states}");
-    root.must("dpkg --purge oxkeeper; test -d /var/lib/zookeeper/version-2; test -e /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper");
+    root.must(
+        "dpkg --purge oxkeeper; test -d /var/lib/zookeeper/version-2; test -e \
+         /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper",
+    );
     // Purging our packages on a system without Debian's leaves nothing behind.
     root.must("apt-get -qq -y purge zookeeper zookeeperd; rm -rf /etc/zookeeper");
     root.must("apt-get -qq -y --no-install-recommends install /root/oxkeeper_*.deb");
-    root.must("test -e /etc/zookeeper/conf/zoo.cfg; test -d /var/lib/zookeeper; getent passwd zookeeper");
+    root.must(
+        "test -e /etc/zookeeper/conf/zoo.cfg; test -d /var/lib/zookeeper; getent passwd zookeeper",
+    );
     root.must("apt-get -qq -y purge oxkeeper oxkeeper-bin");
     let left = root.must(
-        "find / -xdev \\( -name '*oxkeeper*' -o -path '*/etc/zookeeper*' -o -path /var/lib/zookeeper -o -path /var/log/zookeeper \\) -not -path '/root/*' -not -path '/proc/*' -not -path '/var/log/*' -not -path '/var/cache/*'",
+        "find / -xdev \\( -name '*oxkeeper*' -o -path '*/etc/zookeeper*' -o -path \
+         /var/lib/zookeeper -o -path /var/log/zookeeper \\) -not -path '/root/*' -not -path \
+         '/proc/*' -not -path '/var/log/*' -not -path '/var/cache/*'",
     );
     assert_eq!(left.trim(), "", "purging leaves these behind");
     assert_ne!(root.run("getent passwd zookeeper").code, Some(0), "the user still exists");

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+};
 use oxkeeper_compat_tests::wire::{op, request};
 
 /// A start that must fail.
@@ -34,9 +36,15 @@ const FAILURES: &[Failure] = &[
         Options::default().line("minSessionTimeout", "9000").line("maxSessionTimeout", "4000")
     }),
     configured("a boolean that is none", || Options::default().line("reconfigEnabled", "maybe")),
-    configured("an address that is none", || Options::default().line("clientPortAddress", "no.such.host.invalid")),
-    configured("snapRetainCount is no number", || Options::default().line("autopurge.snapRetainCount", "x")),
-    configured("standaloneEnabled is no boolean", || Options::default().line("standaloneEnabled", "x")),
+    configured("an address that is none", || {
+        Options::default().line("clientPortAddress", "no.such.host.invalid")
+    }),
+    configured("snapRetainCount is no number", || {
+        Options::default().line("autopurge.snapRetainCount", "x")
+    }),
+    configured("standaloneEnabled is no boolean", || {
+        Options::default().line("standaloneEnabled", "x")
+    }),
     Failure {
         name: "no zoo.cfg",
         options: Options::default,
@@ -46,7 +54,9 @@ const FAILURES: &[Failure] = &[
     Failure {
         name: "zoo.cfg without dataDir",
         options: Options::default,
-        prepare: |server| fs::write(server.configuration(), "clientPort=1\ntickTime=500\n").expect("writable"),
+        prepare: |server| {
+            fs::write(server.configuration(), "clientPort=1\ntickTime=500\n").expect("writable")
+        },
         ours: None,
     },
     Failure {
@@ -110,7 +120,10 @@ fn compare_failures(subject: Subject) {
             _ => expected,
         };
         if ended != wanted {
-            report += &format!("== {}: exit code {ended:?}, wanted {wanted:?} (Java {expected:?})\n{log}\n", failure.name);
+            report += &format!(
+                "== {}: exit code {ended:?}, wanted {wanted:?} (Java {expected:?})\n{log}\n",
+                failure.name
+            );
         }
         if subject == Subject::Oxkeeper && ended.is_some() && log.trim().is_empty() {
             report += &format!("== {}: ended without a message\n", failure.name);
@@ -140,7 +153,10 @@ fn taken_port_ends_with_the_code_of_java() {
         let mut server = Server::spawn_in(subject, &options, &directory.path);
         let code = server.wait_for_exit().code();
         let log = server.log_tail();
-        assert!(subject != Subject::Oxkeeper || log.contains(&port.to_string()), "the port is not named: {log}");
+        assert!(
+            subject != Subject::Oxkeeper || log.contains(&port.to_string()),
+            "the port is not named: {log}"
+        );
         code
     });
     assert_eq!(codes[0], codes[1]);
@@ -179,7 +195,13 @@ fn a_signal_that_was_ignored_at_the_start_does_not_end_oxkeeper() {
     while !serves() && begun.elapsed() < Duration::from_secs(60) {
         std::thread::sleep(Duration::from_millis(10));
     }
-    let signal = |name: &str| Command::new("kill").args([name, &child.id().to_string()]).status().expect("kill runs").success();
+    let signal = |name: &str| {
+        Command::new("kill")
+            .args([name, &child.id().to_string()])
+            .status()
+            .expect("kill runs")
+            .success()
+    };
     let sent = signal("-HUP") && signal("-INT");
     // Gives a server that would end the time to do so.
     std::thread::sleep(Duration::from_millis(500));
@@ -213,16 +235,29 @@ fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
     };
     let serves = || four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:"));
     let dumps = || fs::read_to_string(&output).unwrap_or_default();
-    let signal = |name: &str| Command::new("kill").args([name, &child.id().to_string()]).status().expect("kill runs").success();
+    let signal = |name: &str| {
+        Command::new("kill")
+            .args([name, &child.id().to_string()])
+            .status()
+            .expect("kill runs")
+            .success()
+    };
     let began = until(&serves);
-    let printed = (1..=2).all(|count| signal("-QUIT") && until(&|| dumps().matches("\nServer: ").count() == count));
+    let printed = (1..=2)
+        .all(|count| signal("-QUIT") && until(&|| dumps().matches("\nServer: ").count() == count));
     let survived = serves();
     // Kills the process before any assertion, since nothing else would.
     let terminated = signal("-TERM");
     let status = child.wait().expect("waitable");
     assert!(began && printed && survived && terminated, "{}{}", dumps(), server.log_tail());
     assert_eq!(status.code(), Some(0), "{}", server.log_tail());
-    for wanted in ["Full thread dump", "\"main\" tid=", "\"SyncThread:0\" tid=", "\"NIOWorkerThread", "Server: Leading"] {
+    for wanted in [
+        "Full thread dump",
+        "\"main\" tid=",
+        "\"SyncThread:0\" tid=",
+        "\"NIOWorkerThread",
+        "Server: Leading",
+    ] {
         assert!(dumps().contains(wanted), "{wanted}: {}", dumps());
     }
 }
@@ -234,7 +269,9 @@ fn an_exceeded_quota_causes_a_warning() {
         let server = Server::start(subject, &Options::usual().line("enforceQuota", "true"));
         let mut client = Conversation::begin(server.address());
         client.connect("a");
-        for (root, limits) in [("/soft", "count=2,bytes=-1"), ("/hard", "count=-1,bytes=-1=;byteHardLimit=3")] {
+        for (root, limits) in
+            [("/soft", "count=2,bytes=-1"), ("/hard", "count=-1,bytes=-1=;byteHardLimit=3")]
+        {
             let quota = format!("/zookeeper/quota{root}");
             for (path, data) in [
                 (root.to_owned(), ""),
@@ -248,9 +285,18 @@ fn an_exceeded_quota_causes_a_warning() {
             }
         }
         let log = fs::read_to_string(server.log_path()).expect("a log");
-        for wanted in ["/soft [current count=3, softCountLimit=2]", "/hard [current bytes=4, hardByteLimit=3]"] {
-            let is_warning = |line: &str| line.contains("WARN") && line.contains(&format!("Quota exceeded: {wanted}"));
-            assert_eq!(log.lines().filter(|line| is_warning(line)).count(), 1, "{subject}, {wanted}: {log}");
+        for wanted in [
+            "/soft [current count=3, softCountLimit=2]",
+            "/hard [current bytes=4, hardByteLimit=3]",
+        ] {
+            let is_warning = |line: &str| {
+                line.contains("WARN") && line.contains(&format!("Quota exceeded: {wanted}"))
+            };
+            assert_eq!(
+                log.lines().filter(|line| is_warning(line)).count(),
+                1,
+                "{subject}, {wanted}: {log}"
+            );
         }
     }
 }
@@ -259,20 +305,37 @@ fn an_exceeded_quota_causes_a_warning() {
 fn listening_ports(process: u32) -> Vec<u16> {
     let descriptors = fs::read_dir(format!("/proc/{process}/fd")).expect("it runs").flatten();
     let sockets: Vec<String> = descriptors
-        .filter_map(|entry| Some(fs::read_link(entry.path()).ok()?.to_str()?.strip_prefix("socket:[")?.trim_end_matches(']').to_owned()))
+        .filter_map(|entry| {
+            Some(
+                fs::read_link(entry.path())
+                    .ok()?
+                    .to_str()?
+                    .strip_prefix("socket:[")?
+                    .trim_end_matches(']')
+                    .to_owned(),
+            )
+        })
         .collect();
-    let tables = ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{process}/net/{table}")).unwrap_or_default());
-    let rows = tables.iter().flat_map(|table| table.lines().skip(1)).map(|row| row.split_whitespace().collect::<Vec<_>>());
+    let tables = ["tcp", "tcp6"].map(|table| {
+        fs::read_to_string(format!("/proc/{process}/net/{table}")).unwrap_or_default()
+    });
+    let rows = tables
+        .iter()
+        .flat_map(|table| table.lines().skip(1))
+        .map(|row| row.split_whitespace().collect::<Vec<_>>());
     let mut ports: Vec<u16> = rows
         .filter(|row| row[3] == "0A" && sockets.iter().any(|socket| socket == row[9]))
-        .map(|row| u16::from_str_radix(row[1].rsplit_once(':').expect("a port").1, 16).expect("a number"))
+        .map(|row| {
+            u16::from_str_radix(row[1].rsplit_once(':').expect("a port").1, 16).expect("a number")
+        })
         .collect();
     ports.sort_unstable();
     ports.dedup();
     ports
 }
 
-/// As in Java: `server.N` lines in the format of 3.4 contain no client port, so the server opens none.
+/// As in Java: `server.N` lines in the format of 3.4 contain no client port, so the server opens
+/// none.
 #[test]
 fn a_member_without_a_client_port_opens_none() {
     let directory = TemporaryDirectory::new();
@@ -281,17 +344,23 @@ fn a_member_without_a_client_port_opens_none() {
     fs::create_dir(&data).expect("writable");
     fs::write(data.join("myid"), "1\n").expect("writable");
     let text = format!(
-        "dataDir={}\ninitLimit=5\nsyncLimit=2\nadmin.enableServer=false\nserver.1=127.0.0.1:{quorum}:{election}\n\
-         server.2=127.0.0.1:{other}:{another}\nserver.3=127.0.0.1:{other}:{another}\n",
+        "dataDir={}\ninitLimit=5\nsyncLimit=2\nadmin.enableServer=false\nserver.1=127.0.0.1:\
+         {quorum}:{election}\nserver.2=127.0.0.1:{other}:{another}\nserver.3=127.0.0.1:{other}:\
+         {another}\n",
         data.display()
     );
     let (file, log) = (directory.path.join("zoo.cfg"), directory.path.join("log"));
     fs::write(&file, text).expect("writable");
-    let mut child =
-        Command::new(oxkeeper_program()).arg(&file).stderr(fs::File::create(&log).expect("writable")).spawn().expect("ours runs");
+    let mut child = Command::new(oxkeeper_program())
+        .arg(&file)
+        .stderr(fs::File::create(&log).expect("writable"))
+        .spawn()
+        .expect("ours runs");
     let logged = || fs::read_to_string(&log).unwrap_or_default();
     let begun = Instant::now();
-    let is_up = || logged().contains("without a port for clients") && !listening_ports(child.id()).is_empty();
+    let is_up = || {
+        logged().contains("without a port for clients") && !listening_ports(child.id()).is_empty()
+    };
     while !is_up() && begun.elapsed() < Duration::from_secs(60) {
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -299,7 +368,13 @@ fn a_member_without_a_client_port_opens_none() {
     let _ = child.kill();
     let _ = child.wait();
     assert_eq!(ports, [election], "{}", logged());
-    assert!(logged().lines().any(|line| line.contains("WARN") && line.contains("clientPort is not set")), "{}", logged());
+    assert!(
+        logged()
+            .lines()
+            .any(|line| line.contains("WARN") && line.contains("clientPort is not set")),
+        "{}",
+        logged()
+    );
 }
 
 #[test]
@@ -309,7 +384,8 @@ fn oxkeeper_keeps_everything_over_kill_9() {
     for round in 0..5 {
         let mut client = Conversation::begin(server.address());
         client.connect("a");
-        let creates: Vec<_> = (0..50).map(|at| request::create(&format!("/n{round}-{at}"), "data")).collect();
+        let creates: Vec<_> =
+            (0..50).map(|at| request::create(&format!("/n{round}-{at}"), "data")).collect();
         client.pipeline("a", &creates);
         let before = dump(server.address());
         assert!(before.len() > 150 * (round + 1));
@@ -325,7 +401,10 @@ fn oxkeeper_expires_no_session_after_its_own_pause() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual().line("tickTime", "500"));
     let (mut connection, _) = connect(server.address(), None, 4000).expect("a session");
     let signal = |name: &str| {
-        let status = Command::new("kill").args([name, &server.process_id().to_string()]).status().expect("kill runs");
+        let status = Command::new("kill")
+            .args([name, &server.process_id().to_string()])
+            .status()
+            .expect("kill runs");
         assert!(status.success(), "kill {name}");
     };
     signal("-STOP");
@@ -350,10 +429,14 @@ fn a_connection_that_reads_nothing_ends_with_its_session() {
         connection.send(&request::create("/large", &"x".repeat(900_000)).frame(1));
         assert_eq!(header(&connection.receive(Duration::from_secs(10)).expect("an answer")).2, 0);
         // More than all buffers can hold.
-        let reads: Vec<u8> = (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
+        let reads: Vec<u8> =
+            (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
         connection.send(&reads);
         let begun = Instant::now();
-        let count = || four_letter(server.address(), b"cons").map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count());
+        let count = || {
+            four_letter(server.address(), b"cons")
+                .map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count())
+        };
         assert_eq!(count(), 1);
         while count() > 0 {
             assert!(begun.elapsed() < Duration::from_secs(60), "{subject} keeps the connection");
@@ -374,7 +457,8 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
     let name = "x".repeat(100_000);
     let path = |xid: i32| format!("/{name}{xid}");
     let mut sent = 0;
-    // One after the other, until so much waits for this client that the server reads no more from it.
+    // One after the other, until so much waits for this client that the server reads no more from
+    // it.
     let mut is_served = true;
     while is_served {
         sent += 1;
@@ -390,7 +474,11 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
         let reply = connection.receive(Duration::from_secs(10)).expect("an answer");
         let (answered, _, error) = header(&reply);
         assert_eq!((answered, error), (xid, 0), "{}", server.log_tail());
-        assert!(reply.ends_with(path(xid).as_bytes()), "the reply to {xid} has {} bytes", reply.len());
+        assert!(
+            reply.ends_with(path(xid).as_bytes()),
+            "the reply to {xid} has {} bytes",
+            reply.len()
+        );
     }
 }
 
@@ -433,7 +521,8 @@ fn an_unreadable_data_directory_ends_the_start() {
     let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
     fs::create_dir_all(server.data_directory()).expect("writable");
     fs::set_permissions(&directory.path, fs::Permissions::from_mode(0o755)).expect("permitted");
-    fs::set_permissions(server.data_directory(), fs::Permissions::from_mode(0o000)).expect("permitted");
+    fs::set_permissions(server.data_directory(), fs::Permissions::from_mode(0o000))
+        .expect("permitted");
     let program = oxkeeper_program();
     let copy = directory.path.join("oxkeeper");
     fs::copy(program, &copy).expect("copy");

@@ -1,10 +1,11 @@
-//! Random operations: compares Java 3.9.5 and another server, each running concurrently in turn. `OXKEEPER_OPERATIONS`
-//! and `OXKEEPER_SEED` select the number and the seed.
+//! Random operations: compares Java 3.9.5 and another server, each running concurrently in turn.
+//! `OXKEEPER_OPERATIONS` and `OXKEEPER_SEED` select the number and the seed.
 
 use oxkeeper_compat_tests::random::{Reached, compare, table};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 
-/// Combinations of operation, flag and error that 20,000 operations reach on Java. A missing one fails the run.
+/// Combinations of operation, flag and error that 20,000 operations reach on Java. A missing one
+/// fails the run.
 const REACHABLE: &str = include_str!("random_cells.txt");
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -18,12 +19,14 @@ fn options() -> Options {
 /// Runs all operations concurrently on `free`, then in the same order on `replay`.
 fn run(free: Subject, replay: Subject) -> Reached {
     let (seed, operations) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_OPERATIONS", 20_000));
-    let (free_server, replay_server) = (Server::start(free, &options()), Server::start(replay, &options()));
+    let (free_server, replay_server) =
+        (Server::start(free, &options()), Server::start(replay, &options()));
     match compare(free_server.address(), replay_server.address(), seed, operations as usize) {
         Err(difference) => panic!("{free} concurrent, {replay} in order: {difference}"),
         Ok(outcome) => {
             println!(
-                "{free} concurrent, {replay} in order: seed {seed}, {} operations and {} events are equal\n{}",
+                "{free} concurrent, {replay} in order: seed {seed}, {} operations and {} events \
+                 are equal\n{}",
                 outcome.operations,
                 outcome.events,
                 table(&outcome.reached)

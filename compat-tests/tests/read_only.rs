@@ -1,7 +1,9 @@
-//! A member without a quorum that serves readers (`readonlymode.enabled`): accepted clients, replies, monitoring, and
-//! the return of the quorum. Each is compared with a Java server in the same state.
+//! A member without a quorum that serves readers (`readonlymode.enabled`): accepted clients,
+//! replies, monitoring, and the return of the quorum. Each is compared with a Java server in the
+//! same state.
 //!
-//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
+//! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
+//! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -13,7 +15,9 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, TIMEOUT, ours, run_c
 use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::mask::{Names, session_password};
-use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, free_port, target_directory};
+use oxkeeper_compat_tests::subject::{
+    Subject, class_path, four_letter, free_port, target_directory,
+};
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, render_reply, request};
 
 /// Three voters. The last one leads at first, and the first one is later isolated.
@@ -24,13 +28,18 @@ const LEADER: usize = 2;
 
 /// Starts the ensemble and returns the port of the first member's AdminServer.
 fn start(name: &str, members: Members, local_sessions: bool) -> (Ensemble, u16) {
-    let mut plan = Plan::new(&members, &[]).line("localSessionsEnabled", if local_sessions { "true" } else { "false" });
+    let mut plan = Plan::new(&members, &[])
+        .line("localSessionsEnabled", if local_sessions { "true" } else { "false" });
     plan.options.lines.retain(|(key, _)| key != "forceSync");
     plan.options = plan.options.property("readonlymode.enabled", "true");
     let mut ensemble = Ensemble::new(name, &plan.line("forceSync", "no"));
     let port = free_port();
     let left = &mut ensemble.members[LEFT].server;
-    for (key, value) in [("enableServer", "true"), ("serverPort", &port.to_string()), ("serverAddress", "127.0.0.1")] {
+    for (key, value) in [
+        ("enableServer", "true"),
+        ("serverPort", &port.to_string()),
+        ("serverAddress", "127.0.0.1"),
+    ] {
         left.options.lines.push((format!("admin.{key}"), value.to_owned()));
     }
     left.write_configuration();
@@ -38,7 +47,8 @@ fn start(name: &str, members: Members, local_sessions: bool) -> (Ensemble, u16) 
     (ensemble, port)
 }
 
-/// Creates the nodes that the member then serves, and a session known to the ensemble if sessions are global.
+/// Creates the nodes that the member then serves, and a session known to the ensemble if sessions
+/// are global.
 fn history(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8>)> {
     let mut client = Conversation::begin(ensemble.address(LEFT));
     client.connect("known");
@@ -47,7 +57,10 @@ fn history(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8
     if !local_sessions {
         client.ask("known", &request::create_flags("/a/e", 1));
     }
-    client.ask("known", &request::create_acl("/a/mine", &[acl(31, "digest", "u:I5EQs3Ox9sBVZrFIAFxQaAJfXuQ=")]));
+    client.ask(
+        "known",
+        &request::create_acl("/a/mine", &[acl(31, "digest", "u:I5EQs3Ox9sBVZrFIAFxQaAJfXuQ=")]),
+    );
     client.ask("known", &request::path(op::SYNC, "/"));
     let line = client.connections.get("known").expect("a session");
     Some((line.session, line.password.clone())).filter(|_| !local_sessions)
@@ -83,7 +96,11 @@ fn refused() -> Vec<Request> {
         request::path(op::SYNC, "/"),
         request::multi(op::MULTI, &[request::create("/new", "x"), request::delete("/a/b", -1)]),
         request::multi(op::MULTI, &[]),
-        Request::raw(op::RECONFIG, "of nobody", Writer::new().string("").string("").string("").long(-1)),
+        Request::raw(
+            op::RECONFIG,
+            "of nobody",
+            Writer::new().string("").string("").string("").long(-1),
+        ),
         // Undecodable, but refused before decoding.
         Request::raw(op::CREATE, "without a body", Writer::new()),
         Request::raw(op::MULTI, "of rubbish", Writer::new().int(7)),
@@ -106,12 +123,19 @@ fn answered() -> Vec<Request> {
         request::set_watches(0, &[&["/a"], &[], &["/a"]]),
         request::watches(op::CHECK_WATCHES, "/a", 2),
         request::watches(op::REMOVE_WATCHES, "/a", 1),
-        request::multi(op::MULTI_READ, &[request::read(op::DATA, "/a", false), request::read(op::CHILDREN, "/nowhere", false)]),
+        request::multi(
+            op::MULTI_READ,
+            &[request::read(op::DATA, "/a", false), request::read(op::CHILDREN, "/nowhere", false)],
+        ),
     ]
 }
 
 /// Tries to connect in different ways and with different sessions.
-fn connect_variants(client: &mut Conversation, known: Option<&(i64, Vec<u8>)>, local_sessions: bool) {
+fn connect_variants(
+    client: &mut Conversation,
+    known: Option<&(i64, Vec<u8>)>,
+    local_sessions: bool,
+) {
     for read_only in [None, Some(0)] {
         client.note(format!("read-only byte {read_only:?}"));
         client.connect_with("stranger", &Connect { read_only, ..Connect::default() });
@@ -121,15 +145,25 @@ fn connect_variants(client: &mut Conversation, known: Option<&(i64, Vec<u8>)>, l
     if let Some((session, password)) = known {
         client.names.name_session(*session, "known");
         client.note("a session of the ensemble");
-        client.connect_with("known", &Connect { session: *session, password: Some(password.clone()), ..as_reader() });
+        client.connect_with(
+            "known",
+            &Connect { session: *session, password: Some(password.clone()), ..as_reader() },
+        );
         client.note("a session of the ensemble, wrong password");
-        client.connect_with("known", &Connect { session: *session, password: Some(vec![7; 16]), ..as_reader() });
+        client.connect_with(
+            "known",
+            &Connect { session: *session, password: Some(vec![7; 16]), ..as_reader() },
+        );
     }
     client.note("an unknown session");
     let session = 0x0300_0000_0000_0007;
     client.names.name_session(session, "unknown");
-    client.connect_with("unknown", &Connect { session, password: Some(vec![7; 16]), ..as_reader() });
-    client.connect_with("unknown", &Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() });
+    client
+        .connect_with("unknown", &Connect { session, password: Some(vec![7; 16]), ..as_reader() });
+    client.connect_with(
+        "unknown",
+        &Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() },
+    );
     if client.connections.contains_key("unknown") {
         client.ask("unknown", &request::read(op::EXISTS, "/a", false));
     }
@@ -138,7 +172,8 @@ fn connect_variants(client: &mut Conversation, known: Option<&(i64, Vec<u8>)>, l
         client.connect_with("new", &as_reader());
         let Some(line) = client.connections.get("new") else { return };
         let (session, password) = (line.session, Some(line.password.clone()));
-        client.connect_with("again", &Connect { session, password, timeout_ms: 5000, ..as_reader() });
+        client
+            .connect_with("again", &Connect { session, password, timeout_ms: 5000, ..as_reader() });
         client.expect_close("new");
         client.drain("again");
         client.ask("again", &request::bare(op::CLOSE_SESSION));
@@ -155,19 +190,28 @@ fn refused_session(client: &mut Conversation) {
     let mut connection = Connection::open(client.address).expect("a server");
     connection.send(&as_reader().frame());
     let answer = connection.receive(Duration::from_secs(8));
-    let text = answer.map_or_else(|failure| format!("{failure:?}"), |frame| render_reply(op::PING, &frame, &client.names));
+    let text = answer.map_or_else(
+        |failure| format!("{failure:?}"),
+        |frame| render_reply(op::PING, &frame, &client.names),
+    );
     client.note(format!("< new {text}"));
 }
 
-/// Opens a session. Without local sessions, the member accepts only clients with an unknown session.
+/// Opens a session. Without local sessions, the member accepts only clients with an unknown
+/// session.
 fn come_in(client: &mut Conversation, name: &str, local_sessions: bool) {
     let session = 0x0300_0000_0000_0009;
-    let unknown = Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() };
+    let unknown =
+        Connect { session, password: Some(session_password(session).to_vec()), ..as_reader() };
     client.names.name_session(session, "unknown, too");
     client.connect_with(name, &if local_sessions { as_reader() } else { unknown });
 }
 
-fn conversation(ensemble: &Ensemble, known: Option<&(i64, Vec<u8>)>, local_sessions: bool) -> Conversation {
+fn conversation(
+    ensemble: &Ensemble,
+    known: Option<&(i64, Vec<u8>)>,
+    local_sessions: bool,
+) -> Conversation {
     let mut client = Conversation::begin(ensemble.address(LEFT));
     client.names = Names::new(0);
     come_in(&mut client, "reader", local_sessions);
@@ -184,21 +228,27 @@ fn conversation(ensemble: &Ensemble, known: Option<&(i64, Vec<u8>)>, local_sessi
     client
 }
 
-/// Returns the replies to the four-letter words, and values that the masks hide but that must not differ.
+/// Returns the replies to the four-letter words, and values that the masks hide but that must not
+/// differ.
 fn words(ensemble: &Ensemble) -> Vec<String> {
     let mut lines = Vec::new();
-    let ask = |word: &'static str| four_letter(ensemble.address(LEFT), &bytes(word)).unwrap_or_else(|error| format!("{:?}", error.kind()));
+    let ask = |word: &'static str| {
+        four_letter(ensemble.address(LEFT), &bytes(word))
+            .unwrap_or_else(|error| format!("{:?}", error.kind()))
+    };
     for (word, shape) in WORDS {
         lines.push(format!("({word})"));
         // `metrics` compares rows that only Java has.
         if *word != "mntr" {
-            lines.extend(normalized(*shape, &ask(word)).into_iter().map(|line| format!("< {line}")));
+            lines
+                .extend(normalized(*shape, &ask(word)).into_iter().map(|line| format!("< {line}")));
         }
     }
     let exact = |word, begins: &[&str]| -> Vec<String> {
         let text = ask(word);
         let is_wanted = |line: &&str| begins.iter().any(|begin| line.starts_with(begin));
-        let mut found: Vec<String> = text.lines().filter(is_wanted).map(|line| format!("< {line}")).collect();
+        let mut found: Vec<String> =
+            text.lines().filter(is_wanted).map(|line| format!("< {line}")).collect();
         found.sort();
         found
     };
@@ -216,7 +266,19 @@ fn words(ensemble: &Ensemble) -> Vec<String> {
                 "zk_znode_count",
             ],
         ),
-        ("conf", &["serverId", "initLimit", "electionAlg", "electionPort", "quorumPort", "peerType", "membership", "version"]),
+        (
+            "conf",
+            &[
+                "serverId",
+                "initLimit",
+                "electionAlg",
+                "electionPort",
+                "quorumPort",
+                "peerType",
+                "membership",
+                "version",
+            ],
+        ),
     ];
     for (word, begins) in EXACTLY {
         lines.push(format!("(of {word})"));
@@ -224,8 +286,11 @@ fn words(ensemble: &Ensemble) -> Vec<String> {
     }
     lines.push("(of dump)".to_owned());
     // The number of buckets depends on timing.
-    let sets = exact("dump", &["Local Session Sets", "Global Sessions", "Sessions with Ephemerals"]);
-    lines.extend(sets.into_iter().map(|line| line.split_once(")/(").map_or(line.clone(), |(_, sessions)| format!("< Local ({sessions}"))));
+    let sets =
+        exact("dump", &["Local Session Sets", "Global Sessions", "Sessions with Ephemerals"]);
+    lines.extend(sets.into_iter().map(|line| {
+        line.split_once(")/(").map_or(line.clone(), |(_, sessions)| format!("< Local ({sessions}"))
+    }));
     lines
 }
 
@@ -234,7 +299,8 @@ fn pages(port: u16) -> Vec<String> {
     let mut lines = Vec::new();
     for page in ["isro", "ruok", "leader", "voting_view", "zabstate", "observers", "dump"] {
         lines.push(format!("(page {page})"));
-        let text = http::get(port, &format!("/commands/{page}")).map_or_else(|error| error.to_string(), |answer| answer.text());
+        let text = http::get(port, &format!("/commands/{page}"))
+            .map_or_else(|error| error.to_string(), |answer| answer.text());
         lines.extend(normalized(Shape::Numbers, &text).into_iter().map(|line| format!("< {line}")));
     }
     lines
@@ -246,7 +312,11 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     let known = history(&mut ensemble, local_sessions);
     isolate(&mut ensemble);
     let mut client = conversation(&ensemble, known.as_ref(), local_sessions);
-    assert!(!client.is_lost(), "{name}: the member stopped answering\n{}", client.transcript.join("\n"));
+    assert!(
+        !client.is_lost(),
+        "{name}: the member stopped answering\n{}",
+        client.transcript.join("\n")
+    );
     let (words, pages) = (words(&ensemble), pages(port));
     client.transcript.extend(words);
     client.transcript.extend(pages);
@@ -269,7 +339,12 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     }
     client.connect_with("writer", &as_reader());
     let created = client.ask("writer", &request::create("/after", "x"));
-    assert_eq!(created.map(|reply| reply.header.error), Some(0), "{name}: {}", client.transcript.join("\n"));
+    assert_eq!(
+        created.map(|reply| reply.header.error),
+        Some(0),
+        "{name}: {}",
+        client.transcript.join("\n")
+    );
     // Both ensembles began this epoch after different zxids.
     let last = client.transcript.pop().expect("a reply");
     client.note(last.split(" z").next().unwrap_or_default());
@@ -278,7 +353,9 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
 
 fn compare(name: &str, members: Members, local_sessions: bool) {
     let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| observe(&format!("reference of {name}"), [Subject::Java39; 3], local_sessions));
+        let expected = scope.spawn(|| {
+            observe(&format!("reference of {name}"), [Subject::Java39; 3], local_sessions)
+        });
         let mine = observe(name, members, local_sessions);
         (expected.join().expect("the reference"), mine)
     });
@@ -297,29 +374,42 @@ fn an_isolated_member_serves_readers_as_java_does() {
             cases.push((format!("{what}, {how}"), (members, local_sessions)));
         }
     }
-    run_cases("read-only server", cases, 1, Duration::from_secs(10), |name, (members, local)| compare(name, members, local));
+    run_cases("read-only server", cases, 1, Duration::from_secs(10), |name, (members, local)| {
+        compare(name, members, local)
+    });
 }
 
 /// Returns the first lines of a program's output.
 fn words_of(command: &mut Command) -> Vec<String> {
-    let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
     // Log lines begin with a time.
-    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    let is_wanted = |line: &&str| !line.is_empty() && !line.starts_with(|c: char| c.is_ascii_digit()) && !line.starts_with("time = ");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
+    let is_wanted = |line: &&str| {
+        !line.is_empty()
+            && !line.starts_with(|c: char| c.is_ascii_digit())
+            && !line.starts_with("time = ")
+    };
     text.lines().filter(is_wanted).map(str::to_owned).collect()
 }
 
 fn zk_cli(hosts: &str, words: &[&str]) -> Vec<String> {
     let mut command = Command::new("java");
     command.args(["-Xshare:auto", "-XX:TieredStopAtLevel=1", "-cp", &class_path(Subject::Java39)]);
-    words_of(command.args(["org.apache.zookeeper.ZooKeeperMain", "-server", hosts, "-r"]).args(words))
+    words_of(
+        command.args(["org.apache.zookeeper.ZooKeeperMain", "-server", hosts, "-r"]).args(words),
+    )
 }
 
 fn cli_mt(hosts: &str, words: &str) -> Vec<String> {
     words_of(Command::new("/usr/lib/zookeeper/bin/cli_mt").args(["-h", hosts, "-r", "-c", words]))
 }
 
-/// Runs the Java, C and kazoo clients on a member that has never had a quorum, then lets kazoo find a leader.
+/// Runs the Java, C and kazoo clients on a member that has never had a quorum, then lets kazoo find
+/// a leader.
 fn clients_see(name: &str, subject: Subject) -> Vec<String> {
     let mut plan = Plan::new(&[subject; 3], &[]).line("localSessionsEnabled", "true");
     plan.options = plan.options.property("readonlymode.enabled", "true");
@@ -345,7 +435,9 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .unwrap_or_else(|error| panic!("{}: {error}: run `cargo xtask prerequisites`", clients.display()));
+        .unwrap_or_else(|error| {
+            panic!("{}: {error}: run `cargo xtask prerequisites`", clients.display())
+        });
     for line in BufReader::new(kazoo.stdout.take().expect("piped")).lines() {
         let line = line.expect("text");
         if line == "waiting" {

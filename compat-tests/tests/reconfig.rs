@@ -1,6 +1,7 @@
-//! Dynamic reconfiguration: refused changes, servers that join, leave, or change role or ports, including the leader,
-//! and the dynamic files. Each scenario runs on an ensemble of Java's servers, on one of ours and on mixtures, under a
-//! load that must lose no write; replies and files must be equal.
+//! Dynamic reconfiguration: refused changes, servers that join, leave, or change role or ports,
+//! including the leader, and the dynamic files. Each scenario runs on an ensemble of Java's
+//! servers, on one of ours and on mixtures, under a load that must lose no write; replies and files
+//! must be equal.
 //!
 //! CI runs one scenario on a selection of mixtures. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
 //! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
@@ -47,7 +48,8 @@ struct Scenario {
 
 impl Scenario {
     fn begin(name: &str, members: Members, standalone_enabled: bool) -> Scenario {
-        let lines: &[(&str, &str)] = if standalone_enabled { &[] } else { &[("standaloneEnabled", "false")] };
+        let lines: &[(&str, &str)] =
+            if standalone_enabled { &[] } else { &[("standaloneEnabled", "false")] };
         Scenario::begin_with(name, members, lines)
     }
 
@@ -64,7 +66,8 @@ impl Scenario {
     fn start(mut ensemble: Ensemble) -> Scenario {
         ensemble.start_led_by(LEADER);
         let clients = ensemble.addresses();
-        let hosts = clients.iter().map(|address| address.ip().to_string().parse().expect("IPv4")).collect();
+        let hosts =
+            clients.iter().map(|address| address.ip().to_string().parse().expect("IPv4")).collect();
         Scenario { ensemble, clients, hosts, seen: Vec::new() }
     }
 
@@ -73,7 +76,13 @@ impl Scenario {
         self.line_at(index, role, (2888, 3888), 2181)
     }
 
-    fn line_at(&self, index: usize, role: &str, (quorum, election): (u16, u16), client: u16) -> String {
+    fn line_at(
+        &self,
+        index: usize,
+        role: &str,
+        (quorum, election): (u16, u16),
+        client: u16,
+    ) -> String {
         let host = self.hosts[index];
         format!("server.{}={host}:{quorum}:{election}:{role};{host}:{client}", index + 1)
     }
@@ -84,7 +93,9 @@ impl Scenario {
         for (index, host) in self.hosts.iter().enumerate() {
             text = text.replace(&host.to_string(), &format!("<{}>", index + 1));
         }
-        let lines = text.lines().map(|line| if line.starts_with("version=") { "version=<v>" } else { line });
+        let lines = text
+            .lines()
+            .map(|line| if line.starts_with("version=") { "version=<v>" } else { line });
         lines.collect::<Vec<_>>().join(" | ")
     }
 
@@ -105,16 +116,25 @@ impl Scenario {
         let shown = if error == 0 { self.shown(&body, Some(before)) } else { String::new() };
         let Change { joining, leaving, members } = change;
         let asked = self.masked(&format!("{joining:?} {leaving:?} {members:?}"));
-        self.note(format!("{asked} from {version} as {}: {error} {shown}", if is_super { "super" } else { "anybody" }));
+        self.note(format!(
+            "{asked} from {version} as {}: {error} {shown}",
+            if is_super { "super" } else { "anybody" }
+        ));
         error
     }
 
     /// Renders the configuration in a reply. Its version must equal its zxid and be new.
     fn shown(&self, body: &[u8], after: Option<i64>) -> String {
         let (text, mzxid, version) = configuration(body);
-        let named = text.lines().last().and_then(|line| i64::from_str_radix(line.strip_prefix("version=")?, 16).ok());
+        let named = text
+            .lines()
+            .last()
+            .and_then(|line| i64::from_str_radix(line.strip_prefix("version=")?, 16).ok());
         assert_eq!(named, Some(mzxid), "{text}");
-        assert!(after.is_none_or(|after| mzxid > after), "version {mzxid:x} is not later than {after:x?}");
+        assert!(
+            after.is_none_or(|after| mzxid > after),
+            "version {mzxid:x} is not later than {after:x?}"
+        );
         format!("{} (node version {version})", self.masked(&text))
     }
 
@@ -127,13 +147,20 @@ impl Scenario {
     fn change_without_reply(&self, seat: usize, change: Change<'_>) {
         let mut session = ReadSession::open(self.clients[seat]);
         session.become_super();
-        let answer = session.try_ask(&[request::reconfig(change.joining, change.leaving, change.members, -1)]);
+        let answer = session.try_ask(&[request::reconfig(
+            change.joining,
+            change.leaving,
+            change.members,
+            -1,
+        )]);
         assert!(answer.is_none_or(|replies| replies[0].0 == 0));
     }
 
     fn is(&self, index: usize, mode: Mode) -> Result<(), String> {
         let text = four_letter(self.clients[index], b"srvr").unwrap_or_default();
-        let is_it = text.lines().any(|line| line.to_lowercase() == format!("mode: {mode:?}").to_lowercase());
+        let is_it = text
+            .lines()
+            .any(|line| line.to_lowercase() == format!("mode: {mode:?}").to_lowercase());
         if is_it { Ok(()) } else { Err(text) }
     }
 
@@ -150,17 +177,22 @@ impl Scenario {
         }
     }
 
-    /// Waits until clients see the same configuration at these members, records it, and returns the node's data.
+    /// Waits until clients see the same configuration at these members, records it, and returns the
+    /// node's data.
     fn agree(&mut self, members: &[usize]) -> Vec<u8> {
         let begun = Instant::now();
         let texts = loop {
-            let texts: Vec<Option<Vec<u8>>> = members.iter().map(|index| read_config(self.clients[*index])).collect();
+            let texts: Vec<Option<Vec<u8>>> =
+                members.iter().map(|index| read_config(self.clients[*index])).collect();
             if texts.iter().all(|text| {
-                text.is_some() && text.as_ref().map(|body| configuration(body).0) == texts[0].as_ref().map(|body| configuration(body).0)
+                text.is_some()
+                    && text.as_ref().map(|body| configuration(body).0)
+                        == texts[0].as_ref().map(|body| configuration(body).0)
             }) {
                 break texts;
             }
-            let shown: Vec<_> = texts.iter().map(|text| text.as_ref().map(|body| configuration(body).0)).collect();
+            let shown: Vec<_> =
+                texts.iter().map(|text| text.as_ref().map(|body| configuration(body).0)).collect();
             assert!(begun.elapsed() < TIMEOUT, "configurations differ: {shown:?}");
             std::thread::sleep(Duration::from_millis(50));
         };
@@ -187,7 +219,8 @@ impl Scenario {
             let conf = four_letter(self.clients[index], b"conf").unwrap_or_default();
             if conf.contains(text) {
                 let wanted = ["clientPort=", "electionPort=", "quorumPort=", "peerType="];
-                let lines = conf.lines().filter(|line| wanted.iter().any(|start| line.starts_with(start)));
+                let lines =
+                    conf.lines().filter(|line| wanted.iter().any(|start| line.starts_with(start)));
                 return lines.collect::<Vec<_>>().join(" ");
             }
             assert!(begun.elapsed() < TIMEOUT, "server {} does not show {text}: {conf}", index + 1);
@@ -202,22 +235,36 @@ impl Scenario {
         let begun = Instant::now();
         loop {
             let entries = fs::read_dir(&server.directory).expect("a member has a directory");
-            let names: BTreeSet<String> = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+            let names: BTreeSet<String> = entries
+                .flatten()
+                .map(|entry| entry.file_name().to_string_lossy().into_owned())
+                .collect();
             let keys = properties(&fs::read_to_string(server.configuration()).unwrap_or_default());
             let pointer = fs::canonicalize(&server.directory).expect("a directory").join(&name);
-            let is_named = keys.get("dynamicConfigFile").is_some_and(|named| *named == pointer.display().to_string());
-            // Java keeps its next file if it hears of old reconfigurations once more while it is synchronised.
-            let is_over =
-                |next: String| server.subject != Subject::Oxkeeper && next.lines().any(|line| line == format!("version={version:x}"));
+            let is_named = keys
+                .get("dynamicConfigFile")
+                .is_some_and(|named| *named == pointer.display().to_string());
+            // Java keeps its next file if it hears of old reconfigurations once more while it is
+            // synchronised.
+            let is_over = |next: String| {
+                server.subject != Subject::Oxkeeper
+                    && next.lines().any(|line| line == format!("version={version:x}"))
+            };
             let is_quiet = !names.iter().any(|name| name.ends_with(".tmp"))
-                && fs::read_to_string(server.directory.join("zoo.cfg.dynamic.next")).ok().is_none_or(is_over);
+                && fs::read_to_string(server.directory.join("zoo.cfg.dynamic.next"))
+                    .ok()
+                    .is_none_or(is_over);
             if names.contains(&name) && is_named && is_quiet {
                 let kept = self.masked(&fs::read_to_string(pointer).expect("a dynamic file"));
                 let keys: Vec<&str> = keys.keys().map(String::as_str).collect();
                 let has_backup = names.contains("zoo.cfg.bak");
                 return format!("{kept}; {}; backup {has_backup}", keys.join(" "));
             }
-            assert!(begun.elapsed() < TIMEOUT, "server {} does not keep {name}: {names:?} {keys:?}", index + 1);
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "server {} does not keep {name}: {names:?} {keys:?}",
+                index + 1
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -229,7 +276,11 @@ impl Scenario {
         }
         for &index in members {
             if let Some(subject) = exchange {
-                let other = if self.ensemble.members[index].server.subject == subject { Subject::Java39 } else { subject };
+                let other = if self.ensemble.members[index].server.subject == subject {
+                    Subject::Java39
+                } else {
+                    subject
+                };
                 self.ensemble.replace_program(index, other);
             }
             self.ensemble.spawn(index);
@@ -240,7 +291,8 @@ impl Scenario {
 /// Returns text, mzxid and version of the configuration node.
 fn configuration(body: &[u8]) -> (String, i64, i32) {
     let mut reader = Reader::new(body);
-    let text = String::from_utf8(reader.buffer().expect("data").unwrap_or_default().to_vec()).expect("UTF-8");
+    let text = String::from_utf8(reader.buffer().expect("data").unwrap_or_default().to_vec())
+        .expect("UTF-8");
     let _czxid = reader.long().expect("a Stat");
     let mzxid = reader.long().expect("a Stat");
     reader.take(16).expect("a Stat");
@@ -251,14 +303,18 @@ fn configuration(body: &[u8]) -> (String, i64, i32) {
 fn read_config(address: SocketAddr) -> Option<Vec<u8>> {
     let (connection, session) = connect(address, None, 10_000)?;
     let mut session = ReadSession::from_connection(connection, session);
-    let mut replies = session.try_ask(&[request::path(op::SYNC, CONFIG), request::read(op::DATA, CONFIG, false)])?;
+    let mut replies = session
+        .try_ask(&[request::path(op::SYNC, CONFIG), request::read(op::DATA, CONFIG, false)])?;
     let (error, body) = replies.remove(1);
     (error == 0).then_some(body)
 }
 
 fn properties(text: &str) -> BTreeMap<String, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect()
+    lines
+        .filter_map(|line| line.split_once('='))
+        .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+        .collect()
 }
 
 /// Requests that are refused, through each member. The only successful one changes nothing.
@@ -283,15 +339,41 @@ fn refusals(name: &str, members: Members) -> Vec<String> {
                 (-1, None, Some("x"), None),
                 (-1, None, Some("1,2"), None),
                 (-1, None, Some("1,2,3"), None),
-                (-1, Some("server.7=127.0.0.1:1:2;3,server.8=127.0.0.1:1:2;3,server.9=127.0.0.1:1:2;3"), None, None),
+                (
+                    -1,
+                    Some(
+                        "server.7=127.0.0.1:1:2;3,server.8=127.0.0.1:1:2;3,server.9=127.0.0.1:1:2;\
+                         3",
+                    ),
+                    None,
+                    None,
+                ),
                 (-1, Some("server.9=127.0.0.1:1:2;3"), Some("1,2"), None),
                 (-1, None, None, Some("nonsense")),
                 (-1, None, None, Some("")),
                 (-1, None, None, Some("server.1=127.0.0.1:1:2;3")),
                 (-1, None, None, Some("server.x=127.0.0.1:1:2;3,server.2=127.0.0.1:1:2;3")),
-                (-1, None, None, Some("server.1=127.0.0.1:1:2;3,server.2=127.0.0.1:1:2:observer;3")),
-                (-1, None, None, Some("server.1=127.0.0.1:1:2;3,server.2=127.0.0.1:1:2;3,group.1=1")),
-                (-1, None, None, Some("server.7=127.0.0.1:1:2;3,server.8=127.0.0.1:1:2;3,server.9=127.0.0.1:1:2;3")),
+                (
+                    -1,
+                    None,
+                    None,
+                    Some("server.1=127.0.0.1:1:2;3,server.2=127.0.0.1:1:2:observer;3"),
+                ),
+                (
+                    -1,
+                    None,
+                    None,
+                    Some("server.1=127.0.0.1:1:2;3,server.2=127.0.0.1:1:2;3,group.1=1"),
+                ),
+                (
+                    -1,
+                    None,
+                    None,
+                    Some(
+                        "server.7=127.0.0.1:1:2;3,server.8=127.0.0.1:1:2;3,server.9=127.0.0.1:1:2;\
+                         3",
+                    ),
+                ),
             ] {
                 scenario.ask(seat, is_super, version, Change { joining, leaving, members });
             }
@@ -299,25 +381,35 @@ fn refusals(name: &str, members: Members) -> Vec<String> {
         scenario.ask(seat, false, -1, Change::default());
         scenario.ask(seat, false, -1, Change { members: Some(&whole), ..Change::default() });
         scenario.change(seat, Change::default());
-        scenario.change(seat, Change { joining: Some(""), leaving: Some(" 9 ,, "), ..Change::default() });
-        scenario.change(seat, Change { members: Some(&whole.replace(',', "\n")), ..Change::default() });
+        scenario.change(
+            seat,
+            Change { joining: Some(""), leaving: Some(" 9 ,, "), ..Change::default() },
+        );
+        scenario
+            .change(seat, Change { members: Some(&whole.replace(',', "\n")), ..Change::default() });
         let version = configuration(&read_config(scenario.clients[seat]).expect("it serves")).1;
         let mut session = ReadSession::open(scenario.clients[seat]);
         session.become_super();
         let from = [version - 1, version, version];
-        let errors = from.map(|version| session.ask(&[request::reconfig(None, None, None, version)])[0].0);
-        scenario.note(format!("from the version before, from the last one, and once more: {errors:?}"));
+        let errors =
+            from.map(|version| session.ask(&[request::reconfig(None, None, None, version)])[0].0);
+        scenario
+            .note(format!("from the version before, from the last one, and once more: {errors:?}"));
     }
     scenario.compare(&[0, 1, 2]);
     scenario.seen
 }
 
-/// An observer joins and becomes a voter; a voter becomes an observer; ports change; the leader leaves and returns at
-/// other ports; all members are killed and restarted, finally with other programs.
+/// An observer joins and becomes a voter; a voter becomes an observer; ports change; the leader
+/// leaves and returns at other ports; all members are killed and restarted, finally with other
+/// programs.
 fn changes(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, false);
     let addresses: Vec<SocketAddr> = (0..JOINER).map(|index| scenario.clients[index]).collect();
-    let load = RecordedLoad::begin(&addresses, &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() });
+    let load = RecordedLoad::begin(
+        &addresses,
+        &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() },
+    );
     load.wait_for(50, "at first");
 
     let joiner = scenario.line(JOINER, "observer");
@@ -339,7 +431,8 @@ fn changes(name: &str, members: Members) -> Vec<String> {
 
     let moved = scenario.line_at(0, "participant", (2888, 3888), 2182);
     scenario.change(LEADER, Change { joining: Some(&moved), ..Change::default() });
-    let before = std::mem::replace(&mut scenario.clients[0], SocketAddr::from((scenario.hosts[0], 2182)));
+    let before =
+        std::mem::replace(&mut scenario.clients[0], SocketAddr::from((scenario.hosts[0], 2182)));
     scenario.wait_for(0, Mode::Follower);
     assert!(TcpStream::connect(before).is_err(), "server 1 still listens on its old port");
     scenario.compare(&[0, 1, 2, 3]);
@@ -356,19 +449,30 @@ fn changes(name: &str, members: Members) -> Vec<String> {
     // It returns at other ports with its old dynamic file.
     let moved = scenario.line_at(LEADER, "participant", (2889, 3889), 2183);
     let text = configuration(&read_config(scenario.clients[leader]).expect("it serves")).0;
-    let others: String = text.lines().filter(|line| line.starts_with("server.")).map(|line| format!("{line}\n")).collect();
+    let others: String = text
+        .lines()
+        .filter(|line| line.starts_with("server."))
+        .map(|line| format!("{line}\n"))
+        .collect();
     let directory = scenario.ensemble.members[LEADER].server.directory.clone();
-    fs::write(directory.join("again.dynamic"), format!("{others}{moved}\n")).expect("a dynamic file");
+    fs::write(directory.join("again.dynamic"), format!("{others}{moved}\n"))
+        .expect("a dynamic file");
     let configured = fs::read_to_string(directory.join("zoo.cfg")).expect("zoo.cfg");
-    let kept: Vec<&str> =
-        configured.lines().filter(|line| !line.starts_with("dynamicConfigFile") && !line.starts_with("clientPort")).collect();
+    let kept: Vec<&str> = configured
+        .lines()
+        .filter(|line| !line.starts_with("dynamicConfigFile") && !line.starts_with("clientPort"))
+        .collect();
     let pointer = directory.join("again.dynamic").display().to_string();
-    fs::write(directory.join("zoo.cfg"), format!("{}\ndynamicConfigFile={pointer}\n", kept.join("\n"))).expect("zoo.cfg");
+    fs::write(
+        directory.join("zoo.cfg"),
+        format!("{}\ndynamicConfigFile={pointer}\n", kept.join("\n")),
+    )
+    .expect("zoo.cfg");
     scenario.clients[LEADER] = SocketAddr::from((scenario.hosts[LEADER], 2183));
     let written = fs::read_to_string(directory.join("zoo.cfg")).expect("zoo.cfg");
     scenario.ensemble.spawn(LEADER);
-    // A Java member repeats its last message on a new connection. A Java server may accept the old configuration in it
-    // and return to its old port; then it is restarted.
+    // A Java member repeats its last message on a new connection. A Java server may accept the old
+    // configuration in it and return to its old port; then it is restarted.
     let is_java = scenario.ensemble.members[LEADER].server.subject != Subject::Oxkeeper;
     let begun = Instant::now();
     while is_java && scenario.is(LEADER, Mode::Follower).is_err() && begun.elapsed() < TIMEOUT {
@@ -385,7 +489,12 @@ fn changes(name: &str, members: Members) -> Vec<String> {
     scenario.compare(&[0, 1, 2, 3]);
 
     // One change for all: two members change roles, one leaves.
-    let whole = [scenario.line_at(0, "participant", (2888, 3888), 2182), scenario.line(1, "participant"), moved].join("\n");
+    let whole = [
+        scenario.line_at(0, "participant", (2888, 3888), 2182),
+        scenario.line(1, "participant"),
+        moved,
+    ]
+    .join("\n");
     scenario.change_without_reply(leader, Change { members: Some(&whole), ..Change::default() });
     wait_for_leader(&scenario, &[0, 1, 2]);
     load.wait_for(50, "as three again");
@@ -397,8 +506,8 @@ fn changes(name: &str, members: Members) -> Vec<String> {
     scenario.seen
 }
 
-/// Restarts the first three members unchanged, then with our program, and checks the load. Returns the number of
-/// acknowledged writes.
+/// Restarts the first three members unchanged, then with our program, and checks the load. Returns
+/// the number of acknowledged writes.
 fn restart_under_load(name: &str, scenario: &mut Scenario, load: RecordedLoad) -> usize {
     for exchange in [None, Some(ours())] {
         scenario.restart(&[0, 1, 2], exchange);
@@ -406,7 +515,8 @@ fn restart_under_load(name: &str, scenario: &mut Scenario, load: RecordedLoad) -
         scenario.compare(&[0, 1, 2]);
     }
     let history = load.end();
-    let violations: Vec<String> = history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
+    let violations: Vec<String> =
+        history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
     assert!(violations.is_empty(), "{violations:?}");
     for index in [0, 1, 2] {
         let missing = missing_on(scenario.clients[index], &history);
@@ -435,13 +545,23 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
         "quit".to_owned(),
     ];
     let printed = [true, false].map(|is_java| {
-        let mut command = if is_java { Command::new("java") } else { Command::new(oxkeeper_program()) };
+        let mut command =
+            if is_java { Command::new("java") } else { Command::new(oxkeeper_program()) };
         match is_java {
-            true => command.args(["-Xmx256m", "-cp", &class_path(Subject::Java39), "org.apache.zookeeper.ZooKeeperMain"]),
+            true => command.args([
+                "-Xmx256m",
+                "-cp",
+                &class_path(Subject::Java39),
+                "org.apache.zookeeper.ZooKeeperMain",
+            ]),
             false => command.arg("cli"),
         };
         command.args(["-server", &scenario.clients[if is_java { LEADER } else { 0 }].to_string()]);
-        let outcome = run(command, &scenario.ensemble.members[0].server.directory, &(input.join("\n") + "\n"));
+        let outcome = run(
+            command,
+            &scenario.ensemble.members[0].server.directory,
+            &(input.join("\n") + "\n"),
+        );
         let all = format!("{}\n{}", outcome.output, outcome.errors);
         let starts = [
             "server.",
@@ -454,7 +574,9 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
             "Insufficient",
             "No quorum",
         ];
-        let is_wanted = |line: &&str| starts.iter().any(|start| line.starts_with(start)) || line.contains("is not valid");
+        let is_wanted = |line: &&str| {
+            starts.iter().any(|start| line.starts_with(start)) || line.contains("is not valid")
+        };
         let wanted: Vec<&str> = all.lines().map(str::trim).filter(is_wanted).collect();
         let shown = scenario.masked(&wanted.join("\n"));
         assert!(shown.contains("Committed new configuration"), "{all}");
@@ -466,8 +588,8 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
     scenario.seen
 }
 
-/// Reconfigures through the C library: programs that are linked with Debian's or ours, with and without threads, must
-/// print the same. See `compat-tests/c/reconfig.c`.
+/// Reconfigures through the C library: programs that are linked with Debian's or ours, with and
+/// without threads, must print the same. See `compat-tests/c/reconfig.c`.
 fn c_programs(name: &str, members: Members) -> Vec<String> {
     let mut scenario = Scenario::begin(name, members, true);
     // The initial configuration has no zxid yet.
@@ -482,7 +604,8 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
             (&linked_with_ours, Implementation::Ours),
         ];
         // CI compares only the original on Java's servers with ours on the others.
-        let runs = match (std::env::var("OXKEEPER_CASES").is_ok(), members == [Subject::Java39; 4]) {
+        let runs = match (std::env::var("OXKEEPER_CASES").is_ok(), members == [Subject::Java39; 4])
+        {
             (true, _) => &all[..],
             (false, true) => &all[..1],
             (false, false) => &all[1..2],
@@ -495,9 +618,16 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
                 continue;
             }
             for (at, (line, expected)) in printed.iter().zip(&first).enumerate() {
-                assert_eq!(line, expected, "{name}, {threading:?} on {implementation:?}: line {at}");
+                assert_eq!(
+                    line, expected,
+                    "{name}, {threading:?} on {implementation:?}: line {at}"
+                );
             }
-            assert_eq!(printed.len(), first.len(), "{name}, {threading:?} on {implementation:?}: {printed:?}");
+            assert_eq!(
+                printed.len(),
+                first.len(),
+                "{name}, {threading:?} on {implementation:?}: {printed:?}"
+            );
         }
         first.into_iter().for_each(|line| scenario.note(line));
     }
@@ -505,13 +635,17 @@ fn c_programs(name: &str, members: Members) -> Vec<String> {
     scenario.seen
 }
 
-/// Groups and weights can only be replaced as a whole: by other groups, by a majority, and back. A quorum of the new
-/// configuration must serve. The files contain them, and they hold after kill -9, on other servers too.
+/// Groups and weights can only be replaced as a whole: by other groups, by a majority, and back. A
+/// quorum of the new configuration must serve. The files contain them, and they hold after kill -9,
+/// on other servers too.
 fn groups(name: &str, members: Members) -> Vec<String> {
     let begun_with = [("group.1", "1"), ("group.2", "2"), ("group.3", "3"), ("weight.3", "2")];
     let mut scenario = Scenario::begin_with(name, members, &begun_with);
     let addresses: Vec<SocketAddr> = (0..JOINER).map(|index| scenario.clients[index]).collect();
-    let load = RecordedLoad::begin(&addresses, &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() });
+    let load = RecordedLoad::begin(
+        &addresses,
+        &Shape { session_timeout_ms: 60_000, timeout: Duration::from_secs(4), ..Shape::default() },
+    );
     load.wait_for(50, "in three groups");
     let lines = [0, 1, 2].map(|index| scenario.line(index, "participant")).join(",");
     let joiner = scenario.line(JOINER, "observer");
@@ -535,8 +669,8 @@ fn groups(name: &str, members: Members) -> Vec<String> {
         }
     }
     let rounds: [(&str, &[usize]); 4] = [
-        // One group with an absent server, which is not needed: the second and the third have more than half of the
-        // weight.
+        // One group with an absent server, which is not needed: the second and the third have more
+        // than half of the weight.
         ("server.7=127.0.0.1:1:2;3,group.1=1:2:3:7,weight.2=2,weight.3=2", &[0, 1, 2]),
         // The first server has no weight.
         ("group.1=1:2:3,weight.1=0,weight.2=1,weight.3=1", &[0, 1, 2]),
@@ -547,10 +681,12 @@ fn groups(name: &str, members: Members) -> Vec<String> {
     ];
     for (rest, serving) in rounds {
         let whole = format!("{lines},{rest}");
-        scenario.change(1, Change { members: Some(whole.trim_end_matches(',')), ..Change::default() });
+        scenario
+            .change(1, Change { members: Some(whole.trim_end_matches(',')), ..Change::default() });
         load.wait_for(50, rest);
         scenario.compare(serving);
-        let lone = scenario.ask(1, true, -1, Change { joining: Some(&joiner), ..Change::default() });
+        let lone =
+            scenario.ask(1, true, -1, Change { joining: Some(&joiner), ..Change::default() });
         if lone == 0 {
             scenario.change(1, Change { leaving: Some("4"), ..Change::default() });
         }
@@ -569,8 +705,14 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
     scenario.wait_for(0, Mode::Follower);
     let whole = [0, 1, 2].map(|index| scenario.line(index, "participant"));
     let demoted = [scenario.line(0, "observer"), whole[1].clone(), whole[2].clone()];
-    command.args([scenario.clients[1].to_string(), whole.join(","), scenario.line(JOINER, "observer"), demoted.join(",")]);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a program");
+    command.args([
+        scenario.clients[1].to_string(),
+        whole.join(","),
+        scenario.line(JOINER, "observer"),
+        demoted.join(","),
+    ]);
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a program");
     let mut input = child.stdin.take().expect("piped");
     let mut lines = Vec::new();
     for line in BufReader::new(child.stdout.take().expect("piped")).lines() {
@@ -582,22 +724,28 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
         lines.push(scenario.masked(&line));
     }
     let status = child.wait().expect("waitable");
-    assert!(status.success() && !lines.iter().any(|line| line.contains("in vain")), "{status}: {}", lines.join("\n"));
+    assert!(
+        status.success() && !lines.iter().any(|line| line.contains("in vain")),
+        "{status}: {}",
+        lines.join("\n")
+    );
     lines
 }
 
-/// Kills all members during a change, after different delays. The result is the old or the new configuration, equal on
-/// all members, and the new one if the change was acknowledged.
+/// Kills all members during a change, after different delays. The result is the old or the new
+/// configuration, equal on all members, and the new one if the change was acknowledged.
 fn kills(name: &str, members: Members) {
     let rounds = if std::env::var("OXKEEPER_CASES").is_ok() { 20 } else { 4 };
     let mut scenario = Scenario::begin(name, members, false);
     for round in 0..rounds {
         let before = configuration(&read_config(scenario.clients[1]).expect("it serves")).0;
-        let role = if before.contains(&scenario.line(0, "observer")) { "participant" } else { "observer" };
+        let role =
+            if before.contains(&scenario.line(0, "observer")) { "participant" } else { "observer" };
         let change = request::reconfig(Some(&scenario.line(0, role)), None, None, -1);
         let mut session = ReadSession::open(scenario.clients[LEADER]);
         session.become_super();
-        let asking = std::thread::spawn(move || session.try_ask(&[change]).map(|replies| replies[0].0));
+        let asking =
+            std::thread::spawn(move || session.try_ask(&[change]).map(|replies| replies[0].0));
         std::thread::sleep(Duration::from_millis(round * 11 % 60));
         scenario.restart(&[0, 1, 2], None);
         let answer = asking.join().expect("who asks");
@@ -614,16 +762,25 @@ fn kills(name: &str, members: Members) {
 fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
     let begun = Instant::now();
     loop {
-        let is_leader = |index: &&usize| four_letter(scenario.clients[**index], b"srvr").is_ok_and(|text| text.contains("Mode: leader"));
-        let followers =
-            voters.iter().filter(|index| four_letter(scenario.clients[**index], b"srvr").is_ok_and(|text| text.contains("Mode: follower")));
+        let is_leader = |index: &&usize| {
+            four_letter(scenario.clients[**index], b"srvr")
+                .is_ok_and(|text| text.contains("Mode: leader"))
+        };
+        let followers = voters.iter().filter(|index| {
+            four_letter(scenario.clients[**index], b"srvr")
+                .is_ok_and(|text| text.contains("Mode: follower"))
+        });
         let followers = followers.count();
         if let Some(leader) = voters.iter().find(is_leader)
             && followers + 1 == voters.len()
         {
             return *leader;
         }
-        assert!(begun.elapsed() < TIMEOUT, "no leader among {voters:?}: {}", scenario.ensemble.modes());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "no leader among {voters:?}: {}",
+            scenario.ensemble.modes()
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -631,18 +788,41 @@ fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
 type RunScenario = fn(&str, Members) -> Vec<String>;
 
 /// Returns the observations on a Java ensemble, created once.
-fn reference(run: RunScenario, of: &'static OnceLock<Vec<String>>, name: &str) -> &'static Vec<String> {
+fn reference(
+    run: RunScenario,
+    of: &'static OnceLock<Vec<String>>,
+    name: &str,
+) -> &'static Vec<String> {
     of.get_or_init(|| run(&format!("reconfig-reference-{name}"), [Subject::Java39; 4]))
 }
 
-fn compare_with_java(what: &'static str, run: RunScenario, of: &'static OnceLock<Vec<String>>, least: usize) {
+fn compare_with_java(
+    what: &'static str,
+    run: RunScenario,
+    of: &'static OnceLock<Vec<String>>,
+    least: usize,
+) {
     let java = Subject::Java39;
-    let mixed = [[ours(); 4], [java, java, ours(), java], [ours(), ours(), java, ours()], [java, ours(), java, ours()]];
+    let mixed = [
+        [ours(); 4],
+        [java, java, ours(), java],
+        [ours(), ours(), java, ours()],
+        [java, ours(), java, ours()],
+    ];
     compare_these_with_java(what, run, of, least, &mixed);
 }
 
-fn compare_these_with_java(what: &'static str, run: RunScenario, of: &'static OnceLock<Vec<String>>, least: usize, cases: &[Members]) {
-    let cases = cases.iter().map(|members| (members.map(|subject| subject.to_string()).join(" "), *members)).collect();
+fn compare_these_with_java(
+    what: &'static str,
+    run: RunScenario,
+    of: &'static OnceLock<Vec<String>>,
+    least: usize,
+    cases: &[Members],
+) {
+    let cases = cases
+        .iter()
+        .map(|members| (members.map(|subject| subject.to_string()).join(" "), *members))
+        .collect();
     run_cases(what, cases, least, Duration::ZERO, |name, members| {
         let expected = reference(run, of, what);
         let seen = run(&format!("reconfig-{what}-{}", name.replace(' ', "-")), members);
@@ -665,23 +845,36 @@ fn a_kill_during_a_change_leaves_one_configuration() {
     kills("reconfig-kills", [ours; 4]);
 }
 
-/// The leader is removed and names its successor. The members must not wait for votes that Java's servers do not send
-/// in this state: a candidate gives up only after initLimit, which is longer than the test waits.
+/// The leader is removed and names its successor. The members must not wait for votes that Java's
+/// servers do not send in this state: a candidate gives up only after initLimit, which is longer
+/// than the test waits.
 fn handover(name: &str, members: Members) {
     let mut scenario = Scenario::begin_with(name, members, &[("initLimit", "1000")]);
     scenario.change_without_reply(LEADER, Change { leaving: Some("3"), ..Change::default() });
     let leader = wait_for_leader(&scenario, &[0, 1]);
     println!("  server {} leads", leader + 1);
     // Adds it again.
-    scenario.change(leader, Change { joining: Some(&scenario.line(LEADER, "participant")), ..Change::default() });
+    scenario.change(
+        leader,
+        Change { joining: Some(&scenario.line(LEADER, "participant")), ..Change::default() },
+    );
     scenario.wait_for(LEADER, Mode::Follower);
 }
 
 #[test]
 fn a_removed_leader_is_replaced_at_once() {
     let (ox, java, old) = (ours(), Subject::Java39, Subject::Java38);
-    let cases = [[java, ox, java], [ox, java, java], [java, ox, ox], [ox, java, ox], [ox, ox, java], [ox, ox, ox], [old, ox, old]];
-    let cases = cases.map(|[one, two, three]| (format!("{one} {two} led by {three}"), [one, two, three, ox]));
+    let cases = [
+        [java, ox, java],
+        [ox, java, java],
+        [java, ox, ox],
+        [ox, java, ox],
+        [ox, ox, java],
+        [ox, ox, ox],
+        [old, ox, old],
+    ];
+    let cases = cases
+        .map(|[one, two, three]| (format!("{one} {two} led by {three}"), [one, two, three, ox]));
     run_cases("handover", cases.to_vec(), 2, Duration::ZERO, handover);
 }
 
@@ -703,7 +896,13 @@ fn the_c_library_changes_an_ensemble() {
     static JUDGE: OnceLock<Vec<String>> = OnceLock::new();
     // The library also works with servers of 3.8.
     let java = Subject::Java38;
-    compare_these_with_java("C programs", c_programs, &JUDGE, 1, &[[ours(); 4], [java, ours(), java, ours()], [java; 4]]);
+    compare_these_with_java(
+        "C programs",
+        c_programs,
+        &JUDGE,
+        1,
+        &[[ours(); 4], [java, ours(), java, ours()], [java; 4]],
+    );
 }
 
 #[test]
@@ -714,7 +913,9 @@ fn an_ensemble_changes_as_in_java_and_loses_no_write() {
 
 #[test]
 fn acknowledgements_are_counted_by_the_present_role() {
-    let plan = Plan::new(&[ours(); 3], &[ours()]).line("reconfigEnabled", "true").line("standaloneEnabled", "false");
+    let plan = Plan::new(&[ours(); 3], &[ours()])
+        .line("reconfigEnabled", "true")
+        .line("standaloneEnabled", "false");
     let mut scenario = Scenario::start(Ensemble::new("reconfig-acknowledgements", &plan));
     let joiner = scenario.line(JOINER, "participant");
     scenario.change(LEADER, Change { joining: Some(&joiner), ..Change::default() });
@@ -724,7 +925,11 @@ fn acknowledgements_are_counted_by_the_present_role() {
     scenario.wait_for(0, Mode::Observer);
     // Each write now needs the joiner's acknowledgement.
     scenario.ensemble.kill(1);
-    let counted = |index| scenario.ensemble.monitor(index)["cnt_proposal_ack_creation_latency"].parse::<u64>().expect("a number");
+    let counted = |index| {
+        scenario.ensemble.monitor(index)["cnt_proposal_ack_creation_latency"]
+            .parse::<u64>()
+            .expect("a number")
+    };
     let before = [counted(JOINER), counted(0)];
     let mut session = ReadSession::open(scenario.clients[0]);
     for number in 0..10 {
@@ -734,12 +939,15 @@ fn acknowledgements_are_counted_by_the_present_role() {
     assert_eq!(counted(0), before[1]);
 }
 
-/// zoo.cfg cannot be written, as in a ConfigMap or below a read-only /etc, and old and new configuration share one
-/// voter. After a restart of all machines, removed ones first, acknowledged writes of the new ensemble exist.
+/// zoo.cfg cannot be written, as in a ConfigMap or below a read-only /etc, and old and new
+/// configuration share one voter. After a restart of all machines, removed ones first, acknowledged
+/// writes of the new ensemble exist.
 #[test]
 fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     let ours = ours();
-    let plan = Plan::new(&[ours; 3], &[ours]).line("reconfigEnabled", "true").line("standaloneEnabled", "false");
+    let plan = Plan::new(&[ours; 3], &[ours])
+        .line("reconfigEnabled", "true")
+        .line("standaloneEnabled", "false");
     let ensemble = Ensemble::new("reconfig-read-only", &plan);
     for member in &ensemble.members {
         // A directory in place of the temporary file stops even root.
@@ -755,8 +963,12 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     for left in [0, 1] {
         scenario.ensemble.kill(left);
     }
-    assert_eq!(ReadSession::open(scenario.clients[LEADER]).ask(&[request::create("/later", "x")])[0].0, 0);
-    let after = fs::read_to_string(scenario.ensemble.members[LEADER].server.configuration()).expect("there");
+    assert_eq!(
+        ReadSession::open(scenario.clients[LEADER]).ask(&[request::create("/later", "x")])[0].0,
+        0
+    );
+    let after = fs::read_to_string(scenario.ensemble.members[LEADER].server.configuration())
+        .expect("there");
     assert!(!after.contains("dynamicConfigFile"), "zoo.cfg was written: {after}");
     for stayed in [LEADER, JOINER] {
         scenario.ensemble.kill(stayed);
@@ -775,7 +987,12 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
         let (connection, session) = loop {
             match connect(scenario.clients[index], None, 10_000) {
                 Some(open) => break open,
-                None => assert!(begun.elapsed() < TIMEOUT, "server {} does not serve: {}", index + 1, scenario.ensemble.modes()),
+                None => assert!(
+                    begun.elapsed() < TIMEOUT,
+                    "server {} does not serve: {}",
+                    index + 1,
+                    scenario.ensemble.modes()
+                ),
             }
             std::thread::sleep(Duration::from_millis(50));
         };

@@ -1,5 +1,5 @@
-//! Exhausts each resource. The server continues as far as it can, reports what is missing, and recovers by itself.
-//! Limits are set on the test's own servers; mounts and other users need root.
+//! Exhausts each resource. The server continues as far as it can, reports what is missing, and
+//! recovers by itself. Limits are set on the test's own servers; mounts and other users need root.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -10,7 +10,10 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::http;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    workspace,
+};
 use oxkeeper_compat_tests::wire::{Request, op, reply_header, request};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,7 +55,11 @@ fn wait_for<T>(what: &str, log: &Path, mut ask: impl FnMut() -> Option<T>) -> T 
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(begun.elapsed() < TIMEOUT, "{what}:\n{}", fs::read_to_string(log).unwrap_or_default());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "{what}:\n{}",
+            fs::read_to_string(log).unwrap_or_default()
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -63,8 +70,15 @@ fn says(log: &Path, text: &str) -> Option<()> {
 
 /// Runs a command and requires success.
 fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
-    let output = Command::new(program).args(arguments).output().map_err(|error| format!("{program}: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim())) }
+    let output = Command::new(program)
+        .args(arguments)
+        .output()
+        .map_err(|error| format!("{program}: {error}"))?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    }
 }
 
 fn with_admin(port: u16) -> Options {
@@ -86,9 +100,13 @@ fn without_descriptors_those_who_are_in_are_served() {
     let (address, log, process) = (server.address(), server.log_path(), server.process_id());
     let mut first = Client::open(address).expect("a session");
     let open = fs::read_dir(format!("/proc/{process}/fd")).expect("its descriptors").count();
-    run("prlimit", &["--pid", &process.to_string(), &format!("--nofile={0}:{0}", open + 10)]).expect("a limit");
-    let connections: Vec<TcpStream> = (0..60).map(|_| TcpStream::connect(address).expect("a connection")).collect();
-    wait_for("the server does not report the missing descriptors", &log, || says(&log, "Too many open files"));
+    run("prlimit", &["--pid", &process.to_string(), &format!("--nofile={0}:{0}", open + 10)])
+        .expect("a limit");
+    let connections: Vec<TcpStream> =
+        (0..60).map(|_| TcpStream::connect(address).expect("a connection")).collect();
+    wait_for("the server does not report the missing descriptors", &log, || {
+        says(&log, "Too many open files")
+    });
     assert_eq!(first.ask(&request::create("/full", "")), Some(0));
     assert_eq!(first.ask(&request::read(op::DATA, "/full", false)), Some(0));
     drop(connections);
@@ -117,7 +135,8 @@ fn without_threads_probes_are_answered() {
     // Copies the program, since other users may not read the build directory.
     let program = directory.path.join("oxkeeper");
     fs::copy(oxkeeper_program(), &program).expect("the program");
-    run("chown", &["-R", STRANGER, &directory.path.display().to_string()]).expect("this test needs root to change owners");
+    run("chown", &["-R", STRANGER, &directory.path.display().to_string()])
+        .expect("this test needs root to change owners");
     let log = server.log_path();
     let output = File::create(&log).expect("log");
     let child = Command::new("setpriv")
@@ -131,12 +150,27 @@ fn without_threads_probes_are_answered() {
         .expect("setpriv runs");
     let foreign = Foreign { child, _directory: directory };
     let address = server.address();
-    wait_for("it does not serve", &log, || four_letter(address, b"srvr").is_ok_and(|text| text.contains("Mode:")).then_some(()));
+    wait_for("it does not serve", &log, || {
+        four_letter(address, b"srvr").is_ok_and(|text| text.contains("Mode:")).then_some(())
+    });
     // Changes the limit as the server's user, since root may lack the right in a container.
     let limit_threads = |most: usize| {
         let (process, limit) = (foreign.child.id().to_string(), format!("--nproc={most}:10000"));
-        run("setpriv", &["--reuid", STRANGER, "--regid", STRANGER, "--clear-groups", "prlimit", "--pid", &process, &limit])
-            .expect("a limit");
+        run(
+            "setpriv",
+            &[
+                "--reuid",
+                STRANGER,
+                "--regid",
+                STRANGER,
+                "--clear-groups",
+                "prlimit",
+                "--pid",
+                &process,
+                &limit,
+            ],
+        )
+        .expect("a limit");
     };
     limit_threads(1);
     for _ in 0..3 {
@@ -146,8 +180,12 @@ fn without_threads_probes_are_answered() {
     let mut slow = TcpStream::connect(("127.0.0.1", admin)).expect("a connection");
     slow.write_all(b"GET /comm").expect("the beginning of a request");
     assert_eq!(is_ruok(admin), Some(()));
-    assert_eq!(Client::open(address).expect("a session").ask(&request::create("/thread", "")), Some(0));
-    let reported = fs::read_to_string(&log).expect("log").matches("no thread for a connection").count();
+    assert_eq!(
+        Client::open(address).expect("a session").ask(&request::create("/thread", "")),
+        Some(0)
+    );
+    let reported =
+        fs::read_to_string(&log).expect("log").matches("no thread for a connection").count();
     assert_eq!(reported, 1, "one log line for all connections");
     limit_threads(10_000);
     assert_eq!(is_ruok(admin), Some(()));
@@ -175,8 +213,11 @@ impl SmallDisk {
             "overlay" => {
                 fs::create_dir_all(&below).expect("mount point");
                 mount(&["-t", "tmpfs", "-o", "size=16m", "tmpfs"], &below)?;
-                ["lower", "upper", "work"].into_iter().for_each(|name| fs::create_dir(place.join("below").join(name)).expect("a layer"));
-                let layers = format!("lowerdir={below}/lower,upperdir={below}/upper,workdir={below}/work");
+                ["lower", "upper", "work"].into_iter().for_each(|name| {
+                    fs::create_dir(place.join("below").join(name)).expect("a layer")
+                });
+                let layers =
+                    format!("lowerdir={below}/lower,upperdir={below}/upper,workdir={below}/work");
                 mount(&["-t", "overlay", "-o", &layers, "overlay"], &top)?;
             }
             _ => {
@@ -234,7 +275,8 @@ fn a_data_directory_of_any_kind_may_be_full_for_a_while() {
 
 fn fill_and_make_room(disk: &SmallDisk, directory: &Path) {
     let data = disk.path().join("data").display().to_string();
-    let options = Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
+    let options =
+        Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, directory);
     let (address, log) = (server.address(), server.log_path());
     let mut client = Client::open(address).expect("a session");
@@ -242,12 +284,16 @@ fn fill_and_make_room(disk: &SmallDisk, directory: &Path) {
     disk.fill();
     let large = "x".repeat(100_000);
     let refused = wait_for("writes are not refused", &log, || {
-        client.ask(&request::set_data("/before", Some(large.as_bytes()), -1)).filter(|error| *error != 0)
+        client
+            .ask(&request::set_data("/before", Some(large.as_bytes()), -1))
+            .filter(|error| *error != 0)
     });
     assert_eq!(refused, SYSTEM_ERROR);
     assert_eq!(client.ask(&request::read(op::DATA, "/before", false)), Some(0));
     fs::remove_file(disk.path().join("ballast")).expect("ballast");
-    wait_for("writes do not succeed again", &log, || client.ask(&request::create("/after", "")).filter(|error| *error == 0));
+    wait_for("writes do not succeed again", &log, || {
+        client.ask(&request::create("/after", "")).filter(|error| *error == 0)
+    });
     server.kill();
     server.restart();
     let mut client = Client::open(address).expect("a session");
@@ -262,11 +308,24 @@ fn slow_and_failing_syncs_lose_nothing() {
     let directory = TemporaryDirectory::new();
     let (library, faults) = (directory.path.join("disk_faults.so"), directory.path.join("faults"));
     let source = workspace().join("compat-tests/c/disk_faults.c");
-    run("gcc", &["-shared", "-fPIC", "-o", &library.display().to_string(), &source.display().to_string(), "-ldl"]).expect("compiles");
+    run(
+        "gcc",
+        &[
+            "-shared",
+            "-fPIC",
+            "-o",
+            &library.display().to_string(),
+            &source.display().to_string(),
+            "-ldl",
+        ],
+    )
+    .expect("compiles");
     fs::write(&faults, "").expect("writable");
     let mut options = Options::usual().line("forceSync", "yes");
-    options.environment =
-        vec![("LD_PRELOAD".to_owned(), library.display().to_string()), ("DISK_FAULTS".to_owned(), faults.display().to_string())];
+    options.environment = vec![
+        ("LD_PRELOAD".to_owned(), library.display().to_string()),
+        ("DISK_FAULTS".to_owned(), faults.display().to_string()),
+    ];
     let mut server = Server::start(Subject::Oxkeeper, &options);
     let mut client = Client::open(server.address()).expect("a session");
     let mut acknowledged = Vec::new();

@@ -15,7 +15,9 @@ fn run(subject: Subject, setup: Setup, chosen: &[Script]) -> Vec<Vec<String>> {
             if setup == Setup::Fresh {
                 server = None;
             }
-            let server = server.get_or_insert_with(|| Server::start_prepared(subject, &setup.options(), |at| setup.prepare(at)));
+            let server = server.get_or_insert_with(|| {
+                Server::start_prepared(subject, &setup.options(), |at| setup.prepare(at))
+            });
             let mut client = Conversation::begin(server.address());
             let start = std::time::Instant::now();
             (script.run)(&mut client);
@@ -29,12 +31,15 @@ fn run(subject: Subject, setup: Setup, chosen: &[Script]) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// Returns the scripts of each configuration; `OXKEEPER_SCRIPT` selects those whose names contain its text.
+/// Returns the scripts of each configuration; `OXKEEPER_SCRIPT` selects those whose names contain
+/// its text.
 fn chosen_scripts() -> Vec<(Setup, Vec<Script>)> {
     let filter = std::env::var("OXKEEPER_SCRIPT").unwrap_or_default();
     let of_setup = |setup| {
-        let chosen: Vec<Script> =
-            scripts::all().into_iter().filter(|script| script.setup == setup && script.name.contains(&filter)).collect();
+        let chosen: Vec<Script> = scripts::all()
+            .into_iter()
+            .filter(|script| script.setup == setup && script.name.contains(&filter))
+            .collect();
         (!chosen.is_empty()).then_some((setup, chosen))
     };
     let chosen: Vec<_> = Setup::ALL.into_iter().filter_map(of_setup).collect();
@@ -45,15 +50,24 @@ fn chosen_scripts() -> Vec<(Setup, Vec<Script>)> {
 /// The transcripts of the reference server, created once for all tests of this file.
 fn reference_transcripts() -> &'static Vec<Vec<Vec<String>>> {
     static JUDGED: OnceLock<Vec<Vec<Vec<String>>>> = OnceLock::new();
-    JUDGED.get_or_init(|| chosen_scripts().iter().map(|(setup, chosen)| run(Subject::Java39, *setup, chosen)).collect())
+    JUDGED.get_or_init(|| {
+        chosen_scripts()
+            .iter()
+            .map(|(setup, chosen)| run(Subject::Java39, *setup, chosen))
+            .collect()
+    })
 }
 
-/// Compares every script on the reference server and on `subject`; `must_differ` selects scripts that must differ.
+/// Compares every script on the reference server and on `subject`; `must_differ` selects scripts
+/// that must differ.
 fn compare(subject: Subject, must_differ: impl Fn(&Script) -> bool) {
     let mut report = String::new();
     let (mut steps, mut scripts_run) = (0, 0);
-    let others: Vec<_> = chosen_scripts().iter().map(|(setup, chosen)| run(subject, *setup, chosen)).collect();
-    for (((setup, chosen), transcripts), other) in chosen_scripts().iter().zip(reference_transcripts()).zip(&others) {
+    let others: Vec<_> =
+        chosen_scripts().iter().map(|(setup, chosen)| run(subject, *setup, chosen)).collect();
+    for (((setup, chosen), transcripts), other) in
+        chosen_scripts().iter().zip(reference_transcripts()).zip(&others)
+    {
         for ((script, reference), other) in chosen.iter().zip(transcripts).zip(other) {
             scripts_run += 1;
             steps += reference.len();
@@ -61,7 +75,12 @@ fn compare(subject: Subject, must_differ: impl Fn(&Script) -> bool) {
             match (found.is_empty(), must_differ(script)) {
                 (true, true) => report += &format!("== {}: no longer differs\n", script.name),
                 (false, false) => {
-                    report += &format!("== {} ({setup:?}): {} of {} differ\n", script.name, found.len(), reference.len());
+                    report += &format!(
+                        "== {} ({setup:?}): {} of {} differ\n",
+                        script.name,
+                        found.len(),
+                        reference.len()
+                    );
                     for text in found.iter().take(shown()) {
                         report += text;
                     }
@@ -70,7 +89,10 @@ fn compare(subject: Subject, must_differ: impl Fn(&Script) -> bool) {
             }
         }
     }
-    println!("{scripts_run} scripts, {steps} lines of transcript compared between {} and {subject}", Subject::Java39);
+    println!(
+        "{scripts_run} scripts, {steps} lines of transcript compared between {} and {subject}",
+        Subject::Java39
+    );
     assert!(report.is_empty(), "\n{report}");
 }
 
@@ -90,12 +112,17 @@ fn java_39_is_like_itself() {
 #[test]
 #[ignore = "waits for cargo xtask soak: Java against itself"]
 fn java_38_differs_where_recorded() {
-    compare(Subject::Java38, |script| scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name)));
+    compare(Subject::Java38, |script| {
+        scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name))
+    });
 }
 
 /// Scripts with intended differences, and their reasons (docs/compatibility.md).
 const KNOWN: &[(&str, &str)] = &[
-    ("connect: wrong passwords at a take-over", "a wrong password does not close the connection that holds the session"),
+    (
+        "connect: wrong passwords at a take-over",
+        "a wrong password does not close the connection that holds the session",
+    ),
     ("frames: a character above U+FFFF", "an ACL returns it as two U+FFFD"),
 ];
 

@@ -4,7 +4,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::output_within;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
+};
 
 /// Time limit of a program.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,14 +31,29 @@ fn admin(port: u16) -> Options {
 fn authority(files: &TemporaryDirectory) -> String {
     let path = files.path.join("node.pem").display().to_string();
     let mut command = Command::new("openssl");
-    command.args(["pkcs12", "-in", &store("keytool17.p12"), "-passin", "pass:changeit", "-nokeys", "-out", &path]);
+    command.args([
+        "pkcs12",
+        "-in",
+        &store("keytool17.p12"),
+        "-passin",
+        "pass:changeit",
+        "-nokeys",
+        "-out",
+        &path,
+    ]);
     assert_eq!(output_within(&mut command, TIMEOUT).0, 0);
     path
 }
 
 /// Asks with curl. Returns its exit code, and the head and body of the answer.
 fn curl(words: &[&str], url: &str) -> (i32, String) {
-    output_within(Command::new("curl").args(["-s", "-S", "-i", "--noproxy", "*", "--max-time", "20"]).args(words).arg(url), TIMEOUT)
+    output_within(
+        Command::new("curl")
+            .args(["-s", "-S", "-i", "--noproxy", "*", "--max-time", "20"])
+            .args(words)
+            .arg(url),
+        TIMEOUT,
+    )
 }
 
 #[test]
@@ -50,11 +67,23 @@ fn the_admin_server_speaks_tls_as_javas_does() {
             let _server = Server::start(subject, &admin(port).line(option, "true"));
             let url = format!("localhost:{port}/commands/ruok");
             let (code, text) = curl(&trusted, &format!("https://{url}"));
-            assert!(code == 0 && text.starts_with("HTTP/1.1 200") && text.contains("\"command\" : \"ruok\""), "{subject} {option}: {text}");
-            assert!(text.contains("Strict-Transport-Security: max-age=86400; includeSubDomains"), "{subject} {option}: {text}");
+            assert!(
+                code == 0
+                    && text.starts_with("HTTP/1.1 200")
+                    && text.contains("\"command\" : \"ruok\""),
+                "{subject} {option}: {text}"
+            );
+            assert!(
+                text.contains("Strict-Transport-Security: max-age=86400; includeSubDomains"),
+                "{subject} {option}: {text}"
+            );
             let (code, text) = curl(&[], &format!("http://{url}"));
             let is_answered = code == 0 && text.starts_with("HTTP/1.1 200");
-            assert_eq!(is_answered, option == "admin.portUnification", "{subject} {option}: {text}");
+            assert_eq!(
+                is_answered,
+                option == "admin.portUnification",
+                "{subject} {option}: {text}"
+            );
             assert!(!text.contains("Strict-Transport-Security"), "{subject} {option}: {text}");
         }
     }
@@ -67,16 +96,28 @@ fn top_asks_an_admin_server_that_takes_tls_alone() {
     let trusted = format!("-Dzookeeper.ssl.trustStore.location={}", authority(&files));
     for subject in [Subject::Java39, Subject::Oxkeeper] {
         let port = free_port();
-        let server = Server::start(subject, &admin(port).line("admin.forceHttps", "true").line("4lw.commands.whitelist", "srvr"));
+        let server = Server::start(
+            subject,
+            &admin(port).line("admin.forceHttps", "true").line("4lw.commands.whitelist", "srvr"),
+        );
         let top = |properties: &[&str]| {
             let mut command = Command::new(oxkeeper_program());
-            command.arg("cli").args(properties).args(["-server", &format!("localhost:{}", server.port)]);
+            command
+                .arg("cli")
+                .args(properties)
+                .args(["-server", &format!("localhost:{}", server.port)]);
             output_within(command.args(["top", "-b", "-a", &port.to_string()]), TIMEOUT)
         };
         let (code, text) = top(&[&trusted]);
-        assert!(code == 0 && text.contains("standalone") && !text.contains("4lw.commands.whitelist"), "{subject}: {text}");
+        assert!(
+            code == 0 && text.contains("standalone") && !text.contains("4lw.commands.whitelist"),
+            "{subject}: {text}"
+        );
         let (code, text) = top(&[]);
-        assert!(code == 0 && text.contains("-Dzookeeper.ssl.trustStore.location=FILE"), "{subject}: {text}");
+        assert!(
+            code == 0 && text.contains("-Dzookeeper.ssl.trustStore.location=FILE"),
+            "{subject}: {text}"
+        );
     }
 }
 
@@ -109,14 +150,20 @@ fn the_admin_server_asks_for_certificates_and_takes_them_as_logins() {
 fn metrics_are_served_over_tls() {
     let [plain, secured] = [free_port(), free_port()];
     let options = Options::usual()
-        .line("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider")
+        .line(
+            "metricsProvider.className",
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        )
         .line("metricsProvider.httpHost", "127.0.0.1")
         .line("metricsProvider.httpsPort", &secured.to_string())
         .line("metricsProvider.ssl.keyStore.location", &store("server.pem"))
         .line("metricsProvider.ssl.trustStore.location", &store("ca.pem"));
     let (authority, certificate, key) = (store("ca.pem"), store("client.crt"), store("client.key"));
     let known = ["--cacert", &authority, "--cert", &certificate, "--key", &key];
-    for (options, has_plain) in [(options.clone(), false), (options.line("metricsProvider.httpPort", &plain.to_string()), true)] {
+    for (options, has_plain) in [
+        (options.clone(), false),
+        (options.line("metricsProvider.httpPort", &plain.to_string()), true),
+    ] {
         let _server = Server::start(Subject::Oxkeeper, &options);
         let (code, text) = curl(&known, &format!("https://localhost:{secured}/metrics"));
         assert!(code == 0 && text.contains("\nznode_count "), "{text}");
@@ -129,11 +176,18 @@ fn metrics_are_served_over_tls() {
 fn a_start_without_the_protection_that_is_asked_for_ends() {
     for (line, value, parts) in [
         ("ssl.quorum.keyStore.password", "swordfish", ["keytool17.p12", "password"]),
-        ("ssl.quorum.keyStore.location", "/nonexistent/node.p12", ["/nonexistent/node.p12", "no such file"]),
+        (
+            "ssl.quorum.keyStore.location",
+            "/nonexistent/node.p12",
+            ["/nonexistent/node.p12", "no such file"],
+        ),
         ("admin.forceHttps", "false", ["admin.needClientAuth=true", "add admin.forceHttps=true"]),
     ] {
         let files = TemporaryDirectory::new();
-        let options = admin(free_port()).line("admin.forceHttps", "true").line("admin.needClientAuth", "true").line(line, value);
+        let options = admin(free_port())
+            .line("admin.forceHttps", "true")
+            .line("admin.needClientAuth", "true")
+            .line(line, value);
         let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &files.path);
         let status = server.wait_for_exit();
         let log = server.log_tail();

@@ -1,4 +1,5 @@
-//! Ensembles of Java's servers and ours whose members protect their links with TLS, DIGEST-MD5 or Kerberos.
+//! Ensembles of Java's servers and ours whose members protect their links with TLS, DIGEST-MD5 or
+//! Kerberos.
 //!
 //! `OXKEEPER_CASES` and `OXKEEPER_SEED` choose cases as in `mixed.rs`.
 
@@ -11,14 +12,19 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, Synchronisation, TIMEOUT, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, Plan, Synchronisation, TIMEOUT, ours, run_cases,
+};
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
-use oxkeeper_compat_tests::writer::{Deposed, assert_consistent, assert_present, depose_with_a_tail};
+use oxkeeper_compat_tests::writer::{
+    Deposed, assert_consistent, assert_present, depose_with_a_tail,
+};
 use protection::{LOGIN, Protection, Secrets, digest_login, names_of};
 
-const PROTECTIONS: [Protection; 4] = [Protection::Digest, Protection::Tls, Protection::Kerberos, Protection::TlsAndDigest];
+const PROTECTIONS: [Protection; 4] =
+    [Protection::Digest, Protection::Tls, Protection::Kerberos, Protection::TlsAndDigest];
 
 /// Three voters, of which the last one leads first, and an observer.
 #[derive(Clone, Debug)]
@@ -30,10 +36,19 @@ struct Mixture {
 
 fn mixtures() -> Vec<(String, Mixture)> {
     let (ox, java) = (ours(), Subject::Java39);
-    let voters = [([java, java, ox], java), ([ox, ox, java], ox), ([ox, java, ox], ox), ([java, ox, java], ox), ([ox, ox, ox], ox)];
+    let voters = [
+        ([java, java, ox], java),
+        ([ox, ox, java], ox),
+        ([ox, java, ox], ox),
+        ([java, ox, java], ox),
+        ([ox, ox, ox], ox),
+    ];
     let named = PROTECTIONS.into_iter().flat_map(|protection| {
         voters.into_iter().map(move |(voters, observer)| {
-            let name = format!("{protection:?}: {} {} led by {}, observer {observer}", voters[0], voters[1], voters[2]);
+            let name = format!(
+                "{protection:?}: {} {} led by {}, observer {observer}",
+                voters[0], voters[1], voters[2]
+            );
             (name, Mixture { protection, voters, observer })
         })
     });
@@ -42,17 +57,25 @@ fn mixtures() -> Vec<(String, Mixture)> {
 
 /// Each kind of synchronisation under each leader, and an observer behind an observer master.
 fn synchronise(name: &str, mixture: &Mixture) {
-    let mut plan = Plan::new(&mixture.voters, &[mixture.observer]).line("snapshotSizeFactor", "1000000");
-    // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a NullPointerException.
+    let mut plan =
+        Plan::new(&mixture.voters, &[mixture.observer]).line("snapshotSizeFactor", "1000000");
+    // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a
+    // NullPointerException.
     let has_master = mixture.observer == ours() || mixture.protection != Protection::Kerberos;
     if has_master {
         plan = plan.line("observerMasterPort", "2191");
     }
-    let (mut ensemble, secrets) = Secrets::prepare(&format!("protected {name}"), plan, mixture.protection);
+    let (mut ensemble, secrets) =
+        Secrets::prepare(&format!("protected {name}"), plan, mixture.protection);
     secrets.protect(&mut ensemble, mixture.protection);
     ensemble.start_led_by(2);
-    let master = ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
-    assert_eq!(matches!(master, Some(1 | 2)), has_master, "a follower feeds the observer: {master:?}");
+    let master =
+        ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
+    assert_eq!(
+        matches!(master, Some(1 | 2)),
+        has_master,
+        "a follower feeds the observer: {master:?}"
+    );
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     load.wait_for(300, "all members serve");
 
@@ -80,7 +103,9 @@ fn synchronise(name: &str, mixture: &Mixture) {
 
 #[test]
 fn protected_members_lead_and_follow_in_every_mixture() {
-    run_cases("protected mixture", mixtures(), 2, Duration::from_secs(60), |name, mixture| synchronise(name, &mixture));
+    run_cases("protected mixture", mixtures(), 2, Duration::from_secs(60), |name, mixture| {
+        synchronise(name, &mixture)
+    });
 }
 
 /// A former leader has writes that nobody else has.
@@ -99,8 +124,11 @@ fn truncate(name: &str, (protection, leader, learner): (Protection, Subject, Sub
 #[test]
 fn protected_members_truncate_what_no_quorum_has() {
     let (ox, java) = (ours(), Subject::Java39);
-    let pairs = PROTECTIONS.into_iter().flat_map(|protection| [(protection, java, ox), (protection, ox, java)]);
-    let cases = pairs.map(|case| (format!("truncation {:?}, {} under {}", case.0, case.2, case.1), case));
+    let pairs = PROTECTIONS
+        .into_iter()
+        .flat_map(|protection| [(protection, java, ox), (protection, ox, java)]);
+    let cases =
+        pairs.map(|case| (format!("truncation {:?}, {} under {}", case.0, case.2, case.1), case));
     run_cases("truncation", cases.collect(), 1, Duration::ZERO, truncate);
 }
 
@@ -110,19 +138,32 @@ type Step = Vec<(&'static str, &'static str)>;
 /// The documented steps, on and off again.
 fn steps(protection: Protection) -> Vec<Step> {
     let on: Vec<Step> = match protection {
-        Protection::Tls => vec![vec![("portUnification", "true")], vec![("sslQuorum", "true")], vec![("portUnification", "false")]],
+        Protection::Tls => vec![
+            vec![("portUnification", "true")],
+            vec![("sslQuorum", "true")],
+            vec![("portUnification", "false")],
+        ],
         _ => LOGIN.map(|name| vec![(name, "true")]).to_vec(),
     };
-    let undo = |step: &Step| -> Step { step.iter().map(|(key, value)| (*key, if *value == "true" { "false" } else { "true" })).collect() };
+    let undo = |step: &Step| -> Step {
+        step.iter()
+            .map(|(key, value)| (*key, if *value == "true" { "false" } else { "true" }))
+            .collect()
+    };
     let off: Vec<Step> = on.iter().rev().map(undo).collect();
     [on, off].concat()
 }
 
 fn roll(name: &str, (protection, voters): (Protection, [Subject; 3])) {
-    let (mut ensemble, secrets) = Secrets::prepare(&format!("rolled {name}"), Plan::new(&voters, &[]), protection);
+    let (mut ensemble, secrets) =
+        Secrets::prepare(&format!("rolled {name}"), Plan::new(&voters, &[]), protection);
     if protection == Protection::Kerberos {
         for index in 0..3 {
-            secrets.set(&mut ensemble, index, ("quorum.auth.kerberos.servicePrincipal", "zkquorum/_HOST"));
+            secrets.set(
+                &mut ensemble,
+                index,
+                ("quorum.auth.kerberos.servicePrincipal", "zkquorum/_HOST"),
+            );
         }
     }
     ensemble.start_led_by(2);
@@ -146,25 +187,35 @@ fn protection_is_switched_on_and_off_under_load() {
     let (ox, java) = (ours(), Subject::Java39);
     let mixtures = [[java, ox, ox], [ox, java, java], [ox; 3]];
     let protections = [Protection::Tls, Protection::Digest, Protection::Kerberos];
-    let cases = protections.into_iter().flat_map(|protection| mixtures.map(|voters| (protection, voters)));
-    let cases = cases.map(|case| (format!("{:?}: {} {} {}", case.0, case.1[0], case.1[1], case.1[2]), case));
+    let cases =
+        protections.into_iter().flat_map(|protection| mixtures.map(|voters| (protection, voters)));
+    let cases = cases
+        .map(|case| (format!("{:?}: {} {} {}", case.0, case.1[0], case.1[1], case.1[2]), case));
     run_cases("protection rolled", cases.collect(), 1, Duration::ZERO, roll);
 }
 
-/// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id is not enough to take it over.
+/// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
+/// is not enough to take it over.
 #[test]
 fn sessions_with_a_secret_move_and_cannot_be_guessed() {
     let files = TemporaryDirectory::new();
     let secret = files.path.join("session.secret");
     std::fs::write(&secret, "f2a1c4d6e8b90713f2a1c4d6e8b90713\n").expect("a secret");
-    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).line("oxkeeper.session.secretFile", &secret.display().to_string());
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
+        .line("oxkeeper.session.secretFile", &secret.display().to_string());
     let mut ensemble = Ensemble::new("sessions with a secret", &plan);
     ensemble.start_all();
     let connect = |ensemble: &Ensemble, index: usize, session: i64, password: &[u8]| {
         let mut connection = Connection::open(ensemble.address(index)).expect("the port is open");
-        let request = Connect { session, password: Some(password.to_vec()), timeout_ms: 30_000, ..Connect::default() };
+        let request = Connect {
+            session,
+            password: Some(password.to_vec()),
+            timeout_ms: 30_000,
+            ..Connect::default()
+        };
         connection.send(&request.frame());
-        let connected = Connected::parse(&connection.receive(TIMEOUT).expect("a response")).expect("readable");
+        let connected =
+            Connected::parse(&connection.receive(TIMEOUT).expect("a response")).expect("readable");
         (connection, connected)
     };
     let is_served = |connection: &mut Connection| {
@@ -176,7 +227,12 @@ fn sessions_with_a_secret_move_and_cannot_be_guessed() {
     assert_ne!(password, guess);
     for index in [0, 1, 2] {
         let (_, refused) = connect(&ensemble, index, session, &guess);
-        assert_eq!(refused.session, 0, "server {} takes the password that Java computes", index + 1);
+        assert_eq!(
+            refused.session,
+            0,
+            "server {} takes the password that Java computes",
+            index + 1
+        );
         assert!(is_served(&mut owner), "the owner keeps its connection");
     }
     for index in [1, 2] {
@@ -197,12 +253,15 @@ fn sessions_with_a_secret_move_and_cannot_be_guessed() {
 /// What a member logs of a connection without TLS to a port that takes nothing else.
 const BLOCKED: &str = "Blocked insecure connection attempt";
 
-/// Sends a request of HTTP to the election port, closes a connection without a word, and leaves one silent.
+/// Sends a request of HTTP to the election port, closes a connection without a word, and leaves one
+/// silent.
 #[test]
 fn each_connection_without_tls_is_blocked_and_logged() {
     for subject in [Subject::Java39, ours()] {
-        let plan = Plan::new(&[subject; 2], &[]).line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
-        let (mut ensemble, secrets) = Secrets::prepare("insecure connections", plan, Protection::Tls);
+        let plan = Plan::new(&[subject; 2], &[])
+            .line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
+        let (mut ensemble, secrets) =
+            Secrets::prepare("insecure connections", plan, Protection::Tls);
         secrets.protect(&mut ensemble, Protection::Tls);
         ensemble.spawn(0);
         let (port, begun) = (SocketAddr::new(ensemble.address(0).ip(), 3888), Instant::now());
@@ -219,7 +278,9 @@ fn each_connection_without_tls_is_blocked_and_logged() {
         let mut plain = TcpStream::connect(port).expect("the port is open");
         plain.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the port is open");
         drop(TcpStream::connect(port).expect("the port is open"));
-        let (begun, log) = (Instant::now(), || std::fs::read_to_string(ensemble.members[0].server.log_path()).expect("a log"));
+        let (begun, log) = (Instant::now(), || {
+            std::fs::read_to_string(ensemble.members[0].server.log_path()).expect("a log")
+        });
         while log().matches(BLOCKED).count() < 3 {
             assert!(begun.elapsed() < TIMEOUT, "{subject}:\n{}", log());
             std::thread::sleep(Duration::from_millis(50));
@@ -253,7 +314,9 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
     let (mut ensemble, secrets) = Secrets::prepare(&format!("refused {name}"), plan, protection);
     secrets.protect(&mut ensemble, protection);
     match fault {
-        Fault::Password => std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file"),
+        Fault::Password => {
+            std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
+        }
         Fault::Principal => {
             let path = secrets.path("jaas3.conf");
             secrets.add_principal("zkquorum/stranger");
@@ -264,7 +327,11 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
         Fault::Plain => secrets.set(&mut ensemble, 2, ("sslQuorum", "false")),
         Fault::Authority => {
             secrets.make_authority("other");
-            secrets.make_key_store("other", "member3", &names_of(&ensemble.address(2).ip().to_string()));
+            secrets.make_key_store(
+                "other",
+                "member3",
+                &names_of(&ensemble.address(2).ip().to_string()),
+            );
         }
         Fault::Host => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
     }
@@ -284,7 +351,11 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
     };
     let begun = Instant::now();
     while !(0..2).any(|index| ensemble.log_since(index, &mark).contains(expected)) {
-        assert!(begun.elapsed() < TIMEOUT, "nobody tells of it:\n{}", ensemble.members[1].server.log_tail());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "nobody tells of it:\n{}",
+            ensemble.members[1].server.log_tail()
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
     load.wait_for(500, "a third member is refused");
@@ -298,7 +369,9 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
 fn a_member_without_the_right_secret_is_refused() {
     let (ox, java) = (ours(), Subject::Java39);
     let faults = [Fault::Password, Fault::Plain, Fault::Authority, Fault::Host, Fault::Principal];
-    let cases = faults.into_iter().flat_map(|fault| [[ox, ox], [java, ox]].map(|voters| (fault, voters)));
-    let cases = cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
+    let cases =
+        faults.into_iter().flat_map(|fault| [[ox, ox], [java, ox]].map(|voters| (fault, voters)));
+    let cases =
+        cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
     run_cases("refusal", cases.collect(), 2, Duration::from_secs(30), refuse);
 }

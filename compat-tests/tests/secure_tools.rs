@@ -1,4 +1,5 @@
-//! Our tools and C library on a server whose only port for clients is secured, as operators call them. The server is Java's 3.9.5.
+//! Our tools and C library on a server whose only port for clients is secured, as operators call
+//! them. The server is Java's 3.9.5.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,13 +9,15 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading, output_within};
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, target_directory, workspace,
+    Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, target_directory,
+    workspace,
 };
 
 /// Time limit of a program.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-const SERVER_LOGIN: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"bobsecret\"; };";
+const SERVER_LOGIN: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
+                            user_bob=\"bobsecret\"; };";
 
 /// Returns a file of the test stores.
 fn store(name: &str) -> String {
@@ -33,17 +36,27 @@ impl Secured {
         let (files, port) = (TemporaryDirectory::new(), free_port());
         fs::write(files.path.join("server.conf"), SERVER_LOGIN).expect("a JAAS file");
         let options = Options::default()
-            .property("java.security.auth.login.config", &files.path.join("server.conf").display().to_string())
+            .property(
+                "java.security.auth.login.config",
+                &files.path.join("server.conf").display().to_string(),
+            )
             .line("secureClientPort", &port.to_string())
             .line("secureClientPortAddress", "127.0.0.1")
             .line("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
-            .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
+            .line(
+                "authProvider.sasl",
+                "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            )
             .line("ssl.keyStore.location", &store("server.pem"))
             .line("ssl.trustStore.location", &store("ca.pem"))
             .line("4lw.commands.whitelist", "*");
         let mut server = Server::prepare(Subject::Java39, &options, &files.path.join("server"));
         let lines = fs::read_to_string(server.configuration()).expect("zoo.cfg");
-        let secured: String = lines.lines().filter(|line| !line.starts_with("clientPort")).map(|line| format!("{line}\n")).collect();
+        let secured: String = lines
+            .lines()
+            .filter(|line| !line.starts_with("clientPort"))
+            .map(|line| format!("{line}\n"))
+            .collect();
         fs::write(server.configuration(), secured).expect("zoo.cfg");
         server.spawn();
         let secured = Secured { server, port, files };
@@ -72,7 +85,11 @@ impl Secured {
     fn login(&self, password: &str) -> String {
         let path = self.files.path.join(format!("{password}.conf"));
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-        fs::write(&path, format!("Client {{ {module} required username=\"bob\" password=\"{password}\"; }};")).expect("a JAAS file");
+        fs::write(
+            &path,
+            format!("Client {{ {module} required username=\"bob\" password=\"{password}\"; }};"),
+        )
+        .expect("a JAAS file");
         format!("-Djava.security.auth.login.config={}", path.display())
     }
 
@@ -83,7 +100,11 @@ impl Secured {
 
     fn cli(&self, properties: &[String], words: &[&str]) -> (i32, String) {
         let mut command = Command::new(oxkeeper_program());
-        run(command.arg("cli").args(["-server", &self.address(), "-waitforconnection", "-timeout", "8000"]).args(properties).args(words))
+        run(command
+            .arg("cli")
+            .args(["-server", &self.address(), "-waitforconnection", "-timeout", "8000"])
+            .args(properties)
+            .args(words))
     }
 }
 
@@ -95,18 +116,28 @@ fn run(command: &mut Command) -> (i32, String) {
 fn the_command_line_client_is_known_by_certificate_and_login() {
     let server = Secured::start();
     let (code, text) = server.cli(&server.tls(), &["whoami"]);
-    assert!(code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && !text.contains("sasl"), "{text}");
+    assert!(
+        code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && !text.contains("sasl"),
+        "{text}"
+    );
 
     let file = server.files.path.join("client.cfg");
     let properties: String = server.tls().iter().map(|word| format!("{}\n", &word[2..])).collect();
     fs::write(&file, properties).expect("a file");
-    let configured = ["-client-configuration".to_owned(), file.display().to_string(), server.login("bobsecret")];
+    let configured =
+        ["-client-configuration".to_owned(), file.display().to_string(), server.login("bobsecret")];
     let (code, text) = server.cli(&configured, &["whoami"]);
-    assert!(code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && text.contains("sasl: bob"), "{text}");
+    assert!(
+        code == 0 && text.contains("x509: CN=client,O=Acme,C=DE") && text.contains("sasl: bob"),
+        "{text}"
+    );
 
     let mut command = Command::new(oxkeeper_program());
-    command.args(["cli", "-server", &server.address(), "create", "/by-flags", "x"]).env_remove("JVMFLAGS");
-    let (code, text) = output_within(command.env("CLIENT_JVMFLAGS", server.tls().join(" ")), TIMEOUT);
+    command
+        .args(["cli", "-server", &server.address(), "create", "/by-flags", "x"])
+        .env_remove("JVMFLAGS");
+    let (code, text) =
+        output_within(command.env("CLIENT_JVMFLAGS", server.tls().join(" ")), TIMEOUT);
     assert!(code == 0 && text.contains("Created /by-flags"), "{text}");
 }
 
@@ -123,8 +154,17 @@ fn words_and_status_are_asked_over_tls() {
     // As the scripts call Java.
     let port = server.port.to_string();
     let mut command = Command::new(oxkeeper_program());
-    command.args(["org.apache.zookeeper.client.FourLetterWordMain", "127.0.0.1", &port, "srvr", "true"]).env_remove("JVMFLAGS");
-    let (code, text) = output_within(command.env("CLIENT_JVMFLAGS", server.tls()[1..].join(" ")), TIMEOUT);
+    command
+        .args([
+            "org.apache.zookeeper.client.FourLetterWordMain",
+            "127.0.0.1",
+            &port,
+            "srvr",
+            "true",
+        ])
+        .env_remove("JVMFLAGS");
+    let (code, text) =
+        output_within(command.env("CLIENT_JVMFLAGS", server.tls()[1..].join(" ")), TIMEOUT);
     assert!(code == 0 && text.contains("Mode: standalone"), "{text}");
 }
 
@@ -136,9 +176,18 @@ fn what_is_wrong_is_said_on_one_line_without_secrets() {
     let old = format!("-Dzookeeper.ssl.keyStore.location={}", store("expired.p12"));
     for (properties, cause) in [
         (with(&old), "the password does not open"),
-        ([with(&old), vec!["-Dzookeeper.ssl.keyStore.password=changeit".to_owned()]].concat(), "the certificate expired"),
-        (with("-Dzookeeper.ssl.keyStore.location=/nonexistent/client.p12"), "/nonexistent/client.p12: there is no such file"),
-        (with("-Djava.security.auth.login.config=/nonexistent/jaas.conf"), "/nonexistent/jaas.conf: No such file or directory"),
+        (
+            [with(&old), vec!["-Dzookeeper.ssl.keyStore.password=changeit".to_owned()]].concat(),
+            "the certificate expired",
+        ),
+        (
+            with("-Dzookeeper.ssl.keyStore.location=/nonexistent/client.p12"),
+            "/nonexistent/client.p12: there is no such file",
+        ),
+        (
+            with("-Djava.security.auth.login.config=/nonexistent/jaas.conf"),
+            "/nonexistent/jaas.conf: No such file or directory",
+        ),
         (with(&server.login("guessed")), "the server refuses the user"),
         (tls[..2].to_vec(), "the server refuses our certificate"),
         (tls[..1].to_vec(), "the trust store has no authority"),
@@ -155,19 +204,32 @@ fn the_command_line_client_logs_in_with_a_ticket() {
     let kdc = Kdc::start();
     let options = Options::default()
         .property("java.security.krb5.conf", &kdc.file("krb5.conf").display().to_string())
-        .property("java.security.auth.login.config", &kdc.jaas("Server", "zookeeper/localhost", "zookeeper.keytab").display().to_string())
+        .property(
+            "java.security.auth.login.config",
+            &kdc.jaas("Server", "zookeeper/localhost", "zookeeper.keytab").display().to_string(),
+        )
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
     let server = Server::start(Subject::Java39, &options);
     let cli = |words: &[&str], login: PathBuf| {
         let mut command = Command::new(oxkeeper_program());
-        command.args(["cli", "-server", &format!("localhost:{}", server.port), "-waitforconnection", "-timeout", "20000"]);
+        command.args([
+            "cli",
+            "-server",
+            &format!("localhost:{}", server.port),
+            "-waitforconnection",
+            "-timeout",
+            "20000",
+        ]);
         command.arg(format!("-Djava.security.auth.login.config={}", login.display()));
         // As in Java, the variable does not count beside the property.
-        command.arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display())).args(words);
+        command
+            .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
+            .args(words);
         run(command.env("KRB5_CONFIG", "/nonexistent/krb5.conf"))
     };
     for more in [&[][..], &["-Dzookeeper.sasl.client.canonicalize.hostname=false"]] {
-        let (code, text) = cli(&[more, &["whoami"]].concat(), kdc.jaas("Client", "alice", "alice.keytab"));
+        let (code, text) =
+            cli(&[more, &["whoami"]].concat(), kdc.jaas("Client", "alice", "alice.keytab"));
         assert!(code == 0 && text.contains("sasl: alice@TEST.LOCAL"), "{text}");
     }
     // A keytab without the principal.
@@ -175,7 +237,8 @@ fn the_command_line_client_logs_in_with_a_ticket() {
     assert!(code != 0 && text.contains("SASL authentication failed: "), "{text}");
 }
 
-/// Compiles `secured.c` as programs are compiled for ZooKeeper's C client with OpenSSL and Cyrus SASL.
+/// Compiles `secured.c` as programs are compiled for ZooKeeper's C client with OpenSSL and Cyrus
+/// SASL.
 fn compile(threading: Threading) -> Program {
     let headers = target_directory().join("capi-debian/libsasl2-dev/usr/include");
     assert!(headers.exists(), "{} is missing: run `cargo xtask prerequisites`", headers.display());
@@ -185,12 +248,19 @@ fn compile(threading: Threading) -> Program {
         "secured.c",
         threading,
         Implementation::Ours,
-        &["-DHAVE_OPENSSL_H", "-DHAVE_CYRUS_SASL_H", &include, "-Wl,--no-as-needed", &library.display().to_string()],
+        &[
+            "-DHAVE_OPENSSL_H",
+            "-DHAVE_CYRUS_SASL_H",
+            &include,
+            "-Wl,--no-as-needed",
+            &library.display().to_string(),
+        ],
     )
 }
 
 fn library_of_sasl() -> PathBuf {
-    let directories = fs::read_dir("/usr/lib").expect("readable").flatten().map(|entry| entry.path());
+    let directories =
+        fs::read_dir("/usr/lib").expect("readable").flatten().map(|entry| entry.path());
     let found = directories.map(|path| path.join("libsasl2.so.2")).find(|path| path.exists());
     found.expect("libsasl2-2 is missing: run `cargo xtask prerequisites`")
 }
@@ -201,8 +271,14 @@ fn programs_for_the_c_client_log_in_over_tls_and_with_sasl() {
     let plain = Server::start(
         Subject::Java39,
         &Options::default()
-            .property("java.security.auth.login.config", &server.files.path.join("server.conf").display().to_string())
-            .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
+            .property(
+                "java.security.auth.login.config",
+                &server.files.path.join("server.conf").display().to_string(),
+            )
+            .line(
+                "authProvider.sasl",
+                "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            ),
     );
     let password = |text: &str| {
         let path = server.files.path.join(format!("{text}.txt"));
@@ -211,17 +287,26 @@ fn programs_for_the_c_client_log_in_over_tls_and_with_sasl() {
     };
     for threading in Threading::BOTH {
         let program = compile(threading);
-        let started = |words: &[&str]| run(c_library::on(&program.path, threading, Implementation::Ours).args(words));
+        let started = |words: &[&str]| {
+            run(c_library::on(&program.path, threading, Implementation::Ours).args(words))
+        };
         let files = [store("ca.pem"), store("client.crt"), store("client.key")].join(",");
         let (code, text) = started(&["ssl", &server.address(), &files]);
         assert!(code == 0 && text.contains("x509:CN=client,O=Acme,C=DE"), "{threading:?}: {text}");
         let address = format!("127.0.0.1:{}", plain.port);
-        let (code, text) = started(&["sasl", &address, "bob", "zk-sasl-md5", &password("bobsecret")]);
+        let (code, text) =
+            started(&["sasl", &address, "bob", "zk-sasl-md5", &password("bobsecret")]);
         assert!(code == 0 && text.contains("sasl:bob"), "{threading:?}: {text}");
         let (code, text) = started(&["sasl", &address, "bob", "zk-sasl-md5", &password("guessed")]);
-        assert!(code == 2 && text.contains("state -113") && text.contains("SASL authentication failed"), "{threading:?}: {text}");
+        assert!(
+            code == 2 && text.contains("state -113") && text.contains("SASL authentication failed"),
+            "{threading:?}: {text}"
+        );
         let missing = files.replace("client.key", "missing.key");
         let (code, text) = started(&["ssl", &server.address(), &missing]);
-        assert!(code != 0 && text.contains("Failed to load client private key from "), "{threading:?}: {text}");
+        assert!(
+            code != 0 && text.contains("Failed to load client private key from "),
+            "{threading:?}: {text}"
+        );
     }
 }

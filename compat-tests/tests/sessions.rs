@@ -1,10 +1,10 @@
-//! Sessions survive a leader's death: thousands of clients with a watch each are spread over three servers of ours,
-//! and the leader is killed. All clients must resume their session at another server, and each watch must fire. Other
-//! tests check which connections and sessions stay open while nothing can be committed or nothing is sent, and after
-//! a session has moved.
+//! Sessions survive a leader's death: thousands of clients with a watch each are spread over three
+//! servers of ours, and the leader is killed. All clients must resume their session at another
+//! server, and each watch must fire. Other tests check which connections and sessions stay open
+//! while nothing can be committed or nothing is sent, and after a session has moved.
 //!
-//! One thread drives all clients as raw connections, so that the servers get the load. `OXKEEPER_CASES=all` uses
-//! 10,000 clients.
+//! One thread drives all clients as raw connections, so that the servers get the load.
+//! `OXKEEPER_CASES=all` uses 10,000 clients.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
@@ -80,7 +80,11 @@ impl Clients {
             returns: 0,
             pinged: now,
         };
-        Clients { poll: Poll::new().expect("epoll"), clients: (0..count).map(client).collect(), servers: servers.to_vec() }
+        Clients {
+            poll: Poll::new().expect("epoll"),
+            clients: (0..count).map(client).collect(),
+            servers: servers.to_vec(),
+        }
     }
 
     fn count(&self, is_wanted: impl Fn(&Client) -> bool) -> usize {
@@ -92,8 +96,19 @@ impl Clients {
         let begun = Instant::now();
         let mut events = Events::with_capacity(1024);
         while self.count(&is_done) < self.clients.len() {
-            let stages: Vec<Stage> = self.clients.iter().filter(|client| !is_done(client)).map(|client| client.stage).take(5).collect();
-            assert!(begun.elapsed() < TIMEOUT, "{what}: {} of {}; some others: {stages:?}", self.count(&is_done), self.clients.len());
+            let stages: Vec<Stage> = self
+                .clients
+                .iter()
+                .filter(|client| !is_done(client))
+                .map(|client| client.stage)
+                .take(5)
+                .collect();
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "{what}: {} of {}; some others: {stages:?}",
+                self.count(&is_done),
+                self.clients.len()
+            );
             self.connect_some();
             self.ping();
             self.poll.poll(&mut events, Some(Duration::from_millis(20))).expect("epoll");
@@ -117,9 +132,13 @@ impl Clients {
 
     fn connect_some(&mut self) {
         let now = Instant::now();
-        let room = CONNECTING.saturating_sub(self.count(|client| matches!(client.stage, Stage::Connecting)));
+        let room = CONNECTING
+            .saturating_sub(self.count(|client| matches!(client.stage, Stage::Connecting)));
         let is_due = |client: &Client| matches!(client.stage, Stage::Away(at) if at <= now);
-        let due: Vec<usize> = (0..self.clients.len()).filter(|index| is_due(&self.clients[*index])).take(room).collect();
+        let due: Vec<usize> = (0..self.clients.len())
+            .filter(|index| is_due(&self.clients[*index]))
+            .take(room)
+            .collect();
         for index in due {
             if self.connect(index).is_none() {
                 self.lose(index);
@@ -129,13 +148,18 @@ impl Clients {
 
     fn connect(&mut self, index: usize) -> Option<()> {
         let client = &mut self.clients[index];
-        let mut stream =
-            std::net::TcpStream::connect_timeout(&self.servers[client.next % self.servers.len()], Duration::from_secs(5)).ok()?;
+        let mut stream = std::net::TcpStream::connect_timeout(
+            &self.servers[client.next % self.servers.len()],
+            Duration::from_secs(5),
+        )
+        .ok()?;
         let connect = Connect {
             last_zxid_seen: client.last_zxid,
             timeout_ms: TIMEOUT_MS,
             session: client.session.as_ref().map_or(0, |session| session.id),
-            password: Some(client.session.as_ref().map_or(vec![0; 16], |session| session.password.clone())),
+            password: Some(
+                client.session.as_ref().map_or(vec![0; 16], |session| session.password.clone()),
+            ),
             ..Connect::default()
         };
         stream.write_all(&connect.frame()).ok()?;
@@ -148,7 +172,9 @@ impl Clients {
 
     fn ping(&mut self) {
         for client in &mut self.clients {
-            if matches!(client.stage, Stage::Waiting | Stage::Fired) && client.pinged.elapsed() > PING {
+            if matches!(client.stage, Stage::Waiting | Stage::Fired)
+                && client.pinged.elapsed() > PING
+            {
                 client.send(-2, &request::ping());
                 client.pinged = Instant::now();
             }
@@ -168,7 +194,10 @@ impl Clients {
             }
         }
         let mut frames = VecDeque::new();
-        while let Some(length) = client.input.get(..4).map(|bytes| i32::from_be_bytes(bytes.try_into().expect("four")) as usize)
+        while let Some(length) = client
+            .input
+            .get(..4)
+            .map(|bytes| i32::from_be_bytes(bytes.try_into().expect("four")) as usize)
             && client.input.len() >= 4 + length
         {
             frames.push_back(client.input[4..4 + length].to_vec());
@@ -188,7 +217,11 @@ impl Client {
     fn take(&mut self, index: usize, frame: &[u8]) {
         if self.stage == Stage::Connecting {
             let answer = Connected::parse(frame).expect("a connect response");
-            assert_ne!(answer.session, 0, "client {index}: session {:x?} has expired", self.session);
+            assert_ne!(
+                answer.session, 0,
+                "client {index}: session {:x?} has expired",
+                self.session
+            );
             if let Some(session) = &self.session {
                 assert_eq!(session.id, answer.session, "client {index} got another session");
                 self.returns += 1;
@@ -207,8 +240,16 @@ impl Client {
         self.last_zxid = self.last_zxid.max(header.zxid);
         if header.xid == -1 {
             let mut reader = Reader::new(&frame[16..]);
-            let (kind, _, found) = (reader.int().expect("type"), reader.int().expect("state"), reader.buffer().expect("path"));
-            assert_eq!((kind, found), (1, Some(path(index).as_bytes())), "client {index}: another event");
+            let (kind, _, found) = (
+                reader.int().expect("type"),
+                reader.int().expect("state"),
+                reader.buffer().expect("path"),
+            );
+            assert_eq!(
+                (kind, found),
+                (1, Some(path(index).as_bytes())),
+                "client {index}: another event"
+            );
             assert_eq!(self.stage, Stage::Waiting, "client {index}: unexpected event");
             self.stage = Stage::Fired;
         } else if self.stage == Stage::Watching {
@@ -223,9 +264,18 @@ fn path(index: usize) -> String {
 
 #[test]
 fn sessions_and_their_watches_survive_the_leader() {
-    let count = if std::env::var("OXKEEPER_CASES").is_ok_and(|wanted| wanted == "all") { 10_000 } else { 2_000 };
-    let raised = Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &format!("--nofile={}:", count + 2000)]).status();
-    assert!(raised.expect("prlimit of util-linux runs").success(), "{count} open files exceed the hard limit: raise it");
+    let count = if std::env::var("OXKEEPER_CASES").is_ok_and(|wanted| wanted == "all") {
+        10_000
+    } else {
+        2_000
+    };
+    let raised = Command::new("prlimit")
+        .args(["--pid", &std::process::id().to_string(), &format!("--nofile={}:", count + 2000)])
+        .status();
+    assert!(
+        raised.expect("prlimit of util-linux runs").success(),
+        "{count} open files exceed the hard limit: raise it"
+    );
     let plan = Plan::new(&[ours(); 3], &[]).line("maxClientCnxns", "0");
     let mut ensemble = Ensemble::new("sessions", &plan);
     ensemble.start_led_by(2);
@@ -240,8 +290,13 @@ fn sessions_and_their_watches_survive_the_leader() {
     ensemble.kill(2);
     // Those of the other members stay connected.
     let is_spared = |client: &Client| client.next % 3 != 2;
-    clients.run_until("back with their watches", |client| client.stage == Stage::Waiting && (client.returns > 0 || is_spared(client)));
-    println!("  {count} clients were back {:.1} s after the leader's death", begun.elapsed().as_secs_f64());
+    clients.run_until("back with their watches", |client| {
+        client.stage == Stage::Waiting && (client.returns > 0 || is_spared(client))
+    });
+    println!(
+        "  {count} clients were back {:.1} s after the leader's death",
+        begun.elapsed().as_secs_f64()
+    );
     let leader = ensemble.wait_for_leader();
     let mut writer = SequentialWriter::open(&ensemble, leader, "watched");
     for node in 0..NODES as i32 {
@@ -252,21 +307,28 @@ fn sessions_and_their_watches_survive_the_leader() {
     clients.run_until("notified of their node", |client| client.stage == Stage::Fired);
     let monitor = ensemble.monitor(leader);
     assert_eq!(monitor["stale_sessions_expired"], "0", "sessions have expired");
-    assert_eq!(monitor["global_sessions"], (count + 1).to_string(), "the leader knows these sessions and the writer's");
+    assert_eq!(
+        monitor["global_sessions"],
+        (count + 1).to_string(),
+        "the leader knows these sessions and the writer's"
+    );
 }
 
-/// More reads than may wait for a write at a time block a client's pings for three times its timeout.
+/// More reads than may wait for a write at a time block a client's pings for three times its
+/// timeout.
 #[test]
 fn a_session_lives_while_its_requests_wait_for_a_quorum() {
     // With a follower of Java's, the leader waits for an answer as long as Java's leader does.
-    let mut ensemble = Ensemble::new("waiting", &Plan::new(&[Subject::Java39, ours(), ours()], &[]));
+    let mut ensemble =
+        Ensemble::new("waiting", &Plan::new(&[Subject::Java39, ours(), ours()], &[]));
     ensemble.start_led_by(2);
     let (mut connection, session) = connect(ensemble.address(2), None, 1000).expect("a session");
     connection.send(&request::create_flags("/lock", 1).frame(1));
     connection.receive(TIMEOUT).expect("an answer");
     [0, 1].into_iter().for_each(|follower| ensemble.pause(follower));
     connection.send(&request::set_data("/lock", Some(b"held"), -1).frame(2));
-    let reads: Vec<u8> = (3..303).flat_map(|xid| request::read(op::DATA, "/lock", false).frame(xid)).collect();
+    let reads: Vec<u8> =
+        (3..303).flat_map(|xid| request::read(op::DATA, "/lock", false).frame(xid)).collect();
     connection.send(&reads);
     for _ in 0..15 {
         std::thread::sleep(Duration::from_millis(200));
@@ -289,7 +351,8 @@ fn an_answered_four_letter_word_frees_its_connection() {
         let server = Server::start(subject, &Options::usual().line("maxClientCnxns", "5"));
         let monitors: Vec<std::net::TcpStream> = (0..20)
             .map(|_| {
-                let mut stream = std::net::TcpStream::connect(server.address()).expect("it listens");
+                let mut stream =
+                    std::net::TcpStream::connect(server.address()).expect("it listens");
                 stream.write_all(b"ruok").expect("it reads");
                 let mut answer = String::new();
                 stream.read_to_string(&mut answer).expect("it answers");
@@ -305,7 +368,8 @@ fn an_answered_four_letter_word_frees_its_connection() {
     }
 }
 
-/// The server closes the connection of a silent client, here of one whose session was resumed at another member.
+/// The server closes the connection of a silent client, here of one whose session was resumed at
+/// another member.
 #[test]
 fn a_silent_connection_is_closed_after_its_timeout() {
     let plan = Plan::new(&[ours(); 3], &[]).line("nio.sessionlessCnxnTimeout", "500");
@@ -321,10 +385,12 @@ fn a_silent_connection_is_closed_after_its_timeout() {
     }
 }
 
-/// A write on the connection that a session has left closes that connection without a reply, and changes nothing.
+/// A write on the connection that a session has left closes that connection without a reply, and
+/// changes nothing.
 ///
-/// Both connections count their xids, so the new one may have used the same. ZooKeeper then sometimes answers the old connection
-/// with the result of the new one's request, so these moves are only counted there.
+/// Both connections count their xids, so the new one may have used the same. ZooKeeper then
+/// sometimes answers the old connection with the result of the new one's request, so these moves
+/// are only counted there.
 #[test]
 fn a_write_closes_the_connection_that_its_session_has_left() {
     let writes = [
@@ -336,33 +402,58 @@ fn a_write_closes_the_connection_that_its_session_has_left() {
     // Whether the wrong result arrives depends on a race, so each move is repeated.
     let moves = Network::links(3).repeat(4);
     for subject in [Subject::Java39, ours()] {
-        let mut ensemble = Ensemble::new("moved", &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"));
+        let mut ensemble = Ensemble::new(
+            "moved",
+            &Plan::new(&[subject; 3], &[]).line("forceSync", "no").line("maxClientCnxns", "0"),
+        );
         ensemble.start_led_by(2);
         let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
         let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
-            let (mut connection, session) = connect(ensemble.address(index), session, TIMEOUT_MS).expect("a session");
+            let (mut connection, session) =
+                connect(ensemble.address(index), session, TIMEOUT_MS).expect("a session");
             connection.send(&write.frame(xid));
-            assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0, "{subject}: a write through server {}", index + 1);
+            assert_eq!(
+                header(&connection.receive(TIMEOUT).expect("an answer")).2,
+                0,
+                "{subject}: a write through server {}",
+                index + 1
+            );
             (connection, session)
         };
         open(0, None, &request::create("/kept", ""), 1);
         let kept = tree_of(ensemble.address(2)).remove("/kept");
         let mut answered = BTreeMap::new();
-        for ((name, write), is_same_xid) in writes.iter().flat_map(|write| [(write, false), (write, true)]) {
+        for ((name, write), is_same_xid) in
+            writes.iter().flat_map(|write| [(write, false), (write, true)])
+        {
             for &(from, to) in &moves {
                 let (mut old, session) = open(from, None, &allowed, 1);
                 let _new = open(to, Some(&session), &allowed, if is_same_xid { 2 } else { 100 });
                 old.send(&write.frame(2));
                 match old.receive(TIMEOUT) {
-                    Ok(reply) => *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1,
-                    Err(error) => assert_eq!(error, ReceiveError::Closed, "{subject}: {name} at server {}", from + 1),
+                    Ok(reply) => {
+                        *answered.entry((*name, is_same_xid, header(&reply).2)).or_insert(0) += 1
+                    }
+                    Err(error) => assert_eq!(
+                        error,
+                        ReceiveError::Closed,
+                        "{subject}: {name} at server {}",
+                        from + 1
+                    ),
                 }
             }
         }
-        println!("  {subject}: replies in {} moves, by request, equality of xids and error: {answered:?}", moves.len());
+        println!(
+            "  {subject}: replies in {} moves, by request, equality of xids and error: \
+             {answered:?}",
+            moves.len()
+        );
         answered.retain(|(_, is_same_xid, _), _| subject == Subject::Oxkeeper || !is_same_xid);
         assert!(answered.is_empty(), "{subject} answers on the old connection: {answered:?}");
         let mut tree = tree_of(ensemble.address(2));
-        assert!(!tree.contains_key("/forbidden") && tree.remove("/kept") == kept, "{subject}: a write on the old connection took effect");
+        assert!(
+            !tree.contains_key("/forbidden") && tree.remove("/kept") == kept,
+            "{subject}: a write on the old connection took effect"
+        );
     }
 }

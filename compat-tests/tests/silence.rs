@@ -1,8 +1,9 @@
-//! Leaders that fall silent or leave as planned, among real processes: process stopped, network cut in one or both directions, one
-//! follower cut off, packets lost, SIGTERM and hand-over under load, also with Java's members.
+//! Leaders that fall silent or leave as planned, among real processes: process stopped, network cut
+//! in one or both directions, one follower cut off, packets lost, SIGTERM and hand-over under load,
+//! also with Java's members.
 //!
-//! syncLimit is longer than any test, so only the agreement of the members can have replaced a silent leader. The namespaces need
-//! root. For `OXKEEPER_CASES` and `OXKEEPER_SEED` see `mixed`.
+//! syncLimit is longer than any test, so only the agreement of the members can have replaced a
+//! silent leader. The namespaces need root. For `OXKEEPER_CASES` and `OXKEEPER_SEED` see `mixed`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -25,7 +26,8 @@ fn shape() -> Shape {
     Shape { timeout: Duration::from_secs(2), ..Shape::default() }
 }
 
-/// Returns why a member of ours has looked for a leader since then, each time that it has found one.
+/// Returns why a member of ours has looked for a leader since then, each time that it has found
+/// one.
 fn causes(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String> {
     let log = ensemble.log_since(index, since);
     let cause = |line: &str| Some(line.split_once(" ms without one; cause: ")?.1.trim().to_owned());
@@ -40,7 +42,12 @@ fn wait_for_cause(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Ve
         if !causes.is_empty() {
             return causes;
         }
-        assert!(begun.elapsed() < TIMEOUT, "server {} has found no leader: {}", index + 1, ensemble.modes());
+        assert!(
+            begun.elapsed() < TIMEOUT,
+            "server {} has found no leader: {}",
+            index + 1,
+            ensemble.modes()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -70,10 +77,12 @@ fn a_silent_leader_is_replaced_by_agreement() {
     let cases = cases.map(|(name, cut)| (name.to_owned(), cut));
     run_cases("silent leader", cases.to_vec(), 2, Duration::ZERO, |name, cut| {
         let mut network = Network::new(3);
-        let mut ensemble = Ensemble::at(&format!("silence {name}"), &plan(&[OURS; 3]), network.site());
+        let mut ensemble =
+            Ensemble::at(&format!("silence {name}"), &plan(&[OURS; 3]), network.site());
         ensemble.start_led_by(2);
         let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
-        let mut clients = [(0, "first"), (1, "second")].map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
+        let mut clients = [(0, "first"), (1, "second")]
+            .map(|(index, prefix)| SequentialWriter::open(&ensemble, index, prefix));
         load.wait_for(300, "all members serve");
         clients.iter_mut().for_each(|client| client.write(5));
         let mark = ensemble.log_positions();
@@ -114,7 +123,12 @@ fn one_follower_that_is_cut_off_elects_nobody() {
         wait_for_line(&ensemble, 0, &mark, "asking the other voters");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
-            assert_eq!(causes(&ensemble, index, &mark), [""; 0], "server {} has lost its leader", index + 1);
+            assert_eq!(
+                causes(&ensemble, index, &mark),
+                [""; 0],
+                "server {} has lost its leader",
+                index + 1
+            );
         }
         network.heal();
         load.wait_for(100, "the link works again");
@@ -123,8 +137,8 @@ fn one_follower_that_is_cut_off_elects_nobody() {
     assert_consistent(&ensemble, load);
 }
 
-/// TCP repeats what is lost, so a member may be silent for longer than the others tolerate. An election is no fault then, a lost
-/// write is one.
+/// TCP repeats what is lost, so a member may be silent for longer than the others tolerate. An
+/// election is no fault then, a lost write is one.
 #[test]
 fn a_fifth_of_all_packets_may_be_lost() {
     let mut network = Network::new(3);
@@ -137,13 +151,19 @@ fn a_fifth_of_all_packets_may_be_lost() {
     load.wait_for(500, "packets are lost");
     network.heal();
     load.wait_for(300, "no packet is lost");
-    let elections = ensemble.all_members().iter().map(|index| causes(&ensemble, *index, &mark).len()).max().unwrap_or_default();
+    let elections = ensemble
+        .all_members()
+        .iter()
+        .map(|index| causes(&ensemble, *index, &mark).len())
+        .max()
+        .unwrap_or_default();
     println!("  {elections} elections");
     ensemble.wait_for_leader();
     assert_consistent(&ensemble, load);
 }
 
-/// Each row: the voters, the leader being the last one, and whether a follower takes over without an election.
+/// Each row: the voters, the leader being the last one, and whether a follower takes over without
+/// an election.
 #[test]
 fn a_planned_stop_loses_nothing() {
     let cases = [
@@ -161,14 +181,24 @@ fn a_planned_stop_loses_nothing() {
         let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
         load.wait_for(300, "all members serve");
         let mark = ensemble.log_positions();
-        assert!(ensemble.terminate(leader).success() || voters[leader] == JAVA, "the exit code of a planned stop");
+        assert!(
+            ensemble.terminate(leader).success() || voters[leader] == JAVA,
+            "the exit code of a planned stop"
+        );
         let others: Vec<usize> = (0..leader).collect();
         let next = ensemble.wait_for_leader_among(&others);
         load.wait_for(200, "another one leads");
-        let is_without_election = ensemble.log_since(next, &mark).contains("No election: the last leader has handed over");
+        let is_without_election = ensemble
+            .log_since(next, &mark)
+            .contains("No election: the last leader has handed over");
         assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
         for index in others.iter().filter(|index| voters[**index] == OURS) {
-            assert_eq!(causes(&ensemble, *index, &mark).len(), 1, "server {} has found a leader once", index + 1);
+            assert_eq!(
+                causes(&ensemble, *index, &mark).len(),
+                1,
+                "server {} has found a leader once",
+                index + 1
+            );
         }
         ensemble.start(leader);
         load.wait_for(100, "all are back");
@@ -179,10 +209,13 @@ fn a_planned_stop_loses_nothing() {
 #[test]
 fn operators_move_the_leader() {
     let words = "srvr,mntr,hash,rqld,ydld";
-    let mut ensemble = Ensemble::new("leader moved", &plan(&[OURS; 3]).line("4lw.commands.whitelist", words));
+    let mut ensemble =
+        Ensemble::new("leader moved", &plan(&[OURS; 3]).line("4lw.commands.whitelist", words));
     ensemble.start_led_by(2);
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape());
-    let ask = |ensemble: &Ensemble, index: usize, word: &str| four_letter(ensemble.address(index), word.as_bytes()).expect("an answer");
+    let ask = |ensemble: &Ensemble, index: usize, word: &str| {
+        four_letter(ensemble.address(index), word.as_bytes()).expect("an answer")
+    };
     // Whom it is asked of, the word, and who leads then; `None`: one of the others.
     for (index, word, answer, expected) in [
         (0, "rqld", "Sent leadership request to leader.", Some(0)),
@@ -195,31 +228,49 @@ fn operators_move_the_leader() {
         assert_eq!(ask(&ensemble, index, word), answer);
         if expected != Some(before) {
             for member in ensemble.all_members() {
-                assert_eq!(wait_for_cause(&ensemble, member, &mark), ["hand_over"], "server {}", member + 1);
+                assert_eq!(
+                    wait_for_cause(&ensemble, member, &mark),
+                    ["hand_over"],
+                    "server {}",
+                    member + 1
+                );
             }
         }
         let leader = ensemble.wait_for_leader();
-        assert!(expected.map_or(leader != before, |expected| leader == expected), "{word} at {index}: {leader} leads");
+        assert!(
+            expected.map_or(leader != before, |expected| leader == expected),
+            "{word} at {index}: {leader} leads"
+        );
     }
     assert_consistent(&ensemble, load);
 }
 
-/// Scripts that promote an observer wait for `Mode: follower`, so a member between two leaders must not say that.
+/// Scripts that promote an observer wait for `Mode: follower`, so a member between two leaders must
+/// not say that.
 #[test]
 fn an_observer_never_passes_for_a_follower() {
-    let plan = Plan::new(&[OURS; 3], &[OURS]).line("4lw.commands.whitelist", "srvr,ydld").line("observer.election.DelayMs", "0");
+    let plan = Plan::new(&[OURS; 3], &[OURS])
+        .line("4lw.commands.whitelist", "srvr,ydld")
+        .line("observer.election.DelayMs", "0");
     let mut ensemble = Ensemble::new("observer between leaders", &plan);
     ensemble.start_led_by(2);
     let ensemble = &ensemble;
     for _ in 0..40 {
         let (leader, mark) = (ensemble.wait_for_leader(), ensemble.log_positions());
-        let is_back = || ensemble.log_since(3, &mark).contains("Back to the election") && ensemble.mode(3) == Some(Mode::Observer);
+        let is_back = || {
+            ensemble.log_since(3, &mark).contains("Back to the election")
+                && ensemble.mode(3) == Some(Mode::Observer)
+        };
         let begun = Instant::now();
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
                     while !is_back() {
-                        assert!(begun.elapsed() < TIMEOUT, "the leader does not move: {}", ensemble.modes());
+                        assert!(
+                            begun.elapsed() < TIMEOUT,
+                            "the leader does not move: {}",
+                            ensemble.modes()
+                        );
                         assert_ne!(ensemble.mode(3), Some(Mode::Follower));
                     }
                 });
@@ -244,7 +295,12 @@ fn with_javas_voters_a_silent_leader_stays() {
     load.wait_for(100, "the leader goes on");
     assert_eq!(ensemble.wait_for_leader(), 2);
     for index in [1, 2] {
-        assert_eq!(causes(&ensemble, index, &mark), [""; 0], "server {} has lost its leader", index + 1);
+        assert_eq!(
+            causes(&ensemble, index, &mark),
+            [""; 0],
+            "server {} has lost its leader",
+            index + 1
+        );
     }
     assert_consistent_among(&ensemble, load, &[0, 1, 2]);
 }

@@ -1,5 +1,6 @@
-//! Floods, large requests and slow readers: their cost for our server is limited, and a normal client is served
-//! meanwhile. The tests measure memory, not time. Use `--test-threads=1`, since they need ten thousand sockets.
+//! Floods, large requests and slow readers: their cost for our server is limited, and a normal
+//! client is served meanwhile. The tests measure memory, not time. Use `--test-threads=1`, since
+//! they need ten thousand sockets.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -18,9 +19,11 @@ const MEGABYTE: u64 = 1 << 20;
 
 /// Returns the server's resident memory in bytes.
 fn resident(server: &Server) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", server.process_id())).expect("a running server");
+    let status = fs::read_to_string(format!("/proc/{}/status", server.process_id()))
+        .expect("a running server");
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a line VmRSS");
-    line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).expect("a number") * 1024
+    line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).expect("a number")
+        * 1024
 }
 
 fn assert_grown_by_at_most(server: &Server, before: u64, most: u64, what: &str) {
@@ -31,8 +34,13 @@ fn assert_grown_by_at_most(server: &Server, before: u64, most: u64, what: &str) 
 
 /// Raises this process's limit on open files, since it needs as many as the server.
 fn raise_own_file_limit(wanted: usize) {
-    let raised = Command::new("prlimit").args(["--pid", &std::process::id().to_string(), &format!("--nofile={wanted}:")]).status();
-    assert!(raised.expect("prlimit of util-linux runs").success(), "{wanted} open files exceed the hard limit: raise it");
+    let raised = Command::new("prlimit")
+        .args(["--pid", &std::process::id().to_string(), &format!("--nofile={wanted}:")])
+        .status();
+    assert!(
+        raised.expect("prlimit of util-linux runs").success(),
+        "{wanted} open files exceed the hard limit: raise it"
+    );
 }
 
 /// A normal client.
@@ -81,14 +89,17 @@ fn start(options: &Options) -> (Server, Client) {
 /// Connects from an address of 127/8.
 fn from(server: &Server, address: Ipv4Addr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    socket.bind(&SocketAddr::V4(SocketAddrV4::new(address, 0)).into()).expect("an address of the loopback");
+    socket
+        .bind(&SocketAddr::V4(SocketAddrV4::new(address, 0)).into())
+        .expect("an address of the loopback");
     socket.connect(&server.address().into()).expect("the server listens");
     socket.into()
 }
 
 fn mntr(server: &Server, key: &str) -> u64 {
     let text = four_letter(server.address(), b"mntr").expect("an answer");
-    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{key}\t"))).expect("the key");
+    let line =
+        text.lines().find_map(|line| line.strip_prefix(&format!("{key}\t"))).expect("the key");
     line.parse::<f64>().expect("a number") as u64
 }
 
@@ -116,7 +127,11 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
     }
     let start = Instant::now();
     while mntr(&server, "zk_num_alive_connections") < 10_000 {
-        assert!(start.elapsed() < TIMEOUT, "the server does not accept all sockets: {}", mntr(&server, "zk_num_alive_connections"));
+        assert!(
+            start.elapsed() < TIMEOUT,
+            "the server does not accept all sockets: {}",
+            mntr(&server, "zk_num_alive_connections")
+        );
     }
     client.is_served();
     assert_grown_by_at_most(&server, before, 200 * MEGABYTE, "10,000 sockets that announce 1 MiB");
@@ -135,7 +150,8 @@ fn a_flood_of_watches() {
     let mut flooder = Client::new(&server);
     let count = 200_000;
     for chunk in 0..count / 1000 {
-        let paths: Vec<String> = (0..1000).map(|at| format!("/no/such/node/{chunk}/{at}")).collect();
+        let paths: Vec<String> =
+            (0..1000).map(|at| format!("/no/such/node/{chunk}/{at}")).collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
         let frame = request::set_watches(i64::MAX, &[&[], &paths, &[]]);
         flooder.ask(&frame);
@@ -182,12 +198,19 @@ fn a_reader_of_huge_replies_that_does_not_read() {
     for _ in 0..5 {
         let reader = Client::new(&server);
         let mut stream = reader.connection.writer().expect("a handle");
-        let bytes: Vec<u8> = (1..=requests).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
+        let bytes: Vec<u8> = (1..=requests)
+            .flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid))
+            .collect();
         let sent = stuff(&mut stream, &bytes);
         readers.push((reader, stream, bytes, sent));
         client.is_served();
     }
-    assert_grown_by_at_most(&server, before, 64 * MEGABYTE, "5 connections with 2,000 unread megabytes each");
+    assert_grown_by_at_most(
+        &server,
+        before,
+        64 * MEGABYTE,
+        "5 connections with 2,000 unread megabytes each",
+    );
     // A client that reads later gets all replies in order.
     let (reader, stream, bytes, sent) = &mut readers[0];
     let rest = bytes[*sent..].to_vec();
@@ -200,7 +223,12 @@ fn a_reader_of_huge_replies_that_does_not_read() {
     }
     sender.join().expect("the sender").expect("all is sent");
     client.is_served();
-    assert_grown_by_at_most(&server, before, 64 * MEGABYTE, "the same after one client has read everything");
+    assert_grown_by_at_most(
+        &server,
+        before,
+        64 * MEGABYTE,
+        "the same after one client has read everything",
+    );
 }
 
 /// Reads wait for an earlier write, and are then answered together.
@@ -216,16 +244,26 @@ fn huge_replies_behind_writes() {
     let mut bytes = Vec::new();
     let mut expected = Vec::new();
     for xid in 1..=1500 {
-        // Writes at the beginning and in between: reads before one of them are answered when all writes are complete.
+        // Writes at the beginning and in between: reads before one of them are answered when all
+        // writes are complete.
         let between = if xid < 1000 { 500 } else { 100 };
-        let request = if xid % between == 1 { request::set_data("/small", None, -1) } else { request::read(op::DATA, "/large", false) };
+        let request = if xid % between == 1 {
+            request::set_data("/small", None, -1)
+        } else {
+            request::read(op::DATA, "/large", false)
+        };
         bytes.extend(request.frame(xid));
         expected.push(xid);
     }
     let sent = stuff(&mut stream, &bytes);
     client.is_served();
     // Up to 128 reads may wait for a write.
-    assert_grown_by_at_most(&server, before, 300 * MEGABYTE, "1,500 megabytes behind a few writes, unread");
+    assert_grown_by_at_most(
+        &server,
+        before,
+        300 * MEGABYTE,
+        "1,500 megabytes behind a few writes, unread",
+    );
     let rest = bytes[sent..].to_vec();
     let sender = std::thread::spawn(move || stream.write_all(&rest));
     for xid in expected {
@@ -263,7 +301,9 @@ fn large_writes_of_many_connections() {
     for _ in 0..20 {
         let writer = Client::new(&server);
         let mut stream = writer.connection.writer().expect("a handle");
-        let bytes: Vec<u8> = (1..=8).flat_map(|xid| request::set_data("/large", Some(&data), -1).frame(xid)).collect();
+        let bytes: Vec<u8> = (1..=8)
+            .flat_map(|xid| request::set_data("/large", Some(&data), -1).frame(xid))
+            .collect();
         writers.push((writer, std::thread::spawn(move || stream.write_all(&bytes))));
     }
     for (writer, sender) in &mut writers {
@@ -278,17 +318,26 @@ fn large_writes_of_many_connections() {
         sender.join().expect("the sender").expect("all is sent");
     }
     client.is_served();
-    assert_grown_by_at_most(&server, before, 256 * MEGABYTE, "160 writes of a megabyte on 20 connections");
+    assert_grown_by_at_most(
+        &server,
+        before,
+        256 * MEGABYTE,
+        "160 writes of a megabyte on 20 connections",
+    );
 }
 
 /// Many clients request long replies to four-letter words and do not read them.
 #[test]
 fn a_flood_of_words_with_slow_readers() {
-    let options = Options::usual().line("maxClientCnxns", "0").property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
+    let options = Options::usual()
+        .line("maxClientCnxns", "0")
+        .property("zookeeper.nio.sessionlessCnxnTimeout", "3000");
     let (server, mut client) = start(&options);
     let mut watcher = Client::new(&server);
     for chunk in 0..100 {
-        let paths: Vec<String> = (0..1000).map(|at| format!("/a/rather/long/path/that/is/printed/again/and/again/{chunk}/{at}")).collect();
+        let paths: Vec<String> = (0..1000)
+            .map(|at| format!("/a/rather/long/path/that/is/printed/again/and/again/{chunk}/{at}"))
+            .collect();
         let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
         watcher.ask(&request::set_watches(i64::MAX, &[&[], &paths, &[]]));
     }

@@ -1,7 +1,9 @@
-//! The leader is killed with SIGKILL every two seconds while clients write, read and move between the members: the history stays
-//! linearizable and no session ends. On ensembles of ours, and on mixed ones in which Java's servers and ours lead in turn.
+//! The leader is killed with SIGKILL every two seconds while clients write, read and move between
+//! the members: the history stays linearizable and no session ends. On ensembles of ours, and on
+//! mixed ones in which Java's servers and ours lead in turn.
 //!
-//! `OXKEEPER_SUCCESSION_SECONDS` sets the length of a case. `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
+//! `OXKEEPER_SUCCESSION_SECONDS` sets the length of a case. `OXKEEPER_CASES` and `OXKEEPER_SEED`:
+//! see `mixed`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -23,8 +25,18 @@ fn seconds() -> Duration {
 /// Members by number. Of equal histories the highest number wins, so the last two lead in turn.
 fn ensembles() -> Vec<(String, Vec<Subject>)> {
     let (ox, java, old) = (Subject::Oxkeeper, Subject::Java39, Subject::Java38);
-    let all = [[ox, ox, ox], [ox, ox, java], [ox, ox, old], [ox, java, ox], [ox, old, ox], [ox, java, old], [java, ox, ox]];
-    all.into_iter().map(|voters| (voters.map(|subject| subject.to_string()).join(" "), voters.to_vec())).collect()
+    let all = [
+        [ox, ox, ox],
+        [ox, ox, java],
+        [ox, ox, old],
+        [ox, java, ox],
+        [ox, old, ox],
+        [ox, java, old],
+        [java, ox, ox],
+    ];
+    all.into_iter()
+        .map(|voters| (voters.map(|subject| subject.to_string()).join(" "), voters.to_vec()))
+        .collect()
 }
 
 fn kill_leaders(name: &str, voters: &[Subject]) {
@@ -41,7 +53,12 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
         leaders.push(leader);
         let gap = load.wait_for(20, "the leader was killed");
         ensemble.start(leader);
-        println!("  server {} was killed: 20 writes in {} ms, back after {} ms", leader + 1, gap.as_millis(), since.elapsed().as_millis());
+        println!(
+            "  server {} was killed: 20 writes in {} ms, back after {} ms",
+            leader + 1,
+            gap.as_millis(),
+            since.elapsed().as_millis()
+        );
         std::thread::sleep(KILL_EVERY.saturating_sub(since.elapsed()));
     }
     load.wait_for(100, "all are back");

@@ -1,7 +1,7 @@
-//! Replaces the members of a running Java ensemble by ours, one by one on their own directories, and back, while
-//! kazoo, Curator and our own clients write. No acknowledged write is lost, no session expires, and clients see no
-//! error except ConnectionLoss. Also moves one directory from a standalone server to three members and back.
-//! `docs/migrate.md` describes the same steps.
+//! Replaces the members of a running Java ensemble by ours, one by one on their own directories,
+//! and back, while kazoo, Curator and our own clients write. No acknowledged write is lost, no
+//! session expires, and clients see no error except ConnectionLoss. Also moves one directory from a
+//! standalone server to three members and back. `docs/migrate.md` describes the same steps.
 //!
 //! `OXKEEPER_ENSEMBLE_SUBJECT`, `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
 
@@ -21,7 +21,8 @@ use oxkeeper_compat_tests::wire::request;
 /// Runs `oxkeeper preflight` for a member, optionally with one changed line of its configuration.
 fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) -> Outcome {
     let directory = TemporaryDirectory::new();
-    let own = std::fs::read_to_string(ensemble.members[index].server.configuration()).expect("its zoo.cfg");
+    let own = std::fs::read_to_string(ensemble.members[index].server.configuration())
+        .expect("its zoo.cfg");
     let (from, to) = change.unwrap_or_default();
     assert!(own.contains(from), "{own}");
     let file = directory.path.join("zoo.cfg");
@@ -36,26 +37,50 @@ fn check_preflight(ensemble: &Ensemble, leader: usize) {
     for index in ensemble.all_members() {
         let printed = preflight(ensemble, index, None);
         let of_leader = printed.output.contains("this member leads: exchange it last");
-        assert!(printed.code == Some(0) && !printed.output.contains("PROBLEM") && of_leader == (index == leader), "{printed:?}");
-        assert!(printed.output.contains("all 2 other voters serve: this member can be stopped"), "{printed:?}");
+        assert!(
+            printed.code == Some(0)
+                && !printed.output.contains("PROBLEM")
+                && of_leader == (index == leader),
+            "{printed:?}"
+        );
+        assert!(
+            printed.output.contains("all 2 other voters serve: this member can be stopped"),
+            "{printed:?}"
+        );
         assert_eq!(printed.output.matches("the same members").count(), 3, "{printed:?}");
     }
     // Its configuration has another election port than the others'.
     let printed = preflight(ensemble, 0, Some((":3888:", ":3889:")));
-    assert!(printed.code == Some(1) && printed.output.contains("PROBLEM  server.2 means another ensemble: server.1 is "), "{printed:?}");
+    assert!(
+        printed.code == Some(1)
+            && printed.output.contains("PROBLEM  server.2 means another ensemble: server.1 is "),
+        "{printed:?}"
+    );
     let printed = preflight(ensemble, 0, Some(("syncLimit=10", "syncLimit=9")));
-    assert!(printed.code == Some(0) && printed.output.contains("server.3 has syncLimit=10, this configuration 9"), "{printed:?}");
+    assert!(
+        printed.code == Some(0)
+            && printed.output.contains("server.3 has syncLimit=10, this configuration 9"),
+        "{printed:?}"
+    );
 }
 
 /// Checks that the report forbids to stop a second member.
 fn check_preflight_without_member(ensemble: &Ensemble, away: usize) {
-    let other = ensemble.all_members().into_iter().find(|index| *index != away).expect("three members");
+    let other =
+        ensemble.all_members().into_iter().find(|index| *index != away).expect("three members");
     let printed = preflight(ensemble, other, None);
     assert!(
-        printed.code == Some(1) && printed.output.contains("without this member 1 of the 2 other voters serve, which is no quorum"),
+        printed.code == Some(1)
+            && printed
+                .output
+                .contains("without this member 1 of the 2 other voters serve, which is no quorum"),
         "{printed:?}"
     );
-    assert!(printed.output.contains(&format!("server.{}: ", away + 1)) && printed.output.contains("nothing listens there"), "{printed:?}");
+    assert!(
+        printed.output.contains(&format!("server.{}: ", away + 1))
+            && printed.output.contains("nothing listens there"),
+        "{printed:?}"
+    );
 }
 
 fn exchange_and_back(java: Subject) {
@@ -65,12 +90,18 @@ fn exchange_and_back(java: Subject) {
     let addresses = ensemble.addresses();
     let mut kazoo = BackgroundClient::kazoo(&addresses);
     let mut curator = BackgroundClient::curator(&addresses);
-    let load = RecordedLoad::begin(&addresses, &Shape { session_timeout_ms: 30_000, ..Shape::default() });
+    let load =
+        RecordedLoad::begin(&addresses, &Shape { session_timeout_ms: 30_000, ..Shape::default() });
     for subject in [ours(), java] {
         let leader = ensemble.wait_for_leader();
         check_preflight(&ensemble, leader);
         // In the documented order: followers first, the leader last.
-        let order: Vec<usize> = ensemble.all_members().into_iter().filter(|index| *index != leader).chain([leader]).collect();
+        let order: Vec<usize> = ensemble
+            .all_members()
+            .into_iter()
+            .filter(|index| *index != leader)
+            .chain([leader])
+            .collect();
         for &index in &order {
             let mark = ensemble.log_positions();
             let before = ensemble.mode(index);
@@ -81,7 +112,11 @@ fn exchange_and_back(java: Subject) {
             ensemble.replace_program(index, subject);
             ensemble.start(index);
             let leader = ensemble.wait_for_leader();
-            let kind = if leader == index { None } else { Some(ensemble.synchronisation(leader, index, &mark)) };
+            let kind = if leader == index {
+                None
+            } else {
+                Some(ensemble.synchronisation(leader, index, &mark))
+            };
             println!(
                 "  server {}, {before:?}: now {subject}, {:?}, by {kind:?}; server {} leads",
                 index + 1,
@@ -94,8 +129,13 @@ fn exchange_and_back(java: Subject) {
             curator.wait_for(20, &why);
         }
         assert!(ensemble.plan.voters.iter().all(|kind| *kind == subject));
-        let modes: Vec<Option<Mode>> = ensemble.all_members().into_iter().map(|index| ensemble.mode(index)).collect();
-        assert_eq!(modes.iter().filter(|mode| **mode == Some(Mode::Leader)).count(), 1, "{modes:?}");
+        let modes: Vec<Option<Mode>> =
+            ensemble.all_members().into_iter().map(|index| ensemble.mode(index)).collect();
+        assert_eq!(
+            modes.iter().filter(|mode| **mode == Some(Mode::Leader)).count(),
+            1,
+            "{modes:?}"
+        );
     }
     let (kazoo, curator) = (kazoo.end(), curator.end());
     let history = load.end();
@@ -106,9 +146,15 @@ fn exchange_and_back(java: Subject) {
         wrong.extend(missing_on(address, &history));
         let tree = tree_of(address);
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
-        wrong.extend(nodes.filter(|path| !tree.contains_key(*path)).map(|path| format!("{address}: {path} is missing")));
+        wrong.extend(
+            nodes
+                .filter(|path| !tree.contains_key(*path))
+                .map(|path| format!("{address}: {path} is missing")),
+        );
         for path in ["/kazoo/ephemeral", "/curator/ephemeral"] {
-            wrong.extend((!tree.contains_key(path)).then(|| format!("{address}: {path} is missing")));
+            wrong.extend(
+                (!tree.contains_key(path)).then(|| format!("{address}: {path} is missing")),
+            );
         }
     }
     assert!(wrong.is_empty(), "{}\n{}", ensemble.modes(), wrong.join("\n"));
@@ -125,7 +171,8 @@ fn exchange_and_back(java: Subject) {
 
 #[test]
 fn a_running_ensemble_is_replaced_member_by_member_and_back() {
-    let cases = [Subject::Java39, Subject::Java38].map(|java| (format!("{java} to {} and back", ours()), java));
+    let cases = [Subject::Java39, Subject::Java38]
+        .map(|java| (format!("{java} to {} and back", ours()), java));
     run_cases("swap", cases.to_vec(), 1, Duration::ZERO, |_, java| exchange_and_back(java));
 }
 
@@ -135,13 +182,17 @@ fn write(server: &Server, prefix: &str) -> Vec<String> {
     let paths: Vec<String> = (0..50).map(|at| format!("/{prefix}{at:02}")).collect();
     for (xid, path) in (1..).zip(&paths) {
         connection.send(&request::create(path, path).frame(xid));
-        assert_eq!(header(&connection.receive(Duration::from_secs(60)).expect("an answer")).2, 0, "{path}");
+        assert_eq!(
+            header(&connection.receive(Duration::from_secs(60)).expect("an answer")).2,
+            0,
+            "{path}"
+        );
     }
     paths
 }
 
-/// Runs a standalone server, then adds two empty members, then runs standalone again, each time with a given kind of
-/// server.
+/// Runs a standalone server, then adds two empty members, then runs standalone again, each time
+/// with a given kind of server.
 fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     let [before, first, second, third, after] = kinds;
     let mut ensemble = Ensemble::new(name, &Plan::new(&[first, second, third], &[]));
@@ -154,14 +205,24 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
     drop(alone);
 
     ensemble.write_configuration(0);
-    // Starts the member with the data and one empty member first, since two empty ones would be a quorum too.
+    // Starts the member with the data and one empty member first, since two empty ones would be a
+    // quorum too.
     ensemble.spawn(0);
     ensemble.start(1);
-    assert_eq!(ensemble.wait_for_leader(), 0, "the member with the data leads; {}", ensemble.modes());
+    assert_eq!(
+        ensemble.wait_for_leader(),
+        0,
+        "the member with the data leads; {}",
+        ensemble.modes()
+    );
     ensemble.start(2);
     for index in 0..3 {
         let tree = tree_of(ensemble.address(index));
-        let differs: Vec<&String> = old.iter().filter(|(path, node)| tree.get(*path) != Some(*node)).map(|(path, _)| path).collect();
+        let differs: Vec<&String> = old
+            .iter()
+            .filter(|(path, node)| tree.get(*path) != Some(*node))
+            .map(|(path, _)| path)
+            .collect();
         assert!(differs.is_empty(), "server {}: {differs:?}", index + 1);
     }
     for index in 0..3 {
@@ -178,7 +239,11 @@ fn grow_and_shrink(name: &str, kinds: [Subject; 5]) {
         alone.spawn();
         alone.wait_until_serving();
         let tree = tree_of(alone.address());
-        let differs: Vec<&String> = grown.iter().filter(|(path, node)| tree.get(*path) != Some(*node)).map(|(path, _)| path).collect();
+        let differs: Vec<&String> = grown
+            .iter()
+            .filter(|(path, node)| tree.get(*path) != Some(*node))
+            .map(|(path, _)| path)
+            .collect();
         assert!(differs.is_empty(), "alone again on server {}'s directory: {differs:?}", index + 1);
         assert!(paths.iter().all(|path| tree.contains_key(path)));
         write(&alone, "alone-again");
@@ -201,12 +266,14 @@ fn from_one_server_to_three_and_back_on_one_directory() {
         [newer, newer, ox, ox, ox],
         [older, ox, ox, ox, older],
     ];
-    let named = cases.iter().map(|kinds| (format!("{} > {} {} {} > {}", kinds[0], kinds[1], kinds[2], kinds[3], kinds[4]), *kinds));
+    let named = cases.iter().map(|kinds| {
+        (format!("{} > {} {} {} > {}", kinds[0], kinds[1], kinds[2], kinds[3], kinds[4]), *kinds)
+    });
     run_cases("standalone and back", named.collect(), 2, Duration::from_secs(25), grow_and_shrink);
 }
 
-/// The procedure of `docs/backup.md`: all members are restored from one backup, and clients that have seen later
-/// states can connect.
+/// The procedure of `docs/backup.md`: all members are restored from one backup, and clients that
+/// have seen later states can connect.
 #[test]
 fn an_ensemble_goes_back_to_a_backup() {
     let plan = Plan::new(&[Subject::Java39, ours(), ours()], &[]);
@@ -221,13 +288,22 @@ fn an_ensemble_goes_back_to_a_backup() {
         run(command, &directory.path, "")
     };
     let data = |ensemble: &Ensemble, index: usize| ensemble.members[index].server.data_directory();
-    let shipped =
-        oxkeeper(&["backup".as_ref(), "--once".as_ref(), "--from".as_ref(), data(&ensemble, 1).as_ref(), "--to".as_ref(), backup.as_ref()]);
+    let shipped = oxkeeper(&[
+        "backup".as_ref(),
+        "--once".as_ref(),
+        "--from".as_ref(),
+        data(&ensemble, 1).as_ref(),
+        "--to".as_ref(),
+        backup.as_ref(),
+    ]);
     assert_eq!(shipped.code, Some(0), "{shipped:?}");
     let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
-    let other = ensemble.all_members().into_iter().find(|index| *index != leader).expect("three members");
-    ensemble.wait_for_leader_among(&ensemble.all_members().into_iter().filter(|index| *index != leader).collect::<Vec<_>>());
+    let other =
+        ensemble.all_members().into_iter().find(|index| *index != leader).expect("three members");
+    ensemble.wait_for_leader_among(
+        &ensemble.all_members().into_iter().filter(|index| *index != leader).collect::<Vec<_>>(),
+    );
     ensemble.wait_until_serving(other);
     let lost = write(&ensemble.members[other].server, "lost");
     let (mut client, session) = connect(ensemble.address(other), None, 30_000).expect("a session");
@@ -242,35 +318,66 @@ fn an_ensemble_goes_back_to_a_backup() {
     for index in ensemble.all_members() {
         let restore = |how: &str| {
             let to = data(&ensemble, index);
-            oxkeeper(&["restore".as_ref(), how.as_ref(), "--from".as_ref(), backup.as_ref(), "--to".as_ref(), to.as_ref()])
+            oxkeeper(&[
+                "restore".as_ref(),
+                how.as_ref(),
+                "--from".as_ref(),
+                backup.as_ref(),
+                "--to".as_ref(),
+                to.as_ref(),
+            ])
         };
         let refused = restore("--member");
-        assert!(refused.code == Some(1) && refused.errors.contains("holds a state already"), "{refused:?}");
+        assert!(
+            refused.code == Some(1) && refused.errors.contains("holds a state already"),
+            "{refused:?}"
+        );
         let aside = directory.path.join(format!("aside{index}"));
         std::fs::create_dir(&aside).expect("writable");
-        for entry in std::fs::read_dir(data(&ensemble, index).join("version-2")).expect("there").flatten() {
+        for entry in
+            std::fs::read_dir(data(&ensemble, index).join("version-2")).expect("there").flatten()
+        {
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.starts_with("log.") || name.starts_with("snapshot.") {
                 std::fs::rename(entry.path(), aside.join(name)).expect("writable");
             }
         }
         let refused = restore("--ignore-digests");
-        assert!(refused.code == Some(1) && refused.errors.contains("Epoch"), "only a restore for members may keep the epoch: {refused:?}");
+        assert!(
+            refused.code == Some(1) && refused.errors.contains("Epoch"),
+            "only a restore for members may keep the epoch: {refused:?}"
+        );
         let restored = restore("--member");
-        assert!(restored.code == Some(0) && restored.output.contains("written and read back"), "{restored:?}");
+        assert!(
+            restored.code == Some(0) && restored.output.contains("written and read back"),
+            "{restored:?}"
+        );
     }
     ensemble.start_all();
     for index in ensemble.all_members() {
         let tree = tree_of(ensemble.address(index));
-        assert!(kept.iter().all(|path| tree.contains_key(path)), "server {} lacks what was in the backup", index + 1);
-        assert!(!lost.iter().any(|path| tree.contains_key(path)), "server {} has writes from after the backup", index + 1);
+        assert!(
+            kept.iter().all(|path| tree.contains_key(path)),
+            "server {} lacks what was in the backup",
+            index + 1
+        );
+        assert!(
+            !lost.iter().any(|path| tree.contains_key(path)),
+            "server {} has writes from after the backup",
+            index + 1
+        );
         let mut connection = Connection::open(ensemble.address(index)).expect("it listens");
         connection.send(&Connect { last_zxid_seen: seen, ..Connect::default() }.frame());
-        let answer =
-            Connected::parse(&connection.receive(Duration::from_secs(60)).expect("a client that has seen more")).expect("an answer");
+        let answer = Connected::parse(
+            &connection.receive(Duration::from_secs(60)).expect("a client that has seen more"),
+        )
+        .expect("an answer");
         assert_ne!(answer.session, 0);
     }
-    assert!(connect(ensemble.address(1), Some(&session), 30_000).is_none(), "a session from after the backup");
+    assert!(
+        connect(ensemble.address(1), Some(&session), 30_000).is_none(),
+        "a session from after the backup"
+    );
     write(&ensemble.members[0].server, "after");
     ensemble.assert_same_everywhere();
 }

@@ -1,11 +1,13 @@
-//! Checks that the server syncs its files before it replies, which kill -9 cannot show. The server runs under strace,
-//! whose trace lists the system calls of all threads in order:
+//! Checks that the server syncs its files before it replies, which kill -9 cannot show. The server
+//! runs under strace, whose trace lists the system calls of all threads in order:
 //!
-//! - no reply to a write leaves before an fdatasync that began after its record was written has returned;
+//! - no reply to a write leaves before an fdatasync that began after its record was written has
+//!   returned;
 //! - nor before the name of a new log is durable;
 //! - a snapshot gets its name only after its sync, and its directory is synced behind it.
 //!
-//! With strace's fault injection, a failed fdatasync must end the process, and nothing may be acknowledged after it.
+//! With strace's fault injection, a failed fdatasync must end the process, and nothing may be
+//! acknowledged after it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,7 +20,8 @@ use oxkeeper_compat_tests::load::{Load, connect};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,fsync,fdatasync,rename,renameat,renameat2";
+const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,fsync,fdatasync,\
+                     rename,renameat,renameat2";
 
 fn options() -> Options {
     // Short logs and many snapshots, so that the trace contains several of each.
@@ -57,8 +60,13 @@ impl Traced {
 
     fn wait_until_serving(&mut self) {
         let begun = Instant::now();
-        while !four_letter(self.server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:")) {
-            assert!(begun.elapsed() < TIMEOUT && self.strace.try_wait().expect("waitable").is_none(), "{}", self.log());
+        while !four_letter(self.server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:"))
+        {
+            assert!(
+                begun.elapsed() < TIMEOUT && self.strace.try_wait().expect("waitable").is_none(),
+                "{}",
+                self.log()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -76,7 +84,8 @@ impl Traced {
 
     /// Stops the server and returns the trace.
     fn finish(mut self) -> String {
-        let status = Command::new("kill").args(["-TERM", &self.process_id()]).status().expect("kill runs");
+        let status =
+            Command::new("kill").args(["-TERM", &self.process_id()]).status().expect("kill runs");
         assert!(status.success());
         let status = self.strace.wait().expect("waitable");
         assert!(status.success(), "{status}: {}", self.log());
@@ -112,14 +121,18 @@ struct Call {
 
 /// Decodes text such as `\x41\x42`.
 fn decode(hex: &str) -> Vec<u8> {
-    hex.split("\\x").skip(1).map(|pair| u8::from_str_radix(&pair[..2], 16).expect("hexadecimal")).collect()
+    hex.split("\\x")
+        .skip(1)
+        .map(|pair| u8::from_str_radix(&pair[..2], 16).expect("hexadecimal"))
+        .collect()
 }
 
 fn parse_call(text: &str) -> Call {
     let (name, arguments) = text.split_once('(').unwrap_or_else(|| panic!("no call: {text:.200}"));
     let strings: Vec<Vec<u8>> = arguments.split('"').skip(1).step_by(2).map(decode).collect();
     let head = arguments.split(['"', ',']).next().unwrap_or_default();
-    let described = head.split_once('<').map(|(_, rest)| decode(rest.split('>').next().unwrap_or_default()));
+    let described =
+        head.split_once('<').map(|(_, rest)| decode(rest.split('>').next().unwrap_or_default()));
     let is_of_path = name == "openat" || name.starts_with("rename");
     let target = if is_of_path { strings.first().cloned() } else { described };
     Call {
@@ -135,17 +148,22 @@ fn parse(trace: &str) -> Vec<Moment> {
     let mut moments = Vec::new();
     let mut begun: BTreeMap<&str, Call> = BTreeMap::new();
     let result = |text: &str| {
-        let value = text.rsplit_once(" = ").map(|(_, value)| value.split([' ', '<']).next().unwrap_or_default());
+        let value = text
+            .rsplit_once(" = ")
+            .map(|(_, value)| value.split([' ', '<']).next().unwrap_or_default());
         value.and_then(|value| value.parse().ok()).unwrap_or(i64::MIN)
     };
     for line in trace.lines() {
-        let (thread, text) = line.split_once(' ').unwrap_or_else(|| panic!("no line of strace: {line:.200}"));
+        let (thread, text) =
+            line.split_once(' ').unwrap_or_else(|| panic!("no line of strace: {line:.200}"));
         let text = text.trim_start();
         if text.starts_with("---") || text.starts_with("+++") {
             continue;
         }
         if let Some(resumed) = text.strip_prefix("<... ") {
-            let call = begun.remove(thread).unwrap_or_else(|| panic!("resumed and never begun: {resumed:.100}"));
+            let call = begun
+                .remove(thread)
+                .unwrap_or_else(|| panic!("resumed and never begun: {resumed:.100}"));
             moments.push(Moment::Returns(call, result(resumed)));
         } else if let Some(unfinished) = text.strip_suffix("<unfinished ...>") {
             let call = parse_call(unfinished);
@@ -229,7 +247,9 @@ fn examine(moments: &[Moment]) -> Findings {
     let mut home: BTreeMap<i64, String> = BTreeMap::new();
     for moment in moments {
         match moment {
-            Moment::Returns(call, result) if call.name.starts_with("pwrite") && call.target.contains("/log.") => {
+            Moment::Returns(call, result)
+                if call.name.starts_with("pwrite") && call.target.contains("/log.") =>
+            {
                 let log = logs.entry(call.target.clone()).or_default();
                 assert!(*result > 0, "{result}");
                 for zxid in record_zxids(&call.strings[0][..*result as usize]) {
@@ -242,19 +262,27 @@ fn examine(moments: &[Moment]) -> Findings {
                 let log = logs.entry(call.target.clone()).or_default();
                 log.covered = log.written;
             }
-            Moment::Returns(call, 0) if call.name == "fdatasync" && call.target.contains("/log.") => {
+            Moment::Returns(call, 0)
+                if call.name == "fdatasync" && call.target.contains("/log.") =>
+            {
                 findings.syncs += 1;
                 let log = logs.entry(call.target.clone()).or_default();
                 log.durable = log.durable.max(log.covered);
             }
             Moment::Returns(call, result)
-                if call.name == "openat" && *result >= 0 && call.target.contains("/log.") && call.arguments.contains("O_CREAT") =>
+                if call.name == "openat"
+                    && *result >= 0
+                    && call.target.contains("/log.")
+                    && call.arguments.contains("O_CREAT") =>
             {
                 findings.logs += 1;
                 logs.insert(call.target.clone(), Log::default());
             }
             // A log that was prepared under another name.
-            Moment::Returns(call, 0) if call.name.starts_with("rename") && call.strings[1].windows(5).any(|part| part == b"/log.") => {
+            Moment::Returns(call, 0)
+                if call.name.starts_with("rename")
+                    && call.strings[1].windows(5).any(|part| part == b"/log.") =>
+            {
                 findings.logs += 1;
                 logs.insert(String::from_utf8_lossy(&call.strings[1]).into_owned(), Log::default());
             }
@@ -262,25 +290,39 @@ fn examine(moments: &[Moment]) -> Findings {
                 for (path, log) in &mut logs {
                     log.is_named |= Path::new(path).parent() == Some(Path::new(&call.target));
                 }
-                unsynced_names.retain(|name| Path::new(name).parent() != Some(Path::new(&call.target)));
+                unsynced_names
+                    .retain(|name| Path::new(name).parent() != Some(Path::new(&call.target)));
             }
-            Moment::Returns(call, _) if call.name.starts_with("pwrite") && call.target.contains("snapshot.") => {
+            Moment::Returns(call, _)
+                if call.name.starts_with("pwrite") && call.target.contains("snapshot.") =>
+            {
                 unsynced.insert(call.target.clone(), true);
             }
-            Moment::Returns(call, 0) if call.name == "fdatasync" && call.target.contains("snapshot.") => {
+            Moment::Returns(call, 0)
+                if call.name == "fdatasync" && call.target.contains("snapshot.") =>
+            {
                 unsynced.insert(call.target.clone(), false);
             }
             Moment::Begins(call) if call.name.starts_with("rename") => {
-                let names: Vec<String> = call.strings.iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
+                let names: Vec<String> = call
+                    .strings
+                    .iter()
+                    .map(|name| String::from_utf8_lossy(name).into_owned())
+                    .collect();
                 if names[1].contains("/snapshot.") {
                     findings.snapshots += 1;
                     if unsynced.get(&names[0]) != Some(&false) {
-                        findings.violations.push(format!("{} gets its name before it is synced", names[1]));
+                        findings
+                            .violations
+                            .push(format!("{} gets its name before it is synced", names[1]));
                     }
                     unsynced_names.push(names[1].clone());
                 }
             }
-            Moment::Begins(call) if matches!(call.name.as_str(), "sendto" | "write") && call.target.starts_with("socket:") => {
+            Moment::Begins(call)
+                if matches!(call.name.as_str(), "sendto" | "write")
+                    && call.target.starts_with("socket:") =>
+            {
                 let Some(bytes) = call.strings.first() else { continue };
                 if !bytes.starts_with(&[0]) {
                     // A reply to a four-letter word, or the pipe for signals.
@@ -290,9 +332,13 @@ fn examine(moments: &[Moment]) -> Findings {
                     findings.replies += 1;
                     let Some(log) = home.get(&zxid).map(|path| &logs[path]) else { continue };
                     if log.durable < zxid {
-                        findings.violations.push(format!("zxid {zxid:#x} is acknowledged before its record is durable"));
+                        findings.violations.push(format!(
+                            "zxid {zxid:#x} is acknowledged before its record is durable"
+                        ));
                     } else if !log.is_named {
-                        findings.violations.push(format!("zxid {zxid:#x} is acknowledged before the name of its log is durable"));
+                        findings.violations.push(format!(
+                            "zxid {zxid:#x} is acknowledged before the name of its log is durable"
+                        ));
                     }
                 }
             }
@@ -323,15 +369,23 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
     println!("{findings:?}");
     assert_eq!(findings.violations, Vec::<String>::new());
     let Findings { replies, records, syncs, logs, snapshots, .. } = findings;
-    assert!(replies > 1500 && records > 1500 && syncs > 100 && logs > 2 && snapshots > 2, "the trace shows too little");
+    assert!(
+        replies > 1500 && records > 1500 && syncs > 100 && logs > 2 && snapshots > 2,
+        "the trace shows too little"
+    );
 }
 
 /// Returns whether the log's thread repeats a failed sync.
 fn syncs_again(trace: &str) -> bool {
     let thread = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
     let magic = r"\x5a\x4b\x4c\x47";
-    let Some(logger) = trace.lines().find(|line| line.contains("pwrite64(") && line.contains(magic)).map(thread) else { return false };
-    let mut syncs = trace.lines().filter(|line| thread(line) == logger && line.contains("fdatasync"));
+    let Some(logger) =
+        trace.lines().find(|line| line.contains("pwrite64(") && line.contains(magic)).map(thread)
+    else {
+        return false;
+    };
+    let mut syncs =
+        trace.lines().filter(|line| thread(line) == logger && line.contains("fdatasync"));
     let failed = syncs.by_ref().find(|line| line.contains("EIO"));
     failed.is_some() && syncs.any(|line| line.contains("fdatasync("))
 }
@@ -348,12 +402,18 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         // With `when=1` the start itself fails.
         let begun = Instant::now();
         while traced.strace.try_wait().expect("waitable").is_none() {
-            assert!(begun.elapsed() < TIMEOUT, "the server survives a failed sync: {}", traced.log());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "the server survives a failed sync: {}",
+                traced.log()
+            );
             if connect(address, None, 1000).is_some() {
                 let strace = &mut traced.strace;
                 load.run(address, |_| {
                     let begun = Instant::now();
-                    while strace.try_wait().expect("waitable").is_none() && begun.elapsed() < TIMEOUT {
+                    while strace.try_wait().expect("waitable").is_none()
+                        && begun.elapsed() < TIMEOUT
+                    {
                         std::thread::sleep(Duration::from_millis(5));
                     }
                 });

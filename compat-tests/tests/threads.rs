@@ -20,13 +20,24 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 
 #[test]
 fn the_option_and_the_variable_set_the_number_of_reactors() {
-    for (option, variable, expected) in [(Some("3"), "", 3), (Some("3"), "5", 3), (None, "5", 5), (None, "4/2", 4), (None, "4/any", 4)] {
-        let mut options = option.into_iter().fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
+    for (option, variable, expected) in [
+        (Some("3"), "", 3),
+        (Some("3"), "5", 3),
+        (None, "5", 5),
+        (None, "4/2", 4),
+        (None, "4/any", 4),
+    ] {
+        let mut options = option
+            .into_iter()
+            .fold(Options::usual(), |options, count| options.line("oxkeeper.reactors", count));
         options.environment.push(("OXKEEPER_REACTORS".to_owned(), variable.to_owned()));
         let mut server = Server::start(Subject::Oxkeeper, &options);
         assert!(server.terminate().success());
         let log = fs::read_to_string(server.log_path()).expect("the server writes a log");
-        assert!(log.contains(&format!("with {expected} reactors")), "{option:?}, {variable:?}: {log}");
+        assert!(
+            log.contains(&format!("with {expected} reactors")),
+            "{option:?}, {variable:?}: {log}"
+        );
     }
 }
 
@@ -39,7 +50,8 @@ impl Drop for Running {
     }
 }
 
-/// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the core nor the tree.
+/// Nobody reads the log here, so the reactor blocks in one of its lines while it holds neither the
+/// core nor the tree.
 #[test]
 fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
     let (directory, admin) = (TemporaryDirectory::new(), free_port());
@@ -53,20 +65,31 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
     manager.set_nonblocking(true).expect("a socket");
     let signs_of_life = || {
         let mut datagram = [0; 4096];
-        let is_sign = || manager.recv(&mut datagram).ok().map(|length| datagram[..length] == *b"WATCHDOG=1");
+        let is_sign =
+            || manager.recv(&mut datagram).ok().map(|length| datagram[..length] == *b"WATCHDOG=1");
         iter::from_fn(is_sign).filter(|is_sign| *is_sign).count()
     };
     let status = |path| http::get(admin, path).map_or(0, |answer| answer.status);
-    let is_found = || http::get(admin, "/api/health").expect("an answer").text().contains("reactor-stalled");
+    let is_found =
+        || http::get(admin, "/api/health").expect("an answer").text().contains("reactor-stalled");
     let mut command = server.command();
-    command.arg(server.configuration()).env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "200000").env("RUST_LOG", "info");
-    let mut running = Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program runs"));
-    wait_until("an idle server is alive", || signs_of_life() > 0 && status("/livez") == 200 && !is_found());
+    command
+        .arg(server.configuration())
+        .env("NOTIFY_SOCKET", &socket)
+        .env("WATCHDOG_USEC", "200000")
+        .env("RUST_LOG", "info");
+    let mut running = Running(
+        command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program runs"),
+    );
+    wait_until("an idle server is alive", || {
+        signs_of_life() > 0 && status("/livez") == 200 && !is_found()
+    });
 
     wait_until("health names the reactor", || {
         for _ in 0..5 {
             // Each word is a line in the log. The port's backlog is full in the end.
-            let _ = TcpStream::connect_timeout(&server.address(), Duration::from_millis(20)).and_then(|mut to| to.write_all(b"ruok"));
+            let _ = TcpStream::connect_timeout(&server.address(), Duration::from_millis(20))
+                .and_then(|mut to| to.write_all(b"ruok"));
         }
         signs_of_life();
         is_found()
@@ -77,7 +100,9 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
 
     let mut log = running.0.stderr.take().expect("piped");
     let reader = thread::spawn(move || io::copy(&mut log, &mut io::sink()));
-    wait_until("the server recovers", || signs_of_life() > 0 && status("/livez") == 200 && status("/readyz") == 200 && !is_found());
+    wait_until("the server recovers", || {
+        signs_of_life() > 0 && status("/livez") == 200 && status("/readyz") == 200 && !is_found()
+    });
     drop(running);
     reader.join().expect("no panic").expect("readable");
 }

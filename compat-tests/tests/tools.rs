@@ -1,5 +1,5 @@
-//! The operator's tools: compares output and exit codes of Java's classes and ours on the same files, and tests backup
-//! and restore under load against a model.
+//! The operator's tools: compares output and exit codes of Java's classes and ours on the same
+//! files, and tests backup and restore under load against a model.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{EPOCH_STATES, STATES, dump, files};
 use oxkeeper_compat_tests::load::Random;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_program,
+};
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, mask_numbers, run_class, run_ours};
 use oxkeeper_compat_tests::wire::{Request, op, open, request};
 
@@ -29,20 +31,34 @@ struct Report {
 }
 
 impl Report {
-    /// Runs a class on both, each in its own directory, and compares standard output and exit code. An uncaught
-    /// exception of Java equals one line of ours.
-    fn compare(&mut self, class: &str, arguments: &[&str], directories: [&Path; 2], input: &str, mask: fn(&str) -> String) -> Outcome {
-        let [theirs, ours] = [(Subject::Java39, directories[0]), (Subject::Oxkeeper, directories[1])]
-            .map(|(subject, directory)| run_class(subject, class, arguments, directory, input));
+    /// Runs a class on both, each in its own directory, and compares standard output and exit code.
+    /// An uncaught exception of Java equals one line of ours.
+    fn compare(
+        &mut self,
+        class: &str,
+        arguments: &[&str],
+        directories: [&Path; 2],
+        input: &str,
+        mask: fn(&str) -> String,
+    ) -> Outcome {
+        let [theirs, ours] =
+            [(Subject::Java39, directories[0]), (Subject::Oxkeeper, directories[1])]
+                .map(|(subject, directory)| run_class(subject, class, arguments, directory, input));
         self.compared += 1;
         let what = format!("== {class} {arguments:?}");
         if theirs.code != ours.code {
-            self.text += &format!("{what}: exit code {:?}, ours {:?}\n{}{}\n", theirs.code, ours.code, theirs.errors, ours.errors);
+            self.text += &format!(
+                "{what}: exit code {:?}, ours {:?}\n{}{}\n",
+                theirs.code, ours.code, theirs.errors, ours.errors
+            );
         }
         if let Some(difference) = first_difference(&mask(&theirs.output), &mask(&ours.output)) {
             self.text += &format!("{what}: {difference}\n");
         }
-        if theirs.code != Some(0) && theirs.errors.contains("Exception in thread") && ours.errors.trim_end().lines().count() != 1 {
+        if theirs.code != Some(0)
+            && theirs.errors.contains("Exception in thread")
+            && ours.errors.trim_end().lines().count() != 1
+        {
             self.text += &format!("{what}: not one line: {:?}\n", ours.errors);
         }
         theirs
@@ -65,7 +81,9 @@ fn text(path: &Path) -> &str {
 /// Removes the value of `"timestamp":`, the time of the run.
 fn without_timestamp(output: &str) -> String {
     match output.split_once("\"timestamp\":") {
-        Some((before, after)) => format!("{before}{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit())),
+        Some((before, after)) => {
+            format!("{before}{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit()))
+        }
         None => output.to_owned(),
     }
 }
@@ -89,26 +107,50 @@ fn every_file(implementation: Subject, wanted: &[&str]) {
         let mut is_cut = false;
         for (index, snapshot) in snapshots.iter().rev().take(2).enumerate() {
             let shown = report.same(FORMATTER, &[text(snapshot)], at);
-            // A Java server writes its snapshots in place, and was killed, maybe while it wrote the last one.
+            // A Java server writes its snapshots in place, and was killed, maybe while it wrote the
+            // last one.
             is_cut |= index == 0 && implementation != Subject::Oxkeeper && shown.code != Some(0);
             if index == 0 {
                 report.same(FORMATTER, &["-d", text(snapshot)], at);
-                report.compare(FORMATTER, &["-json", text(snapshot)], [at, at], "", without_timestamp);
+                report.compare(
+                    FORMATTER,
+                    &["-json", text(snapshot)],
+                    [at, at],
+                    "",
+                    without_timestamp,
+                );
                 for (start, depth) in [("/", "0"), ("/", "1"), ("/zookeeper", "2")] {
                     report.same(SUMMARY, &[text(snapshot), start, depth], at);
                 }
             }
         }
         if is_cut {
-            let outcome = run_ours(&["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))], at);
-            assert_eq!(outcome.code, Some(1), "{}: {} {}", state.name, outcome.output, outcome.errors);
+            let outcome = run_ours(
+                &["snapshot", "--verify", text(&snapshots.pop().expect("the one that is cut"))],
+                at,
+            );
+            assert_eq!(
+                outcome.code,
+                Some(1),
+                "{}: {} {}",
+                state.name,
+                outcome.output,
+                outcome.errors
+            );
         }
         // Our own checks find no problem in the files of a healthy server.
         let whole: Vec<PathBuf> = snapshots.into_iter().chain(files(at, "log.")).collect();
         for file in whole {
             let kind = if text(&file).contains("/log.") { "txnlog" } else { "snapshot" };
             let outcome = run_ours(&[kind, "--verify", text(&file)], at);
-            assert_eq!(outcome.code, Some(0), "{}: {} {}", state.name, outcome.output, outcome.errors);
+            assert_eq!(
+                outcome.code,
+                Some(0),
+                "{}: {} {}",
+                state.name,
+                outcome.output,
+                outcome.errors
+            );
         }
     }
     assert_eq!(seen, wanted.len(), "a state has another name now");
@@ -117,26 +159,46 @@ fn every_file(implementation: Subject, wanted: &[&str]) {
 
 #[test]
 fn files_of_java_are_shown_the_same() {
-    let states =
-        ["many snapshots and logs", "undecodable writes", "gz snapshots", "snappy snapshots", "big", "several epochs", "without digests"];
+    let states = [
+        "many snapshots and logs",
+        "undecodable writes",
+        "gz snapshots",
+        "snappy snapshots",
+        "big",
+        "several epochs",
+        "without digests",
+    ];
     every_file(Subject::Java39, &states);
 }
 
 #[test]
 fn files_of_oxkeeper_are_shown_the_same() {
-    every_file(Subject::Oxkeeper, &["many snapshots and logs", "counters at their ends", "gz snapshots"]);
+    every_file(
+        Subject::Oxkeeper,
+        &["many snapshots and logs", "counters at their ends", "gz snapshots"],
+    );
 }
 
 /// Creates a directory with several snapshots and logs, with our server since it starts faster.
 fn many(directory: &Path) {
-    let state = STATES.iter().find(|state| state.name == "many snapshots and logs").expect("there is one");
+    let state =
+        STATES.iter().find(|state| state.name == "many snapshots and logs").expect("there is one");
     (state.make)(Subject::Oxkeeper, directory);
 }
 
 #[test]
 fn snapshots_are_compared_the_same() {
     fn seconds(output: &str) -> String {
-        output.lines().map(|line| if line.ends_with(" seconds") { mask_numbers(line) + "\n" } else { format!("{line}\n") }).collect()
+        output
+            .lines()
+            .map(|line| {
+                if line.ends_with(" seconds") {
+                    mask_numbers(line) + "\n"
+                } else {
+                    format!("{line}\n")
+                }
+            })
+            .collect()
     }
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
@@ -149,7 +211,10 @@ fn snapshots_are_compared_the_same() {
         (&["-l", last, "-r", first, "-b", "2", "-n", "1"], ""),
         (&["--left", last, "--right", first, "--bytes=100", "--nodes=5", "-d"], ""),
         (&["-l", last, "-r", last, "-b", "-1", "-n", "0"], ""),
-        (&["-l", first, "-r", last, "-b", "0", "-n", "0", "-i"], "\n/\n/zookeeper\n/nowhere\n1\n99\nx\n\n\n\n\n\n\n\n"),
+        (
+            &["-l", first, "-r", last, "-b", "0", "-n", "0", "-i"],
+            "\n/\n/zookeeper\n/nowhere\n1\n99\nx\n\n\n\n\n\n\n\n",
+        ),
         // Incomplete input, invalid numbers, invalid files.
         (&["-l", first, "-r", last, "-b", "0", "-n", "0", "-i"], "1\n"),
         (&["-l", first, "-r", last, "-b", "x", "-n", "0"], ""),
@@ -161,7 +226,10 @@ fn snapshots_are_compared_the_same() {
             // Our usage text differs.
             seconds(output.split("usage: ").next().unwrap_or_default())
         });
-        assert!(theirs.code != Some(0) || theirs.output.contains("All layers compared."), "{theirs:?}");
+        assert!(
+            theirs.code != Some(0) || theirs.output.contains("All layers compared."),
+            "{theirs:?}"
+        );
     }
     report.end();
 }
@@ -171,7 +239,8 @@ fn record_offsets(bytes: &[u8]) -> Vec<usize> {
     let mut offsets = Vec::new();
     let mut at = 16;
     while at + 12 <= bytes.len() {
-        let length = u32::from_be_bytes(bytes[at + 8..at + 12].try_into().expect("four bytes")) as usize;
+        let length =
+            u32::from_be_bytes(bytes[at + 8..at + 12].try_into().expect("four bytes")) as usize;
         if length == 0 {
             break;
         }
@@ -200,11 +269,18 @@ const REPAIRS: &[(&[&str], &str)] = &[
 fn damaged_logs_are_repaired_and_cut_the_same() {
     let directory = TemporaryDirectory::new();
     many(&directory.path);
-    let log = files(&directory.path, "log.").into_iter().max_by_key(|path| fs::metadata(path).expect("there").len()).expect("some");
+    let log = files(&directory.path, "log.")
+        .into_iter()
+        .max_by_key(|path| fs::metadata(path).expect("there").len())
+        .expect("some");
     let whole = fs::read(&log).expect("readable");
     let offsets = record_offsets(&whole);
     assert!(offsets.len() > 8, "a short log");
-    let zxid = |index: usize| i64::from_be_bytes(whole[offsets[index] + 24..offsets[index] + 32].try_into().expect("eight bytes"));
+    let zxid = |index: usize| {
+        i64::from_be_bytes(
+            whole[offsets[index] + 24..offsets[index] + 32].try_into().expect("eight bytes"),
+        )
+    };
     let mut report = Report::default();
     let places = ["java", "ours"].map(|name| directory.path.join(name));
     let both = || [places[0].as_path(), places[1].as_path()];
@@ -219,7 +295,11 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
         let [theirs, ours] = [0, 1].map(|side| fs::read(places[side].join(name)).ok());
         if theirs != ours {
             let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map(Vec::len);
-            report.text += &format!("== {name}: {:?} bytes, ours {:?}, or other ones\n", size(&theirs), size(&ours));
+            report.text += &format!(
+                "== {name}: {:?} bytes, ours {:?}, or other ones\n",
+                size(&theirs),
+                size(&ours)
+            );
         }
     };
     let mut damaged = whole.clone();
@@ -264,7 +344,10 @@ fn damaged_logs_are_repaired_and_cut_the_same() {
     ] {
         prepare(bytes);
         report.compare(TXN_LOG, &["-c", "-z", &at, "log.1"], both(), "", str::to_owned);
-        let decimal = i64::from_str_radix(at.trim_start_matches("0x"), if at.starts_with("0x") { 16 } else { 10 });
+        let decimal = i64::from_str_radix(
+            at.trim_start_matches("0x"),
+            if at.starts_with("0x") { 16 } else { 10 },
+        );
         if let Ok(decimal) = decimal {
             written(&format!("log.1.chopped{decimal}"), &mut report);
         }
@@ -337,17 +420,25 @@ fn invalid_invocations_end_the_same() {
         }
         // The output of the class without its logger.
         let printed = before_usage(&theirs.errors);
-        let printed: Vec<&str> = printed.lines().filter(|line| !line.contains("Exiting JVM") && !line.trim().is_empty()).collect();
+        let printed: Vec<&str> = printed
+            .lines()
+            .filter(|line| !line.contains("Exiting JVM") && !line.trim().is_empty())
+            .collect();
         let is_trace = theirs.errors.contains("Exception in thread");
         let mine = before_usage(&ours.errors);
         let mine: Vec<&str> = mine.lines().filter(|line| !line.trim().is_empty()).collect();
         if is_trace && mine.len() != 1 || !is_trace && printed != mine {
             report.text += &format!("== {class} {arguments:?} says\n  {printed:?}\n  {mine:?}\n");
         }
-        let has_usage =
-            |outcome: &Outcome| (outcome.output.to_lowercase().contains("usage:"), outcome.errors.to_lowercase().contains("usage:"));
+        let has_usage = |outcome: &Outcome| {
+            (
+                outcome.output.to_lowercase().contains("usage:"),
+                outcome.errors.to_lowercase().contains("usage:"),
+            )
+        };
         if has_usage(&theirs) != has_usage(&ours) {
-            report.text += &format!("== {class} {arguments:?}: a usage is missing, or goes elsewhere\n");
+            report.text +=
+                &format!("== {class} {arguments:?}: a usage is missing, or goes elsewhere\n");
         }
     }
     report.end();
@@ -370,7 +461,10 @@ fn old_files_are_deleted_the_same() {
             // Java lists a directory in no particular order, and times depend on the run.
             let mut lines: Vec<String> = output
                 .lines()
-                .map(|line| line.rsplit_once('\t').map_or(line.to_owned(), |(_, path)| format!("Removing file: {path}")))
+                .map(|line| {
+                    line.rsplit_once('\t')
+                        .map_or(line.to_owned(), |(_, path)| format!("Removing file: {path}"))
+                })
                 .collect();
             lines.sort();
             lines.join("\n")
@@ -378,18 +472,24 @@ fn old_files_are_deleted_the_same() {
         report.compare(PURGE, &[".", "-n", count], [&places[0], &places[1]], "", sorted);
         let left = |place: &Path| {
             let entries = fs::read_dir(place.join("version-2")).expect("readable").flatten();
-            let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+            let mut names: Vec<String> =
+                entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
             names.sort();
             names
         };
         if left(&places[0]) != left(&places[1]) {
-            report.text += &format!("== -n {count} leaves {:?}\n  ours {:?}\n", left(&places[0]), left(&places[1]));
+            report.text += &format!(
+                "== -n {count} leaves {:?}\n  ours {:?}\n",
+                left(&places[0]),
+                left(&places[1])
+            );
         }
     }
     report.end();
 }
 
-// ------------------------------------------------------------------------------------------ backup and restore
+// ------------------------------------------------------------------------------------------ backup
+// and restore
 
 /// A background process, killed when dropped.
 struct Running(Child);
@@ -427,12 +527,17 @@ fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Random,
     let mut effects = Vec::new();
     for _ in 0..writes {
         let path = format!("/m/k{}", random.below(40));
-        let data = format!("{:016x}", random.below(u64::MAX)).repeat(1 + random.below(8) as usize).into_bytes();
-        let (request, effect): (Request, Option<Vec<u8>>) = match (known.contains_key(&path), random.below(4)) {
-            (false, _) => (request::create_as(op::CREATE, &path, Some(&data), &open(), 0), Some(data)),
-            (true, 0) => (request::delete(&path, -1), None),
-            (true, _) => (request::set_data(&path, Some(&data), -1), Some(data)),
-        };
+        let data = format!("{:016x}", random.below(u64::MAX))
+            .repeat(1 + random.below(8) as usize)
+            .into_bytes();
+        let (request, effect): (Request, Option<Vec<u8>>) =
+            match (known.contains_key(&path), random.below(4)) {
+                (false, _) => {
+                    (request::create_as(op::CREATE, &path, Some(&data), &open(), 0), Some(data))
+                }
+                (true, 0) => (request::delete(&path, -1), None),
+                (true, _) => (request::set_data(&path, Some(&data), -1), Some(data)),
+            };
         match &effect {
             Some(data) => known.insert(path.clone(), data.clone()),
             None => known.remove(&path),
@@ -447,14 +552,17 @@ fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Random,
     }
 }
 
-/// Returns the nodes below `/m` in a snapshot, as our tool shows them. The tests above compare it with Java's.
+/// Returns the nodes below `/m` in a snapshot, as our tool shows them. The tests above compare it
+/// with Java's.
 fn nodes_in(snapshot: &Path) -> BTreeMap<String, Vec<u8>> {
     let shown = run_ours(&["snapshot", "--data", text(snapshot)], Path::new("/"));
     assert_eq!(shown.code, Some(0), "{}", shown.errors);
     let mut nodes = BTreeMap::new();
     for node in shown.output.split("----\n") {
         let path = node.lines().next().unwrap_or_default();
-        if let (true, Some(data)) = (path.starts_with("/m/"), node.lines().find_map(|line| line.strip_prefix("  data = "))) {
+        if let (true, Some(data)) =
+            (path.starts_with("/m/"), node.lines().find_map(|line| line.strip_prefix("  data = ")))
+        {
             nodes.insert(path.to_owned(), from_base64(data));
         }
     }
@@ -489,14 +597,24 @@ fn wall_clock_ms() -> i64 {
 /// Starts `oxkeeper backup` from the server's directory below `at` to `at/backup`.
 fn ship(at: &Path) -> Running {
     let mut command = Command::new(oxkeeper_program());
-    command.args(["backup", "--interval", "5", "--from", text(&at.join("server/data")), "--to", text(&at.join("backup"))]);
+    command.args([
+        "backup",
+        "--interval",
+        "5",
+        "--from",
+        text(&at.join("server/data")),
+        "--to",
+        text(&at.join("backup")),
+    ]);
     Running(command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("oxkeeper runs"))
 }
 
 fn wait_until_shipped(running: &mut Running, last: i64) {
     let lines = BufReader::new(running.0.stdout.take().expect("piped")).lines();
     let begun = Instant::now();
-    let through = |line: &str| i64::from_str_radix(line.strip_prefix("through zxid 0x")?.split(':').next()?, 16).ok();
+    let through = |line: &str| {
+        i64::from_str_radix(line.strip_prefix("through zxid 0x")?.split(':').next()?, 16).ok()
+    };
     for line in lines {
         if through(&line.expect("text")).is_some_and(|zxid| zxid >= last) {
             break;
@@ -515,12 +633,20 @@ fn restore(at: &Path, name: &str, extra: &[&str]) -> (PathBuf, Outcome) {
 }
 
 /// Asserts that a server that starts on the directory has exactly these nodes below `/m`.
-fn assert_served(reader: Subject, options: &Options, home: &Path, expected: &BTreeMap<String, Vec<u8>>) {
+fn assert_served(
+    reader: Subject,
+    options: &Options,
+    home: &Path,
+    expected: &BTreeMap<String, Vec<u8>>,
+) {
     let server = Server::start_in(reader, options, home);
     let lines = dump(server.address());
     for (path, data) in expected {
         let shown = format!("{path}: ");
-        let line = lines.iter().find(|line| line.starts_with(&shown)).unwrap_or_else(|| panic!("{reader} lacks {path}"));
+        let line = lines
+            .iter()
+            .find(|line| line.starts_with(&shown))
+            .unwrap_or_else(|| panic!("{reader} lacks {path}"));
         let value = std::str::from_utf8(data).expect("hex");
         assert!(line.contains(value), "{reader}: {line} instead of {value}");
     }
@@ -528,12 +654,14 @@ fn assert_served(reader: Subject, options: &Options, home: &Path, expected: &BTr
     assert_eq!(count, expected.len() * 3, "{reader} has other nodes too");
 }
 
-/// Backs up a server's files while it is under load and killed, then restores several states and compares them with
-/// the model.
+/// Backs up a server's files while it is under load and killed, then restores several states and
+/// compares them with the model.
 fn backed_up_under_load(subject: Subject) {
     let directory = TemporaryDirectory::new();
     let at = &directory.path;
-    let options = Options::usual().property("zookeeper.snapCount", "120").property("zookeeper.preAllocSize", "64");
+    let options = Options::usual()
+        .property("zookeeper.snapCount", "120")
+        .property("zookeeper.preAllocSize", "64");
     let mut server = Server::start_in(subject, &options, &at.join("server"));
     let backup = at.join("backup");
     let mut running = ship(at);
@@ -573,9 +701,13 @@ fn backed_up_under_load(subject: Subject) {
     server.terminate();
     assert!(files(&at.join("server"), "log.").len() > 2, "too few logs");
     let zxids: Vec<i64> = model.writes.keys().copied().collect();
-    let chosen: Vec<i64> = (0..14).map(|_| zxids[random.below(zxids.len() as u64) as usize]).chain([zxids[0], last]).collect();
+    let chosen: Vec<i64> = (0..14)
+        .map(|_| zxids[random.below(zxids.len() as u64) as usize])
+        .chain([zxids[0], last])
+        .collect();
     for (index, zxid) in chosen.iter().enumerate() {
-        let (to, outcome) = restore(at, &format!("z{index}"), &["--to-zxid", &format!("{zxid:#x}")]);
+        let (to, outcome) =
+            restore(at, &format!("z{index}"), &["--to-zxid", &format!("{zxid:#x}")]);
         assert_eq!(outcome.code, Some(0), "{zxid:x}: {}{}", outcome.output, outcome.errors);
         let snapshot = to.join(format!("version-2/snapshot.{zxid:x}"));
         assert_eq!(nodes_in(&snapshot), model.at(*zxid), "the state at {zxid:x}");
@@ -583,15 +715,21 @@ fn backed_up_under_load(subject: Subject) {
     for (index, (time_ms, zxid)) in marks.iter().enumerate().step_by(5) {
         let (to, outcome) = restore(at, &format!("t{index}"), &["--to-time", &time_ms.to_string()]);
         assert_eq!(outcome.code, Some(0), "{}{}", outcome.output, outcome.errors);
-        let snapshot = files_in(&to).into_iter().find(|path| text(path).contains("/snapshot.")).expect("a snapshot was written");
+        let snapshot = files_in(&to)
+            .into_iter()
+            .find(|path| text(path).contains("/snapshot."))
+            .expect("a snapshot was written");
         assert_eq!(nodes_in(&snapshot), model.at(*zxid), "the state at {time_ms} ms");
     }
     // Both servers start on a restored directory, and on the backup itself.
     for (index, reader) in [Subject::Java39, Subject::Oxkeeper].into_iter().enumerate() {
-        for (name, zxid) in [(format!("serve{index}"), zxids[zxids.len() / 2]), (format!("whole{index}"), last)] {
+        for (name, zxid) in
+            [(format!("serve{index}"), zxids[zxids.len() / 2]), (format!("whole{index}"), last)]
+        {
             let home = at.join(&name);
             if name.starts_with("serve") {
-                let (_, outcome) = restore(at, &format!("{name}/data"), &["--to-zxid", &zxid.to_string()]);
+                let (_, outcome) =
+                    restore(at, &format!("{name}/data"), &["--to-zxid", &zxid.to_string()]);
                 assert_eq!(outcome.code, Some(0), "{}{}", outcome.output, outcome.errors);
             } else {
                 copy_directory(&backup, &home.join("data"));
@@ -607,13 +745,24 @@ fn backed_up_under_load(subject: Subject) {
         ("never", &["--to-zxid", "x"], "is no zxid"),
     ] {
         let (_, outcome) = restore(at, name, extra);
-        assert!(outcome.code.is_some_and(|code| code > 0) && outcome.errors.contains(wanted), "{wanted}: {outcome:?}");
+        assert!(
+            outcome.code.is_some_and(|code| code > 0) && outcome.errors.contains(wanted),
+            "{wanted}: {outcome:?}"
+        );
     }
-    println!("{subject}: {} writes, {} states restored", zxids.len(), chosen.len() + marks.len().div_ceil(5));
+    println!(
+        "{subject}: {} writes, {} states restored",
+        zxids.len(),
+        chosen.len() + marks.len().div_ceil(5)
+    );
 }
 
 fn files_in(data: &Path) -> Vec<PathBuf> {
-    fs::read_dir(data.join("version-2")).expect("readable").flatten().map(|entry| entry.path()).collect()
+    fs::read_dir(data.join("version-2"))
+        .expect("readable")
+        .flatten()
+        .map(|entry| entry.path())
+        .collect()
 }
 
 #[test]
@@ -640,24 +789,39 @@ fn a_backup_follows_a_source_that_is_cut() {
     let bytes = fs::read(&log).expect("readable");
     let offsets = record_offsets(&bytes);
     let shipped = backup.join("version-2").join(log.file_name().expect("a name"));
-    let end = offsets.last().map(|last| last + 13 + u32::from_be_bytes(bytes[last + 8..last + 12].try_into().expect("four")) as usize);
-    assert_eq!(fs::read(&shipped).expect("shipped"), bytes[..end.expect("records")], "the backup equals the log");
+    let end = offsets.last().map(|last| {
+        last + 13
+            + u32::from_be_bytes(bytes[last + 8..last + 12].try_into().expect("four")) as usize
+    });
+    assert_eq!(
+        fs::read(&shipped).expect("shipped"),
+        bytes[..end.expect("records")],
+        "the backup equals the log"
+    );
     // The backup repairs its own torn tail.
     fs::write(&shipped, &bytes[..offsets[offsets.len() - 1] + 9]).expect("writable");
     assert_eq!(once().code, Some(0));
     assert_eq!(fs::read(&shipped).expect("shipped"), bytes[..end.expect("records")]);
-    // The source was truncated, as by a new leader: the removed records are kept in a separate backup.
+    // The source was truncated, as by a new leader: the removed records are kept in a separate
+    // backup.
     fs::write(&log, &bytes[..offsets[offsets.len() - 1]]).expect("writable");
     assert_eq!(once().code, Some(0));
     assert_eq!(fs::read(&shipped).expect("shipped"), bytes[..offsets[offsets.len() - 1]]);
     let earlier = backup.join("earlier-1/version-2").join(log.file_name().expect("a name"));
     assert_eq!(fs::read(earlier).expect("kept"), bytes[..end.expect("records")]);
-    // Without changes, nothing is written. A source cannot be its own target, and a file is no directory.
+    // Without changes, nothing is written. A source cannot be its own target, and a file is no
+    // directory.
     assert!(once().output.contains(": 0 transactions and 0 snapshots"), "{:?}", once());
     let itself = run_ours(&["backup", "--once", "--from", text(&data), "--to", text(&data)], at);
     assert!(itself.code == Some(2) && itself.errors.contains("cannot be its source"), "{itself:?}");
-    let nothing = run_ours(&["backup", "--once", "--from", text(&at.join("nowhere")), "--to", text(&backup)], at);
-    assert!(nothing.code == Some(1) && nothing.errors.contains("is no data directory"), "{nothing:?}");
+    let nothing = run_ours(
+        &["backup", "--once", "--from", text(&at.join("nowhere")), "--to", text(&backup)],
+        at,
+    );
+    assert!(
+        nothing.code == Some(1) && nothing.errors.contains("is no data directory"),
+        "{nothing:?}"
+    );
 }
 
 #[test]
@@ -665,19 +829,39 @@ fn a_measurement_leaves_nothing_behind() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual());
     let directory = TemporaryDirectory::new();
     let address = server.address().to_string();
-    let words = ["bench", "--seconds", "1", "--sessions", "2", "--outstanding", "3", "--znodes", "20", &address];
+    let words = [
+        "bench",
+        "--seconds",
+        "1",
+        "--sessions",
+        "2",
+        "--outstanding",
+        "3",
+        "--znodes",
+        "20",
+        &address,
+    ];
     let outcome = run_ours(&words, &directory.path);
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     for row in ["read", "write", "4 reads, 1 write", "create, delete"] {
-        let line =
-            outcome.output.lines().find(|line| line.starts_with(&format!("{row}  "))).unwrap_or_else(|| panic!("{row}: {outcome:?}"));
-        let figures: Vec<f64> = line[row.len()..].split_whitespace().map(|figure| figure.parse().expect("a figure")).collect();
+        let line = outcome
+            .output
+            .lines()
+            .find(|line| line.starts_with(&format!("{row}  ")))
+            .unwrap_or_else(|| panic!("{row}: {outcome:?}"));
+        let figures: Vec<f64> = line[row.len()..]
+            .split_whitespace()
+            .map(|figure| figure.parse().expect("a figure"))
+            .collect();
         assert!(figures.len() == 6 && figures[0] > 0.0 && figures[5] == 0.0, "{line}");
     }
     let left = run_ours(&["cli", "-server", &address, "ls", "/"], &directory.path);
     assert_eq!(left.output.lines().last(), Some("[zookeeper]"), "{left:?}");
     // What developers use has its old names and options.
-    let load = run_ours(&["bench", "load", "--address", &address, "--seconds", "0.2", "--sessions", "1"], &directory.path);
+    let load = run_ours(
+        &["bench", "load", "--address", &address, "--seconds", "0.2", "--sessions", "1"],
+        &directory.path,
+    );
     assert!(load.code == Some(0) && load.output.contains("ops/s"), "{load:?}");
     let help = run_ours(&["bench", "--help"], &directory.path);
     assert!(help.code == Some(0) && help.output.contains("HOST:PORT"), "{help:?}");

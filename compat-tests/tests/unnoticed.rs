@@ -1,6 +1,6 @@
-//! The leader is killed with SIGKILL, and no client of the other members notices: connections, sessions and watches stay, and
-//! each write is carried out once. On ensembles of ours, and on mixed ones with Java leading before or after. Real clients
-//! count every loss of their connection.
+//! The leader is killed with SIGKILL, and no client of the other members notices: connections,
+//! sessions and watches stay, and each write is carried out once. On ensembles of ours, and on
+//! mixed ones with Java leading before or after. Real clients count every loss of their connection.
 //!
 //! `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
 
@@ -29,7 +29,11 @@ const WRITES: usize = 50;
 fn ensembles() -> Vec<(String, Vec<Subject>)> {
     let (ox, java, old) = (Subject::Oxkeeper, Subject::Java39, Subject::Java38);
     let all = [[ox, ox, ox], [ox, ox, java], [ox, ox, old], [ox, java, ox], [ox, old, ox]];
-    all.into_iter().map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters.to_vec())).collect()
+    all.into_iter()
+        .map(|voters| {
+            (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters.to_vec())
+        })
+        .collect()
 }
 
 /// What a writer has seen.
@@ -41,16 +45,23 @@ struct Written {
 }
 
 /// Creates sequential znodes on one connection, several at a time, until it is told to stop.
-fn writer(address: SocketAddr, parent: String, count: Arc<AtomicUsize>, stop: Arc<AtomicBool>) -> JoinHandle<Written> {
+fn writer(
+    address: SocketAddr,
+    parent: String,
+    count: Arc<AtomicUsize>,
+    stop: Arc<AtomicBool>,
+) -> JoinHandle<Written> {
     std::thread::spawn(move || {
         let (connection, session) = connect(address, None, SESSION_TIMEOUT_MS).expect("a session");
         let mut client = ReadSession::from_connection(connection, session.clone());
         let (mut paths, mut longest) = (Vec::new(), Duration::ZERO);
         while !stop.load(Ordering::Relaxed) {
             let begun = Instant::now();
-            let requests: Vec<_> = (0..3).map(|_| request::create_flags(&format!("{parent}/n-"), 2)).collect();
-            let answers =
-                client.try_ask(&requests).unwrap_or_else(|| panic!("{parent}: the connection was closed after {} writes", paths.len()));
+            let requests: Vec<_> =
+                (0..3).map(|_| request::create_flags(&format!("{parent}/n-"), 2)).collect();
+            let answers = client.try_ask(&requests).unwrap_or_else(|| {
+                panic!("{parent}: the connection was closed after {} writes", paths.len())
+            });
             for (error, body) in answers {
                 assert_eq!(error, 0, "{parent}: after {} writes", paths.len());
                 paths.push(String::from_utf8(body[4..].to_vec()).expect("a path"));
@@ -71,10 +82,14 @@ fn wait_for(count: &AtomicUsize, more: usize, why: &str) {
 }
 
 fn survive(name: &str, voters: &[Subject]) {
-    let mut ensemble = Ensemble::new(&format!("unnoticed {name}"), &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"));
+    let mut ensemble = Ensemble::new(
+        &format!("unnoticed {name}"),
+        &Plan::new(voters, &[]).line("maxSessionTimeout", "300000"),
+    );
     let leader = voters.len() - 1;
     ensemble.start_led_by(leader);
-    let survivors: Vec<usize> = (0..leader).filter(|index| voters[*index] == Subject::Oxkeeper).collect();
+    let survivors: Vec<usize> =
+        (0..leader).filter(|index| voters[*index] == Subject::Oxkeeper).collect();
     let mut setup = ReadSession::open(ensemble.address(0));
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
     let mut writers = Vec::new();
@@ -83,36 +98,55 @@ fn survive(name: &str, voters: &[Subject]) {
         for number in 0..WRITERS {
             let parent = format!("/{member}-{number}");
             assert_eq!(setup.ask(&[request::create(&parent, "")])[0].0, 0);
-            writers.push(writer(ensemble.address(member), parent, Arc::clone(&count), Arc::clone(&stop)));
+            writers.push(writer(
+                ensemble.address(member),
+                parent,
+                Arc::clone(&count),
+                Arc::clone(&stop),
+            ));
         }
         // A client that only watches.
-        let (mut connection, _) = connect(ensemble.address(member), None, SESSION_TIMEOUT_MS).expect("a session");
+        let (mut connection, _) =
+            connect(ensemble.address(member), None, SESSION_TIMEOUT_MS).expect("a session");
         connection.send(&request::read(op::EXISTS, "/the-end", true).frame(1));
         connection.receive(Duration::from_secs(10)).expect("an answer");
         idle.push((member, connection));
     }
-    let addresses: Vec<SocketAddr> = survivors.iter().map(|index| ensemble.address(*index)).collect();
+    let addresses: Vec<SocketAddr> =
+        survivors.iter().map(|index| ensemble.address(*index)).collect();
     wait_for(&count, WRITES * writers.len(), "before the leader is killed");
     ensemble.kill(leader);
     wait_for(&count, WRITES * writers.len(), "after the leader was killed");
     stop.store(true, Ordering::Relaxed);
-    let written: Vec<Written> = writers.into_iter().map(|writer| writer.join().expect("a writer that saw nothing")).collect();
+    let written: Vec<Written> = writers
+        .into_iter()
+        .map(|writer| writer.join().expect("a writer that saw nothing"))
+        .collect();
 
     let mut last = ReadSession::open(addresses[0]);
     assert_eq!(last.ask(&[request::create("/the-end", "")])[0].0, 0);
     for (member, connection) in &mut idle {
-        let event =
-            connection.receive(Duration::from_secs(10)).unwrap_or_else(|error| panic!("server {}: no event, {error:?}", *member + 1));
+        let event = connection
+            .receive(Duration::from_secs(10))
+            .unwrap_or_else(|error| panic!("server {}: no event, {error:?}", *member + 1));
         assert_eq!(header(&event).0, -1, "server {}: an event", *member + 1);
     }
     let tree = tree_of(addresses[0]);
-    let acknowledged: BTreeSet<&String> = written.iter().flat_map(|written| &written.paths).collect();
-    let found: BTreeSet<&String> = tree.keys().filter(|path| path.contains("/n-") && path.as_bytes()[1].is_ascii_digit()).collect();
+    let acknowledged: BTreeSet<&String> =
+        written.iter().flat_map(|written| &written.paths).collect();
+    let found: BTreeSet<&String> = tree
+        .keys()
+        .filter(|path| path.contains("/n-") && path.as_bytes()[1].is_ascii_digit())
+        .collect();
     assert_eq!(found, acknowledged, "each write is carried out once");
     let sessions: BTreeSet<i64> = written.iter().map(|written| written.session.id).collect();
     assert_eq!(sessions.len(), written.len());
     let longest = written.iter().map(|written| written.longest).max().unwrap_or_default();
-    println!("  {} writes, none lost or repeated; the longest wait was {} ms", acknowledged.len(), longest.as_millis());
+    println!(
+        "  {} writes, none lost or repeated; the longest wait was {} ms",
+        acknowledged.len(),
+        longest.as_millis()
+    );
 }
 
 #[test]
@@ -120,10 +154,12 @@ fn clients_of_other_members_do_not_notice_that_the_leader_is_killed() {
     run_cases("unnoticed", ensembles(), 2, BUDGET, |name, voters| survive(name, &voters));
 }
 
-/// All clients know only server 1, whose own end they must notice: otherwise they would count nothing.
+/// All clients know only server 1, whose own end they must notice: otherwise they would count
+/// nothing.
 #[test]
 fn real_clients_see_no_event_of_their_connection() {
-    let mut ensemble = Ensemble::new("unnoticed by real clients", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    let mut ensemble =
+        Ensemble::new("unnoticed by real clients", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.start_led_by(2);
     let hosts = [ensemble.address(0)];
     let mut clients = vec![
@@ -134,12 +170,15 @@ fn real_clients_see_no_event_of_their_connection() {
         BackgroundClient::c(Implementation::Original, &hosts),
         BackgroundClient::c(Implementation::Ours, &hosts),
     ];
-    let wait_for = |clients: &mut [BackgroundClient], why: &str| clients.iter_mut().for_each(|client| client.wait_for(20, why));
+    let wait_for = |clients: &mut [BackgroundClient], why: &str| {
+        clients.iter_mut().for_each(|client| client.wait_for(20, why))
+    };
     wait_for(&mut clients, "all members serve");
     for round in 0..3 {
         let leader = ensemble.wait_for_leader();
         if leader == 0 && round > 0 {
-            // It had a write that the others lacked. Without it the clients would lose their server.
+            // It had a write that the others lacked. Without it the clients would lose their
+            // server.
             break;
         }
         ensemble.kill(leader);

@@ -1,5 +1,5 @@
-//! Members that have a wildcard in their own `server.N` line. Each needs a network namespace, and so root: on one machine a wildcard
-//! would lead to the right server.
+//! Members that have a wildcard in their own `server.N` line. Each needs a network namespace, and
+//! so root: on one machine a wildcard would lead to the right server.
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT};
 use oxkeeper_compat_tests::load::ReadSession;
@@ -14,14 +14,23 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
     let network = Network::new(3);
     let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).line("reconfigEnabled", "true");
     let line = |index: usize| format!("0.0.0.0:2888:3888;{}:2181", network.site().hosts[index]);
-    let plan = (0..3).fold(plan, |plan, index| plan.own_line(index, &format!("server.{}", index + 1), &line(index)));
+    let plan = (0..3).fold(plan, |plan, index| {
+        plan.own_line(index, &format!("server.{}", index + 1), &line(index))
+    });
     let mut ensemble = Ensemble::at("wildcards", &plan, network.site());
     let start = ensemble.log_positions();
-    let is_found = |ensemble: &Ensemble| four_letter(ensemble.address(0), b"hlth").expect("an answer").contains("member-address");
+    let is_found = |ensemble: &Ensemble| {
+        four_letter(ensemble.address(0), b"hlth").expect("an answer").contains("member-address")
+    };
     ensemble.start_led_by(2);
     assert!(ensemble.log_since(2, &start).contains("server.3 has the wildcard 0.0.0.0"));
-    let (_, config) = ReadSession::open(ensemble.address(0)).ask(&[request::read(op::DATA, "/zookeeper/config", false)]).remove(0);
-    assert!(String::from_utf8_lossy(&config).contains("server.3=0.0.0.0:2888:3888"), "clients read what they read on Java");
+    let (_, config) = ReadSession::open(ensemble.address(0))
+        .ask(&[request::read(op::DATA, "/zookeeper/config", false)])
+        .remove(0);
+    assert!(
+        String::from_utf8_lossy(&config).contains("server.3=0.0.0.0:2888:3888"),
+        "clients read what they read on Java"
+    );
 
     for is_restarted in [false, true] {
         if is_restarted {
@@ -32,7 +41,9 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
         for _ in 0..3 {
             let leader = ensemble.wait_for_leader();
             ensemble.kill(leader);
-            ensemble.wait_for_leader_among(&(0..3).filter(|index| *index != leader).collect::<Vec<_>>());
+            ensemble.wait_for_leader_among(
+                &(0..3).filter(|index| *index != leader).collect::<Vec<_>>(),
+            );
             ensemble.start(leader);
         }
         assert!(!is_found(&ensemble));
@@ -40,7 +51,8 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
 
     // The files of a server of ZooKeeper, or of an earlier version, have only the wildcard.
     ensemble.kill(0);
-    fs::remove_file(ensemble.members[0].server.data_directory().join("version-2/oxkeeper.members")).expect("the copy was written");
+    fs::remove_file(ensemble.members[0].server.data_directory().join("version-2/oxkeeper.members"))
+        .expect("the copy was written");
     let positions = ensemble.log_positions();
     ensemble.spawn(0);
     let begun = Instant::now();

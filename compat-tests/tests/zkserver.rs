@@ -1,6 +1,7 @@
-//! Compares the original zkServer.sh, running Java 3.9.5, with ours: output and exit codes, with masked process ids,
-//! paths and times. The original's zkEnv.sh is replaced by one with the reference server's jars. The originals come
-//! from Debian's 3.8 and, if `cargo xtask prerequisites` could download it, 3.9.
+//! Compares the original zkServer.sh, running Java 3.9.5, with ours: output and exit codes, with
+//! masked process ids, paths and times. The original's zkEnv.sh is replaced by one with the
+//! reference server's jars. The originals come from Debian's 3.8 and, if
+//! `cargo xtask prerequisites` could download it, 3.9.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -10,7 +11,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, target_directory, workspace,
+    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program,
+    target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, run};
 
@@ -22,7 +24,11 @@ fn originals() -> Vec<PathBuf> {
         found.push(later);
     } else {
         println!("zkServer.sh of 3.9 is missing: comparing with 3.8 only");
-        assert_ne!(std::env::var("OXKEEPER_CASES").as_deref(), Ok("all"), "the long form needs both: cargo xtask prerequisites");
+        assert_ne!(
+            std::env::var("OXKEEPER_CASES").as_deref(),
+            Ok("all"),
+            "the long form needs both: cargo xtask prerequisites"
+        );
     }
     found
 }
@@ -33,7 +39,11 @@ fn newest_original() -> PathBuf {
 
 /// Returns the scripts to compare with: the newest, or all with `OXKEEPER_CASES=all`.
 fn references() -> Vec<PathBuf> {
-    if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { originals() } else { vec![newest_original()] }
+    if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") {
+        originals()
+    } else {
+        vec![newest_original()]
+    }
 }
 
 /// An installation in its own directory: `bin`, `conf`, `data`, `logs`.
@@ -55,20 +65,24 @@ impl Place {
         }
         let place = Place { subject, home, port: free_port() };
         if subject == Subject::Oxkeeper {
-            for entry in fs::read_dir(workspace().join("packaging/bin")).expect("our scripts").flatten() {
-                fs::copy(entry.path(), place.home.join("bin").join(entry.file_name())).expect("copy");
+            for entry in
+                fs::read_dir(workspace().join("packaging/bin")).expect("our scripts").flatten()
+            {
+                fs::copy(entry.path(), place.home.join("bin").join(entry.file_name()))
+                    .expect("copy");
             }
         } else {
             for name in ["zkServer.sh", "zkCleanup.sh"] {
-                fs::copy(originals.join(name), place.home.join("bin").join(name)).expect("the original's scripts");
+                fs::copy(originals.join(name), place.home.join("bin").join(name))
+                    .expect("the original's scripts");
             }
             let environment = format!(
-                "ZOOCFGDIR=\"${{ZOOCFGDIR:-$ZOOBINDIR/../conf}}\"\n\
-                 if [ \"$1\" = --config ] && [ $# -gt 1 ]; then ZOOCFGDIR=$2; shift 2; fi\n\
-                 ZOOCFG=\"$ZOOCFGDIR/${{ZOOCFG:-zoo.cfg}}\"\n\
-                 ZOO_LOG_DIR=\"${{ZOO_LOG_DIR:-$ZOOBINDIR/../logs}}\"\n\
-                 JAVA=java\nCLASSPATH='{}'\ncygwin=false\n\
-                 export CLIENT_JVMFLAGS SERVER_JVMFLAGS=\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $SERVER_JVMFLAGS\"\n",
+                "ZOOCFGDIR=\"${{ZOOCFGDIR:-$ZOOBINDIR/../conf}}\"\nif [ \"$1\" = --config ] && [ \
+                 $# -gt 1 ]; then ZOOCFGDIR=$2; shift 2; \
+                 fi\nZOOCFG=\"$ZOOCFGDIR/${{ZOOCFG:-zoo.cfg}}\"\nZOO_LOG_DIR=\"${{ZOO_LOG_DIR:\
+                 -$ZOOBINDIR/../logs}}\"\nJAVA=java\nCLASSPATH='{}'\ncygwin=false\nexport \
+                 CLIENT_JVMFLAGS SERVER_JVMFLAGS=\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC \
+                 $SERVER_JVMFLAGS\"\n",
                 class_path(subject)
             );
             fs::write(place.home.join("bin/zkEnv.sh"), environment).expect("writable");
@@ -79,7 +93,8 @@ impl Place {
 
     fn configure(&self, name: &str, more: &str) {
         let text = format!(
-            "tickTime=500\ndataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nforceSync=no\n{more}",
+            "tickTime=500\ndataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.\
+             enableServer=false\nforceSync=no\n{more}",
             self.home.join("data").display(),
             self.port
         );
@@ -89,14 +104,24 @@ impl Place {
     fn script(&self, name: &str, arguments: &[&str], variables: &[(&str, &str)]) -> Outcome {
         let mut command = Command::new("bash");
         command.arg(self.home.join("bin").join(name)).args(arguments);
-        command.env_remove("ZOOCFGDIR").env_remove("ZOO_LOG_DIR").env_remove("JVMFLAGS").env_remove("SERVER_JVMFLAGS");
-        command.env("OXKEEPER", oxkeeper_program()).env("USER", "tester").env("HOSTNAME", "host").envs(variables.iter().copied());
+        command
+            .env_remove("ZOOCFGDIR")
+            .env_remove("ZOO_LOG_DIR")
+            .env_remove("JVMFLAGS")
+            .env_remove("SERVER_JVMFLAGS");
+        command
+            .env("OXKEEPER", oxkeeper_program())
+            .env("USER", "tester")
+            .env("HOSTNAME", "host")
+            .envs(variables.iter().copied());
         run(command, &self.home, "")
     }
 
     /// Masks values that differ between installations.
     fn masked(&self, text: &str) -> String {
-        let text = text.replace(&self.home.display().to_string(), "HOME").replace(&self.port.to_string(), "PORT");
+        let text = text
+            .replace(&self.home.display().to_string(), "HOME")
+            .replace(&self.port.to_string(), "PORT");
         match self.process_id() {
             Some(id) => text.replace(&id.to_string(), "PID"),
             None => text,
@@ -113,8 +138,15 @@ impl Place {
 
     fn wait_until_serving(&self) {
         let start = Instant::now();
-        while !four_letter((Ipv4Addr::LOCALHOST, self.port).into(), b"srvr").is_ok_and(|text| text.contains("Mode:")) {
-            assert!(start.elapsed() < Duration::from_secs(60), "{} does not serve: {}", self.subject, self.output_file());
+        while !four_letter((Ipv4Addr::LOCALHOST, self.port).into(), b"srvr")
+            .is_ok_and(|text| text.contains("Mode:"))
+        {
+            assert!(
+                start.elapsed() < Duration::from_secs(60),
+                "{} does not serve: {}",
+                self.subject,
+                self.output_file()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -128,7 +160,8 @@ impl Place {
     }
 
     fn output_file(&self) -> String {
-        fs::read_to_string(self.home.join("logs/zookeeper-tester-server-host.out")).unwrap_or_default()
+        fs::read_to_string(self.home.join("logs/zookeeper-tester-server-host.out"))
+            .unwrap_or_default()
     }
 }
 
@@ -141,20 +174,34 @@ impl Drop for Place {
 }
 
 fn places(directory: &Path, originals: &Path) -> [Place; 2] {
-    [(Subject::Java39, "java"), (Subject::Oxkeeper, "ours")].map(|(subject, name)| Place::with(subject, originals, directory.join(name)))
+    [(Subject::Java39, "java"), (Subject::Oxkeeper, "ours")]
+        .map(|(subject, name)| Place::with(subject, originals, directory.join(name)))
 }
 
 struct Report(String);
 
 impl Report {
-    /// Runs a script in both installations and compares exit code, standard output and standard error.
-    fn same(&mut self, places: &[Place; 2], name: &str, arguments: &[&str], variables: &[(&str, &str)]) -> [Outcome; 2] {
+    /// Runs a script in both installations and compares exit code, standard output and standard
+    /// error.
+    fn same(
+        &mut self,
+        places: &[Place; 2],
+        name: &str,
+        arguments: &[&str],
+        variables: &[(&str, &str)],
+    ) -> [Outcome; 2] {
         let outcomes = [0, 1].map(|side| places[side].script(name, arguments, variables));
         let what = format!("== {name} {arguments:?} {variables:?}");
         if outcomes[0].code != outcomes[1].code {
-            self.0 += &format!("{what}: exit code {:?}, ours {:?}\n{:?}\n", outcomes[0].code, outcomes[1].code, outcomes[1]);
+            self.0 += &format!(
+                "{what}: exit code {:?}, ours {:?}\n{:?}\n",
+                outcomes[0].code, outcomes[1].code, outcomes[1]
+            );
         }
-        for part in [|outcome: &Outcome| outcome.output.clone(), |outcome: &Outcome| without_shell(&outcome.errors)] {
+        for part in [
+            |outcome: &Outcome| outcome.output.clone(),
+            |outcome: &Outcome| without_shell(&outcome.errors),
+        ] {
             let [theirs, ours] = [0, 1].map(|side| places[side].masked(&part(&outcomes[side])));
             if let Some(difference) = first_difference(&theirs, &ours) {
                 self.0 += &format!("{what}: {difference}\n");
@@ -199,8 +246,15 @@ fn start_status_and_stop_are_the_same() {
     report.same(&places, "zkServer.sh", &["stop"], &[]);
     places.iter().zip(running).for_each(|(place, id)| place.wait_until_gone(id));
     assert!(places.iter().all(|place| !place.process_id_file().exists()));
-    assert!(places.iter().all(|place| place.home.join("logs/zookeeper-tester-server-host.out").exists()));
-    assert!(places[1].output_file().contains("binding to port"), "the log is written to the usual file");
+    assert!(
+        places
+            .iter()
+            .all(|place| place.home.join("logs/zookeeper-tester-server-host.out").exists())
+    );
+    assert!(
+        places[1].output_file().contains("binding to port"),
+        "the log is written to the usual file"
+    );
     report.end();
 }
 
@@ -258,7 +312,8 @@ fn compare_arguments(originals: &Path) {
     for place in &places {
         place.configure("other.cfg", "");
         fs::create_dir(place.home.join("elsewhere")).expect("writable");
-        fs::copy(place.home.join("conf/zoo.cfg"), place.home.join("elsewhere/zoo.cfg")).expect("copy");
+        fs::copy(place.home.join("conf/zoo.cfg"), place.home.join("elsewhere/zoo.cfg"))
+            .expect("copy");
         let member = |name: &str, text: &str| {
             let text = format!("dataDir={}\n{text}", place.home.join("member").display());
             fs::write(place.home.join("conf").join(name), text).expect("writable");
@@ -266,11 +321,15 @@ fn compare_arguments(originals: &Path) {
         fs::create_dir_all(place.home.join("member")).expect("writable");
         fs::write(place.home.join("member/myid"), "2").expect("writable");
         let port = place.port;
-        member("static.cfg", &format!("server.1=h:1:2;9\nserver.2=127.0.0.1:1:2;127.0.0.1:{port}\n"));
+        member(
+            "static.cfg",
+            &format!("server.1=h:1:2;9\nserver.2=127.0.0.1:1:2;127.0.0.1:{port}\n"),
+        );
         member("bare.cfg", &format!("server.2=127.0.0.1:1:2;{port}\n"));
         member("six.cfg", &format!("server.2=127.0.0.1:1:2;[::1]:{port}\n"));
         let dynamic = place.home.join("conf/dynamic");
-        fs::write(&dynamic, format!("server.2=127.0.0.1:1:2:participant;127.0.0.1:{port}\n")).expect("writable");
+        fs::write(&dynamic, format!("server.2=127.0.0.1:1:2:participant;127.0.0.1:{port}\n"))
+            .expect("writable");
         member("dynamic.cfg", &format!("dynamicConfigFile={}\n", dynamic.display()));
         member("nothing.cfg", "server.2=127.0.0.1:1:2\n");
         member("blank.cfg", &format!("clientPort = {port}\nserver.2=127.0.0.1:1:2;{port}\n"));
@@ -305,7 +364,11 @@ fn compare_arguments(originals: &Path) {
     // The original announces JMX; our script adds a line that there is none.
     let port = [("JMXPORT", "9999"), ("JMXHOSTNAME", "h")];
     let [theirs, ours] = [0, 1].map(|side| places[side].script("zkServer.sh", &["stop"], &port));
-    let missing: Vec<&str> = theirs.errors.lines().filter(|line| line.starts_with("ZooKeeper") && !ours.errors.contains(line)).collect();
+    let missing: Vec<&str> = theirs
+        .errors
+        .lines()
+        .filter(|line| line.starts_with("ZooKeeper") && !ours.errors.contains(line))
+        .collect();
     assert!(missing.is_empty(), "{missing:?}");
     // The version is 3.9.5, with another build.
     let versions = [0, 1].map(|side| places[side].script("zkServer.sh", &["version"], &[]));
@@ -316,7 +379,11 @@ fn compare_arguments(originals: &Path) {
     let printed = places[1].script(
         "zkServer.sh",
         &["print-cmd"],
-        &[("SERVER_JVMFLAGS", "-Da=b"), ("JVMFLAGS", "-Dc=d"), ("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE")],
+        &[
+            ("SERVER_JVMFLAGS", "-Da=b"),
+            ("JVMFLAGS", "-Dc=d"),
+            ("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE"),
+        ],
     );
     for wanted in [
         "-Da=b",
@@ -336,8 +403,10 @@ fn compare_arguments(originals: &Path) {
 fn a_server_in_the_foreground_accepts_properties_and_ignores_jvm_flags() {
     let directory = TemporaryDirectory::new();
     let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
-    let variables =
-        [("SERVER_JVMFLAGS", "-Xmx1g -XX:+UseG1GC -Dzookeeper.maxCnxns=7"), ("JVMFLAGS", "-Dzookeeper.4lw.commands.whitelist=*")];
+    let variables = [
+        ("SERVER_JVMFLAGS", "-Xmx1g -XX:+UseG1GC -Dzookeeper.maxCnxns=7"),
+        ("JVMFLAGS", "-Dzookeeper.4lw.commands.whitelist=*"),
+    ];
     let started = place.script("zkServer.sh", &["start"], &variables);
     assert!(started.output.contains("STARTED"), "{started:?}");
     place.wait_until_serving();
@@ -358,14 +427,17 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
     let directory = TemporaryDirectory::new();
     let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
     let clients = [free_port(), free_port()];
-    let members: String = (0..2).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect();
+    let members: String = (0..2)
+        .map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port()))
+        .collect();
     for (id, port) in clients.iter().enumerate() {
         let data = place.home.join(format!("data_{id}"));
         fs::create_dir(&data).expect("writable");
         // `echo 0 > myid`
         fs::write(data.join("myid"), format!("{id}\n")).expect("writable");
         let text = format!(
-            "tickTime=500\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nadmin.enableServer=false\nforceSync=no\n{members}",
+            "tickTime=500\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nadmin.\
+             enableServer=false\nforceSync=no\n{members}",
             data.display()
         );
         fs::write(place.home.join(format!("conf/zoo_{id}.cfg")), text).expect("writable");
@@ -375,14 +447,18 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
     impl Drop for Members<'_> {
         fn drop(&mut self) {
             for id in 0..2 {
-                if let Ok(process) = fs::read_to_string(self.0.join(format!("data_{id}/zookeeper_server.pid"))) {
+                if let Ok(process) =
+                    fs::read_to_string(self.0.join(format!("data_{id}/zookeeper_server.pid")))
+                {
                     let _ = Command::new("kill").args(["-9", &process]).output();
                 }
             }
         }
     }
     let _members = Members(&place.home);
-    let script = |word: &str, id: usize| place.script("zkServer.sh", &[word, &format!("./conf/zoo_{id}.cfg")], &[]);
+    let script = |word: &str, id: usize| {
+        place.script("zkServer.sh", &[word, &format!("./conf/zoo_{id}.cfg")], &[])
+    };
     for id in 0..2 {
         let started = script("start", id);
         assert!(started.output.contains("STARTED"), "{started:?}");
@@ -390,7 +466,9 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
     let start = Instant::now();
     loop {
         let roles = [0, 1].map(|id| script("status", id));
-        let count = |role: &str| roles.iter().filter(|status| status.output.contains(&format!("Mode: {role}\n"))).count();
+        let count = |role: &str| {
+            roles.iter().filter(|status| status.output.contains(&format!("Mode: {role}\n"))).count()
+        };
         if count("leader") == 1 && count("follower") == 1 {
             assert!(roles.iter().all(|status| status.code == Some(0)), "{roles:?}");
             break;
@@ -415,14 +493,24 @@ fn a_failed_start_is_reported() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, place.port)).expect("free");
     let failed = place.script("zkServer.sh", &["start"], &[]);
     assert_eq!(failed.code, Some(1), "{failed:?}");
-    assert!(failed.output.contains("FAILED TO START") && failed.errors.contains("cannot bind"), "{failed:?}");
+    assert!(
+        failed.output.contains("FAILED TO START") && failed.errors.contains("cannot bind"),
+        "{failed:?}"
+    );
     drop(taken);
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, place.port)).expect("free");
     let status = place.script("zkServer.sh", &["status"], &[]);
-    assert!(status.code == Some(1) && status.output.contains("Error contacting service. It is probably not running."), "{status:?}");
+    assert!(
+        status.code == Some(1)
+            && status.output.contains("Error contacting service. It is probably not running."),
+        "{status:?}"
+    );
     drop(silent);
     let no_program = place.script("zkServer.sh", &["status"], &[("OXKEEPER", "/nowhere/oxkeeper")]);
-    assert!(no_program.code == Some(1) && no_program.errors.contains("set OXKEEPER"), "{no_program:?}");
+    assert!(
+        no_program.code == Some(1) && no_program.errors.contains("set OXKEEPER"),
+        "{no_program:?}"
+    );
 }
 
 #[test]
@@ -433,20 +521,39 @@ fn data_directories_are_initialised_and_cleaned() {
     let initialize = |arguments: &[&str]| place.script("zkServer-initialize.sh", arguments, &[]);
     for (arguments, code, output) in [
         (&["--myid=7"][..], 0, "Using myid of 7\n".to_owned()),
-        (&[], 1, format!("ZooKeeper data directory already exists at {} (or use --force to force re-initialization)\n", data.display())),
-        (&["--force", "--myid", "8"], 0, "Force enabled, data/txnlog directories will be re-initialized\nUsing myid of 8\n".to_owned()),
+        (
+            &[],
+            1,
+            format!(
+                "ZooKeeper data directory already exists at {} (or use --force to force \
+                 re-initialization)\n",
+                data.display()
+            ),
+        ),
+        (
+            &["--force", "--myid", "8"],
+            0,
+            "Force enabled, data/txnlog directories will be re-initialized\nUsing myid of 8\n"
+                .to_owned(),
+        ),
         (&["--configfile=/nowhere"], 1, "Unable to find config file at /nowhere\n".to_owned()),
         (
             &["--force"],
             0,
             format!(
-                "Force enabled, data/txnlog directories will be re-initialized\nNo myid provided, be sure to specify it in {}/myid if using non-standalone\n",
+                "Force enabled, data/txnlog directories will be re-initialized\nNo myid provided, \
+                 be sure to specify it in {}/myid if using non-standalone\n",
                 data.display()
             ),
         ),
     ] {
         let outcome = initialize(arguments);
-        assert_eq!((outcome.code, outcome.output.as_str()), (Some(code), output.as_str()), "{arguments:?} {}", outcome.errors);
+        assert_eq!(
+            (outcome.code, outcome.output.as_str()),
+            (Some(code), output.as_str()),
+            "{arguments:?} {}",
+            outcome.errors
+        );
         if arguments.contains(&"--myid=7") {
             assert_eq!(fs::read_to_string(data.join("myid")).expect("written"), "7\n");
             assert!(data.join("initialize").exists() && data.join("version-2").is_dir());
@@ -456,19 +563,29 @@ fn data_directories_are_initialised_and_cleaned() {
     assert!(!data.join("myid").exists() && !data.join("version-2/log.1").exists());
     for wrong in [&["-h"][..], &["--help"], &["--nonsense"]] {
         let outcome = initialize(wrong);
-        assert!(outcome.code == Some(1) && outcome.output.contains("usage: "), "{wrong:?}: {outcome:?}");
+        assert!(
+            outcome.code == Some(1) && outcome.output.contains("usage: "),
+            "{wrong:?}: {outcome:?}"
+        );
     }
     // The script refuses to delete a running server's directory.
     let started = place.script("zkServer.sh", &["start"], &[]);
     assert!(started.output.contains("STARTED"), "{started:?}");
     place.wait_until_serving();
     let refused = initialize(&["--force"]);
-    assert!(refused.code == Some(1) && refused.output.contains("in use by a running server"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && refused.output.contains("in use by a running server"),
+        "{refused:?}"
+    );
     // Cleaning another directory works.
     let cleaned = place.script("zkCleanup.sh", &["-n", "3"], &[]);
     assert_eq!((cleaned.code, cleaned.output.as_str()), (Some(0), ""), "{cleaned:?}");
     let wrong = place.script("zkCleanup.sh", &["-n", "1"], &[]);
-    assert!(wrong.code == Some(1) && wrong.errors.contains("count should be greater than or equal to 3"), "{wrong:?}");
+    assert!(
+        wrong.code == Some(1)
+            && wrong.errors.contains("count should be greater than or equal to 3"),
+        "{wrong:?}"
+    );
 }
 
 #[test]
@@ -481,23 +598,35 @@ fn unusable_directories_are_reported_before_a_start() {
         run(command, &place.home, "")
     };
     let empty = check();
-    assert!(empty.code == Some(0) && empty.output.contains("does not exist: a start makes it"), "{empty:?}");
+    assert!(
+        empty.code == Some(0) && empty.output.contains("does not exist: a start makes it"),
+        "{empty:?}"
+    );
     let started = place.script("zkServer.sh", &["start"], &[]);
     assert!(started.output.contains("STARTED"), "{started:?}");
     place.wait_until_serving();
     let beside = check();
-    assert!(beside.code == Some(0) && beside.output.contains("is in use by a running server"), "{beside:?}");
+    assert!(
+        beside.code == Some(0) && beside.output.contains("is in use by a running server"),
+        "{beside:?}"
+    );
     let id = place.process_id().expect("running");
     place.script("zkServer.sh", &["stop"], &[]);
     place.wait_until_gone(id);
     let snapshot = place.home.join("data/version-2/snapshot.0");
     let healthy = check();
-    assert!(healthy.code == Some(0) && healthy.output.contains("snapshot.0: 4 nodes"), "{healthy:?}");
+    assert!(
+        healthy.code == Some(0) && healthy.output.contains("snapshot.0: 4 nodes"),
+        "{healthy:?}"
+    );
     let mut bytes = fs::read(&snapshot).expect("there");
     bytes[60] ^= 1;
     fs::write(&snapshot, bytes).expect("writable");
     let damaged = check();
-    assert!(damaged.code == Some(1) && damaged.output.contains("PROBLEM  no snapshot can be used"), "{damaged:?}");
+    assert!(
+        damaged.code == Some(1) && damaged.output.contains("PROBLEM  no snapshot can be used"),
+        "{damaged:?}"
+    );
     place.configure("zoo.cfg", "tickTime=abc\n");
     assert_eq!(check().code, Some(2));
     let missing = run_without(&place.home.join("conf/none.cfg"));

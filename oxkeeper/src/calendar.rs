@@ -32,16 +32,29 @@ impl Calendar for Local {
 
     fn short_date_long_time(&self, epoch_ms: i64) -> String {
         let (civil, zone) = self.civil(epoch_ms);
-        format!("{}/{}/{:02}, {} {zone}", civil.month, civil.day, civil.year.rem_euclid(100), twelve_hours(&civil))
+        format!(
+            "{}/{}/{:02}, {} {zone}",
+            civil.month,
+            civil.day,
+            civil.year.rem_euclid(100),
+            twelve_hours(&civil)
+        )
     }
 
     fn medium(&self, epoch_ms: i64) -> String {
         let (civil, _) = self.civil(epoch_ms);
-        format!("{} {}, {}, {}", MONTHS[civil.month as usize - 1], civil.day, civil.year, twelve_hours(&civil))
+        format!(
+            "{} {}, {}, {}",
+            MONTHS[civil.month as usize - 1],
+            civil.day,
+            civil.year,
+            twelve_hours(&civil)
+        )
     }
 }
 
-/// Reads `2026-11-23T03:45:32Z`, with a blank for the T, a fraction of a second or another zone if need be, or milliseconds since
+/// Reads `2026-11-23T03:45:32Z`, with a blank for the T, a fraction of a second or another zone if
+/// need be, or milliseconds since
 /// 1970. Without a zone, that of the user counts.
 pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
     if text.len() > 10 && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -52,7 +65,11 @@ pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
         digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
     };
     let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
-    if text.get(4..5)? != "-" || text.get(7..8)? != "-" || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
+    if text.get(4..5)? != "-"
+        || text.get(7..8)? != "-"
+        || !(1..=12).contains(&month)
+        || !(1..=31).contains(&day)
+    {
         return None;
     }
     let (mut hour, mut minute, mut second, mut fraction_ms) = (0, 0, 0, 0);
@@ -81,7 +98,9 @@ pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
     let era = year.div_euclid(400);
     let year_of_era = year.rem_euclid(400);
     let day_of_year = (153 * from_march + 2) / 5 + day - 1;
-    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468;
+    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100
+        + day_of_year
+        - 719_468;
     let seconds = days * 86_400 + hour * 3600 + minute * 60 + second;
     let offset_seconds = match rest.as_bytes() {
         [] => {
@@ -91,11 +110,13 @@ pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
         }
         b"Z" | b"z" => 0,
         [sign @ (b'+' | b'-'), zone @ ..] => {
-            let digits: String = std::str::from_utf8(zone).ok()?.chars().filter(|c| *c != ':').collect();
+            let digits: String =
+                std::str::from_utf8(zone).ok()?.chars().filter(|c| *c != ':').collect();
             if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
                 return None;
             }
-            let offset = digits[..2].parse::<i64>().ok()? * 3600 + digits[2..].parse::<i64>().ok()? * 60;
+            let offset =
+                digits[..2].parse::<i64>().ok()? * 3600 + digits[2..].parse::<i64>().ok()? * 60;
             if *sign == b'-' { -offset } else { offset }
         }
         _ => return None,
@@ -111,9 +132,24 @@ mod tests {
     fn times_are_printed_as_java_prints_them() {
         let calendar = Local(Zone::utc());
         for (epoch_ms, date, short, medium) in [
-            (0, "Thu Jan 01 00:00:00 UTC 1970", "1/1/70, 12:00:00 AM UTC", "Jan 1, 1970, 12:00:00 AM"),
-            (1_795_405_532_999, "Mon Nov 23 03:45:32 UTC 2026", "11/23/26, 3:45:32 AM UTC", "Nov 23, 2026, 3:45:32 AM"),
-            (1_795_437_000_000, "Mon Nov 23 12:30:00 UTC 2026", "11/23/26, 12:30:00 PM UTC", "Nov 23, 2026, 12:30:00 PM"),
+            (
+                0,
+                "Thu Jan 01 00:00:00 UTC 1970",
+                "1/1/70, 12:00:00 AM UTC",
+                "Jan 1, 1970, 12:00:00 AM",
+            ),
+            (
+                1_795_405_532_999,
+                "Mon Nov 23 03:45:32 UTC 2026",
+                "11/23/26, 3:45:32 AM UTC",
+                "Nov 23, 2026, 3:45:32 AM",
+            ),
+            (
+                1_795_437_000_000,
+                "Mon Nov 23 12:30:00 UTC 2026",
+                "11/23/26, 12:30:00 PM UTC",
+                "Nov 23, 2026, 12:30:00 PM",
+            ),
         ] {
             assert_eq!(calendar.date(epoch_ms), date);
             assert_eq!(calendar.short_date_long_time(epoch_ms), short);

@@ -1,6 +1,8 @@
-//! The table of subcommands, from which arguments, help, completions and manual pages are made. Libraries do the work.
+//! The table of subcommands, from which arguments, help, completions and manual pages are made.
+//! Libraries do the work.
 //!
-//! A server whose configuration file has the name of a subcommand is started with `oxkeeper server <name>` or `./<name>`.
+//! A server whose configuration file has the name of a subcommand is started with
+//! `oxkeeper server <name>` or `./<name>`.
 
 use crate::calendar::{Local, parse_time_ms};
 use crate::{ended, java, load, manual, preflight, security, words};
@@ -33,15 +35,30 @@ struct Subcommand {
 }
 
 const SUBCOMMANDS: &[Subcommand] = &[
-    Subcommand { name: "server", about: "Run a server", arguments: server_arguments, run: Run::Raw(server) },
+    Subcommand {
+        name: "server",
+        about: "Run a server",
+        arguments: server_arguments,
+        run: Run::Raw(server),
+    },
     Subcommand {
         name: "cli",
         about: "Talk to servers as zkCli.sh does: a shell, or a single command",
         arguments: manual::cli_arguments,
         run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
     },
-    Subcommand { name: "status", about: "Show how servers do, a line for each", arguments: status_arguments, run: Run::Parsed(status) },
-    Subcommand { name: "4lw", about: "Ask a server a four-letter word", arguments: word_arguments, run: Run::Parsed(word) },
+    Subcommand {
+        name: "status",
+        about: "Show how servers do, a line for each",
+        arguments: status_arguments,
+        run: Run::Parsed(status),
+    },
+    Subcommand {
+        name: "4lw",
+        about: "Ask a server a four-letter word",
+        arguments: word_arguments,
+        run: Run::Parsed(word),
+    },
     Subcommand {
         name: "txnlog",
         about: "Show, check, repair and cut transaction logs",
@@ -66,7 +83,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         arguments: restore_arguments,
         run: Run::Parsed(restore_state),
     },
-    Subcommand { name: "cleanup", about: "Delete old snapshots and logs", arguments: cleanup_arguments, run: Run::Parsed(clean_up) },
+    Subcommand {
+        name: "cleanup",
+        about: "Delete old snapshots and logs",
+        arguments: cleanup_arguments,
+        run: Run::Parsed(clean_up),
+    },
     Subcommand {
         name: "initialize",
         about: "Make empty data directories for a new server",
@@ -97,7 +119,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         arguments: completions_arguments,
         run: Run::Parsed(completions),
     },
-    Subcommand { name: "man", about: "Write the manual pages", arguments: man_arguments, run: Run::Parsed(write_manual) },
+    Subcommand {
+        name: "man",
+        about: "Write the manual pages",
+        arguments: man_arguments,
+        run: Run::Parsed(write_manual),
+    },
 ];
 
 /// Runs a subcommand, or prints the help. Returns `None` if the arguments begin with no subcommand.
@@ -119,28 +146,41 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         Run::Parsed(main) => {
             let rest = match first {
                 "status" | "4lw" | "preflight" => match security::take(first, &arguments[1..]) {
-                    Ok(rest) if first == "preflight" => preflight::definitions(&arguments[1..]).chain(rest).collect(),
+                    Ok(rest) if first == "preflight" => {
+                        preflight::definitions(&arguments[1..]).chain(rest).collect()
+                    }
                     Ok(rest) => rest,
                     Err(failure) => return Some(ended(Err(failure))),
                 },
                 _ => arguments[1..].to_vec(),
             };
             let words = std::iter::once(format!("oxkeeper {first}")).chain(rest);
-            match command_of(subcommand).no_binary_name(false).bin_name(format!("oxkeeper {first}")).try_get_matches_from(words) {
+            match command_of(subcommand)
+                .no_binary_name(false)
+                .bin_name(format!("oxkeeper {first}"))
+                .try_get_matches_from(words)
+            {
                 Ok(matches) => ended(main(&matches)),
                 Err(error) => {
                     let _ = error.print();
                     // The exit code for a wrong option is the same in Java and in clap.
-                    ExitCode::from(if error.use_stderr() { oxkeeper_datadir::EXIT_INVALID_INVOCATION } else { 0 })
+                    ExitCode::from(if error.use_stderr() {
+                        oxkeeper_datadir::EXIT_INVALID_INVOCATION
+                    } else {
+                        0
+                    })
                 }
             }
         }
     })
 }
 
-/// Returns the subcommand that a first word probably stands for, if it is neither a subcommand nor a file.
+/// Returns the subcommand that a first word probably stands for, if it is neither a subcommand nor
+/// a file.
 pub fn meant(arguments: &[String]) -> Option<&'static str> {
-    let first = arguments.first().filter(|first| first.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(first).exists())?;
+    let first = arguments.first().filter(|first| {
+        first.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(first).exists()
+    })?;
     table::nearest_of(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name))
 }
 
@@ -153,16 +193,21 @@ fn program() -> Command {
     Command::new("oxkeeper")
         .version(version::OXKEEPER)
         .about("A drop-in for Apache ZooKeeper: the server and everything an operator needs")
-        .override_usage("oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [zoo.cfg]\n       oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]")
+        .override_usage(
+            "oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [zoo.cfg]\n       \
+             oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+        )
         .after_help(
-            "Without a command, a server is run: on zoo.cfg, or without any argument standalone on port 2181 with its data in ./data.\n\
-             `oxkeeper help <COMMAND>` tells more. Variables: SERVER_JVMFLAGS and JVMFLAGS (their -D words count), RUST_LOG.",
+            "Without a command, a server is run: on zoo.cfg, or without any argument standalone \
+             on port 2181 with its data in ./data.\n`oxkeeper help <COMMAND>` tells more. \
+             Variables: SERVER_JVMFLAGS and JVMFLAGS (their -D words count), RUST_LOG.",
         )
         .disable_help_subcommand(true)
         .subcommands(SUBCOMMANDS.iter().map(command_of))
 }
 
-// ---------------------------------------------------------------------------------------- arguments
+// ----------------------------------------------------------------------------------------
+// arguments
 
 fn flag(name: &'static str, short: char, help: &'static str) -> Arg {
     Arg::new(name).long(name).short(short).action(ArgAction::SetTrue).help(help)
@@ -177,25 +222,45 @@ fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
 }
 
 fn path_option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    option(name, value, help).value_parser(value_parser!(PathBuf)).value_hint(clap::ValueHint::AnyPath)
+    option(name, value, help)
+        .value_parser(value_parser!(PathBuf))
+        .value_hint(clap::ValueHint::AnyPath)
 }
 
 fn files(help: &'static str) -> Arg {
-    Arg::new("file").value_name("FILE").num_args(1..).required(true).value_hint(clap::ValueHint::FilePath).help(help)
+    Arg::new("file")
+        .value_name("FILE")
+        .num_args(1..)
+        .required(true)
+        .value_hint(clap::ValueHint::FilePath)
+        .help(help)
 }
 
 fn timeout() -> Arg {
-    option("timeout", "MS", "How long to wait for an answer").value_parser(value_parser!(u64).range(1..)).default_value("5000")
+    option("timeout", "MS", "How long to wait for an answer")
+        .value_parser(value_parser!(u64).range(1..))
+        .default_value("5000")
 }
 
 fn server_arguments(command: Command) -> Command {
     command
-        .override_usage("oxkeeper server [-Dkey=value ...] [zoo.cfg]\n       oxkeeper server [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]")
-        .arg(Arg::new("arguments").num_args(0..).trailing_var_arg(true).allow_hyphen_values(true).value_hint(clap::ValueHint::FilePath).help("zoo.cfg, or port and data directory"))
+        .override_usage(
+            "oxkeeper server [-Dkey=value ...] [zoo.cfg]\n       oxkeeper server [-Dkey=value \
+             ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+        )
+        .arg(
+            Arg::new("arguments")
+                .num_args(0..)
+                .trailing_var_arg(true)
+                .allow_hyphen_values(true)
+                .value_hint(clap::ValueHint::FilePath)
+                .help("zoo.cfg, or port and data directory"),
+        )
         .after_help(
-            "Without arguments: standalone on port 2181 with its data in ./data. -Dkey=value sets an option that zoo.cfg has not; the variables \
-             SERVER_JVMFLAGS and JVMFLAGS may hold such words, too. All options: man zoo.cfg, or docs/configuration.md. `oxkeeper preflight` \
-             checks a configuration first.",
+            "Without arguments: standalone on port 2181 with its data in ./data. -Dkey=value sets \
+             an option that zoo.cfg has not; the variables SERVER_JVMFLAGS and JVMFLAGS may hold \
+             such words, too. All options: man zoo.cfg, or docs/configuration.md. `oxkeeper \
+             preflight` checks a configuration first.",
         )
 }
 
@@ -204,7 +269,9 @@ const COMPARISONS: &[&str] = &["compare", "ensemble", "document", "load", "storm
 
 fn bench_arguments(command: Command) -> Command {
     let number = |name: &'static str, default: &'static str, help: &'static str| {
-        option(name, "N", help).value_parser(value_parser!(u32).range(1..=1_000_000)).default_value(default)
+        option(name, "N", help)
+            .value_parser(value_parser!(u32).range(1..=1_000_000))
+            .default_value(default)
     };
     command
         .arg(
@@ -219,24 +286,45 @@ fn bench_arguments(command: Command) -> Command {
         .arg(number("znodes", "1000", "Znodes that are read and written"))
         .arg(number("bytes", "100", "Length of their data"))
         .after_help(
-            "It loads the servers as fast as they answer: clients that work there at the same time get slower. All znodes are ephemeral, below \
-             /oxkeeper-bench-PID, and are removed at the end. The exit code is 1 if requests failed.\n\n\
-             Developers compare servers with `oxkeeper bench compare`, `ensemble`, `load` and others; `oxkeeper bench compare --help` lists them.",
+            "It loads the servers as fast as they answer: clients that work there at the same \
+             time get slower. All znodes are ephemeral, below /oxkeeper-bench-PID, and are \
+             removed at the end. The exit code is 1 if requests failed.\n\nDevelopers compare \
+             servers with `oxkeeper bench compare`, `ensemble`, `load` and others; `oxkeeper \
+             bench compare --help` lists them.",
         )
 }
 
 fn status_arguments(command: Command) -> Command {
     command
-        .arg(Arg::new("server").value_name("HOST:PORT").num_args(0..).default_value("localhost:2181").help("Servers to ask, or a connection string"))
+        .arg(
+            Arg::new("server")
+                .value_name("HOST:PORT")
+                .num_args(0..)
+                .default_value("localhost:2181")
+                .help("Servers to ask, or a connection string"),
+        )
         .arg(timeout())
-        .after_help(format!("Below them stands what is wrong, since when, and what to do, as far as Oxkeeper servers say. The exit code is 1 if any of them \
-             does not serve reads and writes.\n\n{}", security::HELP))
+        .after_help(format!(
+            "Below them stands what is wrong, since when, and what to do, as far as Oxkeeper \
+             servers say. The exit code is 1 if any of them does not serve reads and writes.\n\n{}",
+            security::HELP
+        ))
 }
 
 fn word_arguments(command: Command) -> Command {
     command
-        .arg(Arg::new("word").value_name("WORD").required(true).help("ruok, srvr, stat, mntr, conf, cons, dump, envi, wchs, isro, ..."))
-        .arg(Arg::new("server").value_name("HOST:PORT").default_value("localhost:2181").help("The server"))
+        .arg(
+            Arg::new("word")
+                .value_name("WORD")
+                .required(true)
+                .help("ruok, srvr, stat, mntr, conf, cons, dump, envi, wchs, isro, ..."),
+        )
+        .arg(
+            Arg::new("server")
+                .value_name("HOST:PORT")
+                .default_value("localhost:2181")
+                .help("The server"),
+        )
         .arg(timeout())
         .after_help(security::HELP)
 }
@@ -245,10 +333,24 @@ fn txnlog_arguments(command: Command) -> Command {
     command
         .arg(flag("dump", 'd', "Print every transaction (what is done without options)"))
         .arg(flag("recover", 'r', "Write a copy with right checksums to FILE.fixed"))
-        .arg(flag("verbose", 'v', "With --recover: print every transaction, not just repaired ones"))
+        .arg(flag(
+            "verbose",
+            'v',
+            "With --recover: print every transaction, not just repaired ones",
+        ))
         .arg(flag("yes", 'y', "With --recover: repair every checksum without asking"))
-        .arg(flag("chop", 'c', "Write the transactions up to --zxid to FILE.chopped<zxid>").requires("zxid"))
-        .arg(option("zxid", "ZXID", "With --chop: the last one to keep, as 0x100000005 or in decimal").short('z'))
+        .arg(
+            flag("chop", 'c', "Write the transactions up to --zxid to FILE.chopped<zxid>")
+                .requires("zxid"),
+        )
+        .arg(
+            option(
+                "zxid",
+                "ZXID",
+                "With --chop: the last one to keep, as 0x100000005 or in decimal",
+            )
+            .short('z'),
+        )
         .arg(
             switch("verify", "Judge each file: checksums, end marks, an order without holes")
                 .conflicts_with_all(["dump", "recover", "chop"]),
@@ -260,33 +362,76 @@ fn snapshot_arguments(command: Command) -> Command {
     command
         .arg(flag("data", 'd', "Show each node's data as base64"))
         .arg(switch("json", "Show sizes in the format of ncdu").conflicts_with("data"))
-        .arg(switch("verify", "Judge each file: header, nodes, checksums, digest").conflicts_with_all(["data", "json"]))
-        .arg(switch("compare", "Show which subtrees of two files differ").conflicts_with_all(["data", "json", "verify"]))
-        .arg(option("bytes", "N", "With --compare: by more bytes of data than this").value_parser(value_parser!(i32)).default_value("0"))
-        .arg(option("nodes", "N", "With --compare: by more nodes than this").value_parser(value_parser!(i32)).default_value("0"))
         .arg(
-            option("summary", "PATH", "Show how many nodes and bytes lie below PATH and its children")
-                .conflicts_with_all(["data", "json", "verify", "compare"]),
+            switch("verify", "Judge each file: header, nodes, checksums, digest")
+                .conflicts_with_all(["data", "json"]),
         )
-        .arg(option("depth", "N", "With --summary: levels that are shown, 0 for all").value_parser(value_parser!(i32)).default_value("1"))
+        .arg(
+            switch("compare", "Show which subtrees of two files differ")
+                .conflicts_with_all(["data", "json", "verify"]),
+        )
+        .arg(
+            option("bytes", "N", "With --compare: by more bytes of data than this")
+                .value_parser(value_parser!(i32))
+                .default_value("0"),
+        )
+        .arg(
+            option("nodes", "N", "With --compare: by more nodes than this")
+                .value_parser(value_parser!(i32))
+                .default_value("0"),
+        )
+        .arg(
+            option(
+                "summary",
+                "PATH",
+                "Show how many nodes and bytes lie below PATH and its children",
+            )
+            .conflicts_with_all(["data", "json", "verify", "compare"]),
+        )
+        .arg(
+            option("depth", "N", "With --summary: levels that are shown, 0 for all")
+                .value_parser(value_parser!(i32))
+                .default_value("1"),
+        )
         .arg(files("snapshot.<zxid>, also with .gz or .snappy"))
 }
 
 fn backup_arguments(command: Command) -> Command {
     command
-        .arg(path_option("config", "ZOO.CFG", "The server's configuration, which names its directories").conflicts_with_all(["from", "log-dir"]))
-        .arg(path_option("from", "DIR", "The server's dataDir, in place of --config").required_unless_present("config"))
+        .arg(
+            path_option(
+                "config",
+                "ZOO.CFG",
+                "The server's configuration, which names its directories",
+            )
+            .conflicts_with_all(["from", "log-dir"]),
+        )
+        .arg(
+            path_option("from", "DIR", "The server's dataDir, in place of --config")
+                .required_unless_present("config"),
+        )
         .arg(path_option("log-dir", "DIR", "The server's dataLogDir, if it has one"))
         .arg(path_option("to", "DIR", "Where the backup is, or is to be").required(true))
         .arg(switch("once", "Ship what is there, and end"))
-        .arg(option("interval", "MS", "How often to look for more").value_parser(value_parser!(u64).range(1..)).default_value("1000"))
         .arg(
-            option("retain", "N", "Keep the newest N snapshots and what comes after them (at least 3); without it, all")
-                .value_parser(value_parser!(i32).range(3..)),
+            option("interval", "MS", "How often to look for more")
+                .value_parser(value_parser!(u64).range(1..))
+                .default_value("1000"),
+        )
+        .arg(
+            option(
+                "retain",
+                "N",
+                "Keep the newest N snapshots and what comes after them (at least 3); without it, \
+                 all",
+            )
+            .value_parser(value_parser!(i32).range(3..)),
         )
         .after_help(
-            "The backup is a data directory: every tool reads it, and `oxkeeper restore` makes any state since its oldest snapshot of it. When \
-             the server is restored, its backup goes on in the same place; what was given up is kept there in `earlier-1`, `earlier-2` ...",
+            "The backup is a data directory: every tool reads it, and `oxkeeper restore` makes \
+             any state since its oldest snapshot of it. When the server is restored, its backup \
+             goes on in the same place; what was given up is kept there in `earlier-1`, \
+             `earlier-2` ...",
         )
 }
 
@@ -295,27 +440,67 @@ fn restore_arguments(command: Command) -> Command {
         .arg(path_option("from", "DIR", "The backup, or any dataDir").required(true))
         .arg(path_option("from-log-dir", "DIR", "The dataLogDir that belongs to it, if it has one"))
         .arg(
-            path_option("config", "ZOO.CFG", "The configuration of the server to restore, which names its directories")
-                .conflicts_with_all(["to", "log-dir"]),
+            path_option(
+                "config",
+                "ZOO.CFG",
+                "The configuration of the server to restore, which names its directories",
+            )
+            .conflicts_with_all(["to", "log-dir"]),
         )
-        .arg(path_option("to", "DIR", "The dataDir to write, in place of --config; must hold no state").required_unless_present_any(["check", "config"]))
+        .arg(
+            path_option(
+                "to",
+                "DIR",
+                "The dataDir to write, in place of --config; must hold no state",
+            )
+            .required_unless_present_any(["check", "config"]),
+        )
         .arg(path_option("log-dir", "DIR", "The dataLogDir of the new server, if it has one"))
-        .arg(option("to-zxid", "ZXID", "The state after this transaction, as 0x100000005 or in decimal").conflicts_with("to-time"))
-        .arg(option("to-time", "TIME", "The state at 2026-11-23T03:45:32Z (or +01:00; without, local time), or ms since 1970"))
+        .arg(
+            option(
+                "to-zxid",
+                "ZXID",
+                "The state after this transaction, as 0x100000005 or in decimal",
+            )
+            .conflicts_with("to-time"),
+        )
+        .arg(option(
+            "to-time",
+            "TIME",
+            "The state at 2026-11-23T03:45:32Z (or +01:00; without, local time), or ms since 1970",
+        ))
         .arg(switch(
             "member",
-            "The server is a member of an ensemble, all of which are restored: its epoch files stay, so that clients go on. Known by itself with --config",
+            "The server is a member of an ensemble, all of which are restored: its epoch files \
+             stay, so that clients go on. Known by itself with --config",
         ))
-        .arg(switch("move-aside", "Keep the state that is there under names that begin with oxkeeper.aside, and write the restored one"))
-        .arg(switch("check", "Only find out whether that state can be restored").conflicts_with_all(["to", "config", "member", "move-aside"]))
-        .arg(switch("ignore-digests", "Restore even if the transactions announce another digest than the tree has"))
+        .arg(switch(
+            "move-aside",
+            "Keep the state that is there under names that begin with oxkeeper.aside, and write \
+             the restored one",
+        ))
+        .arg(
+            switch("check", "Only find out whether that state can be restored")
+                .conflicts_with_all(["to", "config", "member", "move-aside"]),
+        )
+        .arg(switch(
+            "ignore-digests",
+            "Restore even if the transactions announce another digest than the tree has",
+        ))
 }
 
 fn cleanup_arguments(command: Command) -> Command {
     command
         .arg(path_option("config", "ZOO.CFG", "The server's configuration"))
-        .arg(path_option("data-dir", "DIR", "The server's dataDir").conflicts_with("config").required_unless_present("config"))
-        .arg(path_option("log-dir", "DIR", "The server's dataLogDir, if it has one").conflicts_with("config"))
+        .arg(
+            path_option("data-dir", "DIR", "The server's dataDir")
+                .conflicts_with("config")
+                .required_unless_present("config"),
+        )
+        .arg(
+            path_option("log-dir", "DIR", "The server's dataLogDir, if it has one")
+                .conflicts_with("config"),
+        )
         .arg(
             option("count", "N", "Keep the newest N snapshots and the logs they need")
                 .short('n')
@@ -326,7 +511,11 @@ fn cleanup_arguments(command: Command) -> Command {
 
 fn initialize_arguments(command: Command) -> Command {
     command
-        .arg(path_option("configfile", "ZOO.CFG", "The server's configuration; without it, $ZOOCFG"))
+        .arg(path_option(
+            "configfile",
+            "ZOO.CFG",
+            "The server's configuration; without it, $ZOOCFG",
+        ))
         .arg(option("myid", "N", "The server's number in its ensemble, 0 to 255"))
         .arg(switch("force", "Throw away what is there"))
 }
@@ -334,36 +523,62 @@ fn initialize_arguments(command: Command) -> Command {
 fn preflight_arguments(command: Command) -> Command {
     command
         .arg(
-            Arg::new("config").value_name("ZOO.CFG").required(true).value_hint(clap::ValueHint::FilePath).help("The server's configuration"),
+            Arg::new("config")
+                .value_name("ZOO.CFG")
+                .required(true)
+                .value_hint(clap::ValueHint::FilePath)
+                .help("The server's configuration"),
         )
-        .arg(Arg::new("define").short('D').value_name("NAME=VALUE").action(clap::ArgAction::Append).help("A property of the server"))
+        .arg(
+            Arg::new("define")
+                .short('D')
+                .value_name("NAME=VALUE")
+                .action(clap::ArgAction::Append)
+                .help("A property of the server"),
+        )
         .arg(switch("offline", "Look at this member's files only, and ask no other member"))
         .after_help(
-            "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for versions, roles and configuration. The exit code \
-             is that of a start with this configuration, or 1 if it would miss what only the scripts read (java.env), or if the ensemble \
-             speaks against stopping this member now.",
+            "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for \
+             versions, roles and configuration. The exit code is that of a start with this \
+             configuration, or 1 if it would miss what only the scripts read (java.env), or if \
+             the ensemble speaks against stopping this member now.",
         )
 }
 
 fn digest_arguments(command: Command) -> Command {
     command
-        .arg(Arg::new("user").value_name("USER:PASSWORD").num_args(0..).help("Without any, each line of standard input is one"))
-        .arg(option("algorithm", "NAME", "That of DigestAuthenticationProvider.digestAlg").default_value("SHA1"))
+        .arg(
+            Arg::new("user")
+                .value_name("USER:PASSWORD")
+                .num_args(0..)
+                .help("Without any, each line of standard input is one"),
+        )
+        .arg(
+            option("algorithm", "NAME", "That of DigestAuthenticationProvider.digestAlg")
+                .default_value("SHA1"),
+        )
         .after_help(
-            "A server whose zoo.cfg has DigestAuthenticationProvider.superDigest=super:HASH lets who says `addauth digest super:PASSWORD` do \
-             everything. In an ACL it is digest:USER:HASH:PERMISSIONS.",
+            "A server whose zoo.cfg has DigestAuthenticationProvider.superDigest=super:HASH lets \
+             who says `addauth digest super:PASSWORD` do everything. In an ACL it is \
+             digest:USER:HASH:PERMISSIONS.",
         )
 }
 
 fn completions_arguments(command: Command) -> Command {
-    command.arg(Arg::new("shell").required(true).value_parser(value_parser!(clap_complete::Shell)).help("Which shell"))
+    command.arg(
+        Arg::new("shell")
+            .required(true)
+            .value_parser(value_parser!(clap_complete::Shell))
+            .help("Which shell"),
+    )
 }
 
 fn man_arguments(command: Command) -> Command {
     command.arg(path_option("to", "DIR", "Where to write them").default_value("."))
 }
 
-// ---------------------------------------------------------------------------------------- what they do
+// ---------------------------------------------------------------------------------------- what
+// they do
 
 fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str)
@@ -388,12 +603,15 @@ fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
 
 fn zxid(text: &str) -> Result<Zxid, Failure> {
     let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0).map(Zxid);
-    zxid.ok_or_else(|| Failure::usage(format!("{text} is no zxid: give it as 0x100000005 or in decimal")))
+    zxid.ok_or_else(|| {
+        Failure::usage(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
+    })
 }
 
 fn server(arguments: &[String]) -> ExitCode {
     if matches!(arguments, [only] if matches!(only.as_str(), "--help" | "-h")) {
-        let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == "server").expect("its own row");
+        let subcommand =
+            SUBCOMMANDS.iter().find(|subcommand| subcommand.name == "server").expect("its own row");
         let _ = command_of(subcommand).print_long_help();
         return ExitCode::SUCCESS;
     }
@@ -409,7 +627,9 @@ fn bench(arguments: &[String]) -> ExitCode {
         Err(failure) => return ended(Err(failure)),
     };
     let words = std::iter::once("oxkeeper bench".to_owned()).chain(arguments);
-    match bench_arguments(Command::new("bench").bin_name("oxkeeper bench")).try_get_matches_from(words) {
+    match bench_arguments(Command::new("bench").bin_name("oxkeeper bench"))
+        .try_get_matches_from(words)
+    {
         Ok(matches) => {
             let number = |name| *matches.get_one::<u32>(name).expect("it has a default") as usize;
             ended(load::run(&load::Load {
@@ -423,7 +643,11 @@ fn bench(arguments: &[String]) -> ExitCode {
         }
         Err(error) => {
             let _ = error.print();
-            ExitCode::from(if error.use_stderr() { oxkeeper_datadir::EXIT_INVALID_INVOCATION } else { 0 })
+            ExitCode::from(if error.use_stderr() {
+                oxkeeper_datadir::EXIT_INVALID_INVOCATION
+            } else {
+                0
+            })
         }
     }
 }
@@ -454,7 +678,9 @@ fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
         let path = Path::new(&file);
         let done = if matches.get_flag("verify") {
             txnlog::verify(path).and_then(|verdict| {
-                let range = verdict.zxids.map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
+                let range = verdict
+                    .zxids
+                    .map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
                 let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
                 writeln!(out, "{file}: {word}: {} transactions{range}", verdict.records)?;
                 for line in verdict.problem.iter().chain(&verdict.note) {
@@ -467,8 +693,10 @@ fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
             txnlog::chop(path, zxid, &mut out, &mut io::stderr())
                 .map(|done| if done { 0 } else { oxkeeper_datadir::EXIT_INVALID_INVOCATION })
         } else if matches.get_flag("recover") {
-            let recovery = Recovery { yes: matches.get_flag("yes"), verbose: matches.get_flag("verbose") };
-            txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out).map(|()| 0)
+            let recovery =
+                Recovery { yes: matches.get_flag("yes"), verbose: matches.get_flag("verbose") };
+            txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out)
+                .map(|()| 0)
         } else {
             txnlog::dump(path, &calendar, &mut out).map(|()| 0)
         };
@@ -485,7 +713,12 @@ fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
             return Err(Failure::usage("--compare takes two files"));
         };
         let number = |name| *matches.get_one::<i32>(name).expect("it has a default");
-        let options = comparer::Options { bytes: number("bytes"), nodes: number("nodes"), debug: false, interactive: false };
+        let options = comparer::Options {
+            bytes: number("bytes"),
+            nodes: number("nodes"),
+            debug: false,
+            interactive: false,
+        };
         java::compare_snapshots([left, right], options)?;
         return Ok(0);
     }
@@ -494,14 +727,20 @@ fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
         if matches.get_flag("verify") {
             let verdict = snapshot::verify(Path::new(&file))?;
             let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
-            let digest = verdict.digest.map_or(String::new(), |digest| format!(", digest {:#x} at {}", digest.digest, digest.zxid));
+            let digest = verdict.digest.map_or(String::new(), |digest| {
+                format!(", digest {:#x} at {}", digest.digest, digest.zxid)
+            });
             say!("{file}: {word}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
             for line in verdict.problem.iter().chain(&verdict.note) {
                 say!("  {line}");
             }
             code = code.max(u8::from(verdict.problem.is_some()));
         } else if let Some(start) = text(matches, "summary") {
-            java::summarise(&file, start, *matches.get_one::<i32>("depth").expect("it has a default"))?;
+            java::summarise(
+                &file,
+                start,
+                *matches.get_one::<i32>("depth").expect("it has a default"),
+            )?;
         } else {
             java::show_snapshot(&file, matches.get_flag("data"), matches.get_flag("json"))?;
         }
@@ -514,7 +753,8 @@ fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     let target = path(matches, "to").expect("required");
     let mut shipping = backup::Backup::open(source, target)?;
     let is_once = matches.get_flag("once");
-    let interval = Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
+    let interval =
+        Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
     let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
     loop {
         let pass = shipping.pass(retain)?;
@@ -525,8 +765,14 @@ fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
             shipping.retain(retain, &Local::new())?;
         }
         if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
-            let through = pass.through.map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
-            say!("{through}: {} transactions and {} snapshots shipped", pass.transactions, pass.snapshots.len());
+            let through = pass
+                .through
+                .map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
+            say!(
+                "{through}: {} transactions and {} snapshots shipped",
+                pass.transactions,
+                pass.snapshots.len()
+            );
             io::stdout().flush()?;
         }
         if is_once {
@@ -541,18 +787,20 @@ fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
     let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
         (Some(text), _) => restore::Point::Zxid(zxid(text)?),
-        (_, Some(text)) => restore::Point::Time(
-            parse_time_ms(text, &local).ok_or_else(|| Failure::usage(format!("{text} is no time: give it as 2026-11-23T03:45:32Z")))?,
-        ),
+        (_, Some(text)) => restore::Point::Time(parse_time_ms(text, &local).ok_or_else(|| {
+            Failure::usage(format!("{text} is no time: give it as 2026-11-23T03:45:32Z"))
+        })?),
         _ => restore::Point::End,
     };
     let mut restored = restore::build(&from, point, matches.get_flag("ignore-digests"), &local)?;
     for note in &restored.notes {
         eprintln!("{note}");
     }
-    let at = restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
+    let at =
+        restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
     say!(
-        "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} digests of which match",
+        "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
+         digests of which match",
         restored.zxid,
         restored.tree.node_count() - 1,
         restored.tree.session_count(),
@@ -562,7 +810,8 @@ fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         restored.digests_matched
     );
     if let Some(to) = places(matches, "to")? {
-        let is_member = matches.get_flag("member") || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
+        let is_member = matches.get_flag("member")
+            || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
         let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };
         let written = restore::write(&mut restored, &to, may_hold)?;
         say!("written and read back: {}", written.display());
@@ -581,17 +830,24 @@ fn places(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failu
 /// Whether a configuration belongs to a member of an ensemble.
 fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
     let entries = entries_of(file)?;
-    let has = |key: &str, value: &str| entries.iter().any(|entry| properties::trim(&entry.key) == key && entry.value.contains(value));
-    let servers = entries.iter().filter(|entry| properties::trim(&entry.key).starts_with("server.")).count();
+    let has = |key: &str, value: &str| {
+        entries
+            .iter()
+            .any(|entry| properties::trim(&entry.key) == key && entry.value.contains(value))
+    };
+    let servers =
+        entries.iter().filter(|entry| properties::trim(&entry.key).starts_with("server.")).count();
     Ok(servers > 1 || has("dynamicConfigFile", "") || has("standaloneEnabled", "false"))
 }
 
 fn entries_of(file: &Path) -> Result<Vec<properties::Entry>, Failure> {
     let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
-    properties::parse(&bytes).map_err(|error| Failure::usage(format!("{}:{}: {error}", file.display(), error.line)))
+    properties::parse(&bytes)
+        .map_err(|error| Failure::usage(format!("{}:{}: {error}", file.display(), error.line)))
 }
 
-/// Returns the directories in a configuration. The rest of it may be incomplete or from a later version.
+/// Returns the directories in a configuration. The rest of it may be incomplete or from a later
+/// version.
 pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
     let entries = entries_of(file)?;
     let value = |key: &str| {
@@ -612,10 +868,17 @@ fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
     };
     for directory in [&places.data, &places.log] {
         if !directory.is_dir() {
-            return Err(Failure::unexpected(format!("Path '{}' does not exist. ", directory.display())));
+            return Err(Failure::unexpected(format!(
+                "Path '{}' does not exist. ",
+                directory.display()
+            )));
         }
     }
-    java::clean_up(&places.log, &places.data, *matches.get_one::<i32>("count").expect("it has a default"))?;
+    java::clean_up(
+        &places.log,
+        &places.data,
+        *matches.get_one::<i32>("count").expect("it has a default"),
+    )?;
     Ok(0)
 }
 
@@ -641,7 +904,12 @@ fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
         }
     };
     let log = (places.log != places.data).then_some(places.log.as_path());
-    let request = initialize::Request { data: &places.data, log, my_id: text(matches, "myid"), force: matches.get_flag("force") };
+    let request = initialize::Request {
+        data: &places.data,
+        log,
+        my_id: text(matches, "myid"),
+        force: matches.get_flag("force"),
+    };
     match initialize::initialize(&request, &mut io::stdout()) {
         // As in ZooKeeper, messages are part of the output.
         Err(failure) if failure.exit_code != 0 => {
@@ -653,7 +921,11 @@ fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 fn check(matches: &ArgMatches) -> Result<u8, Failure> {
-    preflight::run(Path::new(text(matches, "config").expect("required")), &texts(matches, "define"), !matches.get_flag("offline"))
+    preflight::run(
+        Path::new(text(matches, "config").expect("required")),
+        &texts(matches, "define"),
+        !matches.get_flag("offline"),
+    )
 }
 
 fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -698,7 +970,8 @@ mod tests {
 
     #[test]
     fn what_is_no_subcommand_is_left_to_the_server() {
-        for words in [&[][..], &["zoo.cfg"], &["2181", "/d"], &["-Dx=y", "zoo.cfg"], &["./status"]] {
+        for words in [&[][..], &["zoo.cfg"], &["2181", "/d"], &["-Dx=y", "zoo.cfg"], &["./status"]]
+        {
             let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
             assert!(run(&words).is_none(), "{words:?}");
         }

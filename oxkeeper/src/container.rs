@@ -1,9 +1,11 @@
-//! The program in a container without a shell. Under the names `docker-entrypoint.sh`, `zkServer.sh` and `zkCli.sh`, which are links to
-//! it, it does what these scripts of the official image do.
+//! The program in a container without a shell. Under the names `docker-entrypoint.sh`,
+//! `zkServer.sh` and `zkCli.sh`, which are links to it, it does what these scripts of the official
+//! image do.
 //!
-//! `variables` makes zoo.cfg and myid from the variables of the official image and of Bitnami's, if they are missing, and `protection`
-//! what TLS and logins need. If it is started as root, the server runs as user 1000, who gets the directories. `zookeeper-env.sh` and `java.env` beside zoo.cfg are read as far as they
-//! need no shell.
+//! `variables` makes zoo.cfg and myid from the variables of the official image and of Bitnami's, if
+//! they are missing, and `protection` what TLS and logins need. If it is started as root, the
+//! server runs as user 1000, who gets the directories. `zookeeper-env.sh` and `java.env` beside
+//! zoo.cfg are read as far as they need no shell.
 
 mod protection;
 mod variables;
@@ -34,9 +36,15 @@ const OF_FILE: &str = "_FILE";
 /// Returns a variable of this process, or what the file has that its sibling with `_FILE` names.
 fn variable_or_file(name: &str) -> Option<String> {
     let of_process = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let Some(file) = name.starts_with("ZOO_").then(|| of_process(&format!("{name}{OF_FILE}"))).flatten() else { return of_process(name) };
+    let Some(file) =
+        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{OF_FILE}"))).flatten()
+    else {
+        return of_process(name);
+    };
     match fs::read_to_string(&file) {
-        Ok(value) => Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty()),
+        Ok(value) => {
+            Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
+        }
         Err(error) => {
             eprintln!("{name}{OF_FILE}={file}: {error}");
             None
@@ -53,7 +61,10 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
         "zkServer.sh" => server(arguments, &variable),
         "zkCli.sh" => {
             let login = login_of("Client {", &variable);
-            let words: Vec<String> = std::iter::once("cli".to_owned()).chain(login).chain(arguments.iter().cloned()).collect();
+            let words: Vec<String> = std::iter::once("cli".to_owned())
+                .chain(login)
+                .chain(arguments.iter().cloned())
+                .collect();
             crate::commands::run(&words).unwrap_or_else(|| {
                 eprintln!("zkCli.sh: this build has no command line client");
                 ExitCode::FAILURE
@@ -65,41 +76,57 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
 
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
-/// Returns the option that names the JAAS file of this container, if there is one with this section and the flags name no other.
+/// Returns the option that names the JAAS file of this container, if there is one with this section
+/// and the flags name no other.
 fn login_of(section: &str, variable: Variable<'_>) -> Option<String> {
-    let has_section = |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
+    let has_section =
+        |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [usual, spare] = jaas_files(variable);
     let files = [Some(spare).filter(|_| protection::asks_for_logins(variable)), Some(usual)];
-    let file = files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
+    let file =
+        files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
     Some(format!("{JAAS_OPTION}{}", file.display()))
 }
 
 fn names_jaas_file(variable: Variable<'_>) -> bool {
-    ["JVMFLAGS", "SERVER_JVMFLAGS", "CLIENT_JVMFLAGS"].iter().any(|name| variable(name).is_some_and(|flags| flags.contains(JAAS_OPTION)))
+    ["JVMFLAGS", "SERVER_JVMFLAGS", "CLIENT_JVMFLAGS"]
+        .iter()
+        .any(|name| variable(name).is_some_and(|flags| flags.contains(JAAS_OPTION)))
 }
 
-/// Returns the places of the JAAS file: beside zoo.cfg, and in the data directory, since a mounted configuration is often read-only.
+/// Returns the places of the JAAS file: beside zoo.cfg, and in the data directory, since a mounted
+/// configuration is often read-only.
 fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
     let data = variable("ZOO_DATA_DIR").unwrap_or_else(|| "/data".to_owned());
-    [configuration_file(variable).with_file_name(protection::JAAS_FILE), Path::new(&data).join(protection::JAAS_FILE)]
+    [
+        configuration_file(variable).with_file_name(protection::JAAS_FILE),
+        Path::new(&data).join(protection::JAAS_FILE),
+    ]
 }
 
-/// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A file in the data directory is
-/// written anew at each start.
+/// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
+/// file in the data directory is written anew at each start.
 fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Result<(), Failure> {
     let [usual, spare] = jaas_files(variable);
     let set = settings(zoo_cfg, variable)?;
-    if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name))) {
+    if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
+    {
         return Ok(());
     }
     // Logins between members need lines in zoo.cfg. The server warns if they are missing.
-    let Some(jaas) = protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))? else { return Ok(()) };
+    let Some(jaas) =
+        protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))?
+    else {
+        return Ok(());
+    };
     let _ = fs::remove_file(&spare);
     write_once(&spare, &jaas, is_given_away)
 }
 
 fn configuration_file(variable: Variable<'_>) -> PathBuf {
-    let directory = variable("ZOOCFGDIR").or_else(|| variable("ZOO_CONF_DIR")).unwrap_or_else(|| "/conf".to_owned());
+    let directory = variable("ZOOCFGDIR")
+        .or_else(|| variable("ZOO_CONF_DIR"))
+        .unwrap_or_else(|| "/conf".to_owned());
     Path::new(&directory).join("zoo.cfg")
 }
 
@@ -107,14 +134,18 @@ fn configuration_file(variable: Variable<'_>) -> PathBuf {
 fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     let default = ["zkServer.sh".to_owned(), "start-foreground".to_owned()];
     let arguments = if arguments.is_empty() { &default[..] } else { arguments };
-    let value = |name: &str, default: &str| PathBuf::from(variable(name).unwrap_or_else(|| default.to_owned()));
+    let value = |name: &str, default: &str| {
+        PathBuf::from(variable(name).unwrap_or_else(|| default.to_owned()))
+    };
     let data = value("ZOO_DATA_DIR", "/data");
     let is_server = Path::new(&arguments[0]).file_name().is_some_and(|name| name == "zkServer.sh");
     let mut command = Command::new(&arguments[0]);
     command.args(&arguments[1..]);
     let is_root = rustix::process::geteuid().is_root();
     if is_server && is_root {
-        for directory in [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")] {
+        for directory in
+            [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")]
+        {
             fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
             give_away(directory).map_err(|error| Failure::of_file(directory, &error))?;
         }
@@ -125,19 +156,31 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         if let Some(jaas) = protection::jaas(variable)? {
             write_once(&file.with_file_name(protection::JAAS_FILE), &jaas, is_server && is_root)?;
         }
-        let further = std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
+        let further =
+            std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
-    } else if is_server && arguments.get(1).is_some_and(|word| word == "start-foreground") && protection::asks_for_logins(variable) {
+    } else if is_server
+        && arguments.get(1).is_some_and(|word| word == "start-foreground")
+        && protection::asks_for_logins(variable)
+    {
         add_logins(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
     if !id_file.exists() {
-        let host = variable("HOSTNAME").or_else(|| fs::read_to_string("/etc/hostname").ok()).unwrap_or_default();
+        let host = variable("HOSTNAME")
+            .or_else(|| fs::read_to_string("/etc/hostname").ok())
+            .unwrap_or_default();
         let my_id = variables::my_id(variable, host.trim().split('.').next().unwrap_or_default());
         write_once(&id_file, &format!("{my_id}\n"), is_server && is_root)?;
     }
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread)) {
-        eprintln!("{} is not read here: options of zoo.cfg go into ZOO_CFG_EXTRA, the server's number into ZOO_MY_ID", name.display());
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread))
+    {
+        eprintln!(
+            "{} is not read here: options of zoo.cfg go into ZOO_CFG_EXTRA, the server's number \
+             into ZOO_MY_ID",
+            name.display()
+        );
     }
     // This returns only if the command cannot be run.
     let error = command.exec();
@@ -153,7 +196,11 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
         fs::create_dir_all(directory).map_err(failed)?;
     }
     // Passwords are the server's own business.
-    let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) { 0o600 } else { 0o666 };
+    let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) {
+        0o600
+    } else {
+        0o666
+    };
     File::options()
         .write(true)
         .create_new(true)
@@ -194,9 +241,14 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
             match settings(&file, variable) {
                 Ok(set) => {
                     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
-                    let options = log_options(&variable).into_iter().chain(login_of("Server {", &variable));
+                    let options =
+                        log_options(&variable).into_iter().chain(login_of("Server {", &variable));
                     // A zoo.cfg that was not made from the variables lacks these lines.
-                    let options = options.chain(protection::login_lines(&variable).into_iter().map(|line| format!("-Dzookeeper.{line}")));
+                    let options = options.chain(
+                        protection::login_lines(&variable)
+                            .into_iter()
+                            .map(|line| format!("-Dzookeeper.{line}")),
+                    );
                     let arguments = options.chain([file.display().to_string()]);
                     oxkeeper_server::main_with(arguments, variable)
                 }
@@ -207,7 +259,10 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
             ended(status(&file, variable))
         }
-        Some("version") => crate::java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()]).expect("a known class"),
+        Some("version") => {
+            crate::java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
+                .expect("a known class")
+        }
         _ => {
             eprintln!("Usage: zkServer.sh {{start-foreground|status|version}} [zoo.cfg]");
             ExitCode::from(2)
@@ -225,29 +280,46 @@ fn settings(zoo_cfg: &Path, variable: Variable<'_>) -> Result<BTreeMap<String, S
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(Failure::of_file(&file, &error)),
         };
-        environment::read(&text, variable, &mut set)
-            .map_err(|error| Failure::usage(format!("{}:{}: {error}, since this image has none", file.display(), error.line)))?;
+        environment::read(&text, variable, &mut set).map_err(|error| {
+            Failure::usage(format!(
+                "{}:{}: {error}, since this image has none",
+                file.display(),
+                error.line
+            ))
+        })?;
     }
     Ok(set)
 }
 
-/// Returns the options for the log from the variables of the scripts. Those in `JVMFLAGS` come later and win.
+/// Returns the options for the log from the variables of the scripts. Those in `JVMFLAGS` come
+/// later and win.
 fn log_options(variable: Variable<'_>) -> Vec<String> {
-    let Some(logger) = variable("ZOO_LOG4J_PROP").or_else(|| variable("ZOO_LOG_LEVEL")) else { return Vec::new() };
+    let Some(logger) = variable("ZOO_LOG4J_PROP").or_else(|| variable("ZOO_LOG_LEVEL")) else {
+        return Vec::new();
+    };
     let directory = variable("ZOO_LOG_DIR").unwrap_or_else(|| "/logs".to_owned());
     // The log of a container is read from its console, even if there is a file.
-    let mut options = vec![format!("-Dzookeeper.root.logger={logger},CONSOLE"), format!("-Dzookeeper.log.dir={directory}")];
+    let mut options = vec![
+        format!("-Dzookeeper.root.logger={logger},CONSOLE"),
+        format!("-Dzookeeper.log.dir={directory}"),
+    ];
     options.extend(variable("ZOO_LOG_FILE").map(|file| format!("-Dzookeeper.log.file={file}")));
     options
 }
 
-/// Sends words over TLS from now on. What `CLIENT_JVMFLAGS` does not say is as the server has it: one authority usually knows both.
+/// Sends words over TLS from now on. What `CLIENT_JVMFLAGS` does not say is as the server has it:
+/// one authority usually knows both.
 fn ask_with_own_certificates(zoo_cfg: &str) -> Result<(), Failure> {
     let mut own = Properties::default();
     let entries = properties::parse(zoo_cfg.as_bytes()).unwrap_or_default();
     let names = ["ssl.keyStore.", "ssl.trustStore."];
-    for entry in entries.iter().filter(|entry| names.iter().any(|name| entry.key.starts_with(name))) {
-        own.define(&format!("zookeeper.{}={}", properties::trim(&entry.key), properties::trim(&entry.value)));
+    for entry in entries.iter().filter(|entry| names.iter().any(|name| entry.key.starts_with(name)))
+    {
+        own.define(&format!(
+            "zookeeper.{}={}",
+            properties::trim(&entry.key),
+            properties::trim(&entry.value)
+        ));
     }
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
@@ -256,11 +328,17 @@ fn ask_with_own_certificates(zoo_cfg: &str) -> Result<(), Failure> {
 
 fn status(file: &Path, variable: Variable<'_>) -> Result<u8, Failure> {
     let text = fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
-    let value =
-        |key: &str| text.lines().rev().find_map(|line| line.trim().strip_prefix(key)?.trim_start().strip_prefix('=').map(str::trim));
-    let data = value("dataDir").map_or_else(|| variable("ZOO_DATA_DIR").unwrap_or_default(), str::to_owned);
+    let value = |key: &str| {
+        text.lines().rev().find_map(|line| {
+            line.trim().strip_prefix(key)?.trim_start().strip_prefix('=').map(str::trim)
+        })
+    };
+    let data = value("dataDir")
+        .map_or_else(|| variable("ZOO_DATA_DIR").unwrap_or_default(), str::to_owned);
     let my_id = fs::read_to_string(Path::new(&data).join("myid")).unwrap_or_default();
-    let member = value(&format!("server.{}", my_id.trim())).and_then(|line| line.rsplit_once(';')).map(|(_, client)| client.trim());
+    let member = value(&format!("server.{}", my_id.trim()))
+        .and_then(|line| line.rsplit_once(';'))
+        .map(|(_, client)| client.trim());
     let is_secure = value("clientPort").or(member).is_none();
     let Some(client) = value("clientPort").or(member).or(value("secureClientPort")) else {
         say!("Unable to find either secure or unsecure client port in any configs. Terminating.");
@@ -272,7 +350,8 @@ fn status(file: &Path, variable: Variable<'_>) -> Result<u8, Failure> {
         ask_with_own_certificates(&text)?;
     }
     say!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.");
-    let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS)).unwrap_or_default();
+    let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS))
+        .unwrap_or_default();
     match answer.lines().find(|line| line.contains("Mode")) {
         Some(mode) => {
             say!("{mode}");

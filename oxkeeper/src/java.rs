@@ -1,12 +1,15 @@
-//! The main classes of ZooKeeper, with their options, output and exit codes, for scripts that call this program in place of `java`.
-//! Flags of the JVM are ignored.
+//! The main classes of ZooKeeper, with their options, output and exit codes, for scripts that call
+//! this program in place of `java`. Flags of the JVM are ignored.
 
 use crate::calendar::Local;
 use crate::{ended, words};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_datadir::commons_cli::{self, CliOption};
 use oxkeeper_datadir::txnlog::{self, Recovery};
-use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot, summary};
+use oxkeeper_datadir::{
+    EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot,
+    summary,
+};
 use oxkeeper_monitor::version;
 use oxkeeper_proto::Zxid;
 use std::io::{self, BufWriter, Write};
@@ -48,7 +51,11 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
     }
     if class == "server.auth.DigestAuthenticationProvider" {
         let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";
-        let algorithm = arguments[..at].iter().rev().find_map(|flag| flag.strip_prefix(property)).unwrap_or("SHA1");
+        let algorithm = arguments[..at]
+            .iter()
+            .rev()
+            .find_map(|flag| flag.strip_prefix(property))
+            .unwrap_or("SHA1");
         return Some(ended(digests(algorithm, &arguments[at + 1..])));
     }
     let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
@@ -64,7 +71,9 @@ fn digests(algorithm: &str, texts: &[String]) -> Result<u8, Failure> {
 
 /// Returns `user:hash` for `user:password`, as in `superDigest` and in ACLs.
 pub fn digest(algorithm: &str, user_and_password: &str) -> Result<String, Failure> {
-    let algorithm: DigestAlgorithm = algorithm.parse().map_err(|error: UnknownAlgorithm| Failure::unexpected(error.to_string()))?;
+    let algorithm: DigestAlgorithm = algorithm
+        .parse()
+        .map_err(|error: UnknownAlgorithm| Failure::unexpected(error.to_string()))?;
     Ok(algorithm.id_of(user_and_password.as_bytes()))
 }
 
@@ -74,13 +83,55 @@ fn output() -> BufWriter<io::StdoutLock<'static>> {
 }
 
 const TXN_LOG_OPTIONS: &[CliOption] = &[
-    CliOption { short: 'h', long: "help", value: None, required: false, about: "Show these options" },
-    CliOption { short: 'r', long: "recover", value: None, required: false, about: "Write a copy with right checksums to <file>.fixed" },
-    CliOption { short: 'v', long: "verbose", value: None, required: false, about: "With -r: print every entry, not just repaired ones" },
-    CliOption { short: 'd', long: "dump", value: None, required: false, about: "Print every entry (what is done without options)" },
-    CliOption { short: 'y', long: "yes", value: None, required: false, about: "With -r: repair every checksum without asking" },
-    CliOption { short: 'c', long: "chop", value: None, required: false, about: "Write the entries up to a zxid to <file>.chopped<zxid>" },
-    CliOption { short: 'z', long: "zxid", value: Some("arg"), required: false, about: "With -c: the last zxid to keep" },
+    CliOption {
+        short: 'h',
+        long: "help",
+        value: None,
+        required: false,
+        about: "Show these options",
+    },
+    CliOption {
+        short: 'r',
+        long: "recover",
+        value: None,
+        required: false,
+        about: "Write a copy with right checksums to <file>.fixed",
+    },
+    CliOption {
+        short: 'v',
+        long: "verbose",
+        value: None,
+        required: false,
+        about: "With -r: print every entry, not just repaired ones",
+    },
+    CliOption {
+        short: 'd',
+        long: "dump",
+        value: None,
+        required: false,
+        about: "Print every entry (what is done without options)",
+    },
+    CliOption {
+        short: 'y',
+        long: "yes",
+        value: None,
+        required: false,
+        about: "With -r: repair every checksum without asking",
+    },
+    CliOption {
+        short: 'c',
+        long: "chop",
+        value: None,
+        required: false,
+        about: "Write the entries up to a zxid to <file>.chopped<zxid>",
+    },
+    CliOption {
+        short: 'z',
+        long: "zxid",
+        value: Some("arg"),
+        required: false,
+        about: "With -c: the last zxid to keep",
+    },
 ];
 const TXN_LOG_USAGE: &str = "TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)";
 
@@ -107,7 +158,9 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
     let mut out = output();
     if let (true, Some(text)) = (parsed.has('c'), parsed.value('z')) {
         let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0);
-        let zxid = zxid.ok_or_else(|| Failure::unexpected(format!("{text} is no zxid: give it as 0x100000005 or in decimal")))?;
+        let zxid = zxid.ok_or_else(|| {
+            Failure::unexpected(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
+        })?;
         // Java reports the error and exits with 0.
         txnlog::chop(path, Zxid(zxid), &mut out, &mut io::stderr())?;
     } else if parsed.has('r') {
@@ -138,12 +191,15 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
     }
     let (Some(file), None) = (file, rest.next()) else {
         return Err(Failure::usage(
-            "USAGE: SnapshotFormatter [-d|-json] snapshot_file\n       -d dump the data for each znode\n       -json dump znode info in json format",
+            "USAGE: SnapshotFormatter [-d|-json] snapshot_file\n       -d dump the data for each \
+             znode\n       -json dump znode info in json format",
         ));
     };
     snapshot::require_file(file)?;
     if data && json {
-        return Err(Failure::usage("Cannot specify both data dump (-d) and json mode (-json) in same call"));
+        return Err(Failure::usage(
+            "Cannot specify both data dump (-d) and json mode (-json) in same call",
+        ));
     }
     show_snapshot(file, data, json)?;
     Ok(0)
@@ -154,7 +210,9 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output();
     if json {
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let now_ms = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_millis() as i64);
         formatter::json(&loaded, now_ms, &mut out)?;
     } else {
         formatter::text(&loaded, data, &Local::new(), &mut out)?;
@@ -167,8 +225,20 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
 }
 
 const COMPARER_OPTIONS: &[CliOption] = &[
-    CliOption { short: 'l', long: "left", value: Some("LEFT"), required: true, about: "(Required) One snapshot" },
-    CliOption { short: 'r', long: "right", value: Some("RIGHT"), required: true, about: "(Required) The other snapshot" },
+    CliOption {
+        short: 'l',
+        long: "left",
+        value: Some("LEFT"),
+        required: true,
+        about: "(Required) One snapshot",
+    },
+    CliOption {
+        short: 'r',
+        long: "right",
+        value: Some("RIGHT"),
+        required: true,
+        about: "(Required) The other snapshot",
+    },
     CliOption {
         short: 'b',
         long: "bytes",
@@ -183,8 +253,20 @@ const COMPARER_OPTIONS: &[CliOption] = &[
         required: true,
         about: "(Required) Show subtrees that differ by more nodes",
     },
-    CliOption { short: 'd', long: "debug", value: None, required: false, about: "Show every comparison" },
-    CliOption { short: 'i', long: "interactive", value: None, required: false, about: "Ask for depths and paths" },
+    CliOption {
+        short: 'd',
+        long: "debug",
+        value: None,
+        required: false,
+        about: "Show every comparison",
+    },
+    CliOption {
+        short: 'i',
+        long: "interactive",
+        value: None,
+        required: false,
+        about: "Ask for depths and paths",
+    },
 ];
 
 fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
@@ -192,17 +274,33 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
         Ok(parsed) => parsed,
         Err(complaint) => {
             eprintln!("{complaint}");
-            say!("{}", commons_cli::help("java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer", COMPARER_OPTIONS).trim_end());
+            say!(
+                "{}",
+                commons_cli::help(
+                    "java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer",
+                    COMPARER_OPTIONS
+                )
+                .trim_end()
+            );
             return Ok(EXIT_INVALID_INVOCATION);
         }
     };
     let number = |option| {
         let text = parsed.value(option).unwrap_or_default();
-        text.parse::<i32>().map_err(|_| Failure::unexpected(format!("-{option}: {text} is no number")))
+        text.parse::<i32>()
+            .map_err(|_| Failure::unexpected(format!("-{option}: {text} is no number")))
     };
-    let options = comparer::Options { bytes: number('b')?, nodes: number('n')?, debug: parsed.has('d'), interactive: parsed.has('i') };
+    let options = comparer::Options {
+        bytes: number('b')?,
+        nodes: number('n')?,
+        debug: parsed.has('d'),
+        interactive: parsed.has('i'),
+    };
     say!("Successfully parsed options!");
-    compare_snapshots([parsed.value('l').unwrap_or_default(), parsed.value('r').unwrap_or_default()], options)?;
+    compare_snapshots(
+        [parsed.value('l').unwrap_or_default(), parsed.value('r').unwrap_or_default()],
+        options,
+    )?;
     Ok(0)
 }
 
@@ -217,7 +315,8 @@ pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         prepared.push(comparer::prepare(&loaded, &name, begun.elapsed(), &mut out)?);
     }
-    let done = comparer::compare(&prepared[0], &prepared[1], options, &mut io::stdin().lock(), &mut out);
+    let done =
+        comparer::compare(&prepared[0], &prepared[1], options, &mut io::stdin().lock(), &mut out);
     out.flush()?;
     done
 }
@@ -225,10 +324,10 @@ pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result
 fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
     let usage = || {
         Failure::usage(
-            "USAGE:\nSnapshotRecursiveSummary  <snapshot_file>  <starting_node>  <max_depth>\n\
-             snapshot_file:    a snapshot\n\
-             starting_node:    the node whose subtree is summed up\n\
-             max_depth:        how many levels below it are shown; 0 shows all. All levels are counted in any case.",
+            "USAGE:\nSnapshotRecursiveSummary  <snapshot_file>  <starting_node>  \
+             <max_depth>\nsnapshot_file:    a snapshot\nstarting_node:    the node whose subtree \
+             is summed up\nmax_depth:        how many levels below it are shown; 0 shows all. All \
+             levels are counted in any case.",
         )
     };
     let [file, start, depth] = arguments else { return Err(usage()) };
@@ -252,8 +351,9 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
             eprintln!("{complaint}");
         }
         say!(
-            "Usage:\nPurgeTxnLog dataLogDir [snapDir] -n count\n\tdataLogDir -- where the transaction logs are\n\
-             \tsnapDir -- where the snapshots are, if not there\n\tcount -- how many snapshots to keep, with the logs they need; at least 3"
+            "Usage:\nPurgeTxnLog dataLogDir [snapDir] -n count\n\tdataLogDir -- where the \
+             transaction logs are\n\tsnapDir -- where the snapshots are, if not there\n\tcount -- \
+             how many snapshots to keep, with the logs they need; at least 3"
         );
         Ok(EXIT_UNEXPECTED_ERROR)
     };
@@ -308,7 +408,11 @@ mod tests {
             ("SHA1", "\u{fc}:\u{df}", "\u{fc}:vB6Co0vguxtrKN0lKrXliXiGJq4="),
             ("SHA-256", "super:secret", "super:WTA5ucCHTdJq645xIMibj8HviTPeB5mMuJ4/+v1dIEw="),
         ] {
-            assert_eq!(digest(algorithm, text).ok().as_deref(), Some(expected), "{algorithm} {text}");
+            assert_eq!(
+                digest(algorithm, text).ok().as_deref(),
+                Some(expected),
+                "{algorithm} {text}"
+            );
         }
         assert!(digest("nope", "a:b").is_err_and(|failure| failure.exit_code == 1));
     }

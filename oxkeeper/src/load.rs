@@ -1,6 +1,8 @@
-//! `oxkeeper bench HOST:PORT`: loads running servers for some seconds, prints throughput and latency, and leaves nothing behind.
+//! `oxkeeper bench HOST:PORT`: loads running servers for some seconds, prints throughput and
+//! latency, and leaves nothing behind.
 //!
-//! All znodes are ephemeral ones below a container, so that the servers remove them even if this process is killed.
+//! All znodes are ephemeral ones below a container, so that the servers remove them even if this
+//! process is killed.
 
 use oxkeeper_bench::histogram::Histogram;
 use oxkeeper_datadir::Failure;
@@ -34,12 +36,15 @@ pub struct Load {
 }
 
 /// Kinds of requests, in the order of the report.
-const KINDS: &[(&str, Send)] = &[
-    ("read", |target, _, number| target.read(number)),
-    ("write", |target, _, number| target.write(number)),
-    ("4 reads, 1 write", |target, _, number| if number % 5 == 4 { target.write(number) } else { target.read(number) }),
-    ("create, delete", |target, session, number| target.create_or_delete(session, number)),
-];
+const KINDS: &[(&str, Send)] =
+    &[
+        ("read", |target, _, number| target.read(number)),
+        ("write", |target, _, number| target.write(number)),
+        ("4 reads, 1 write", |target, _, number| {
+            if number % 5 == 4 { target.write(number) } else { target.read(number) }
+        }),
+        ("create, delete", |target, session, number| target.create_or_delete(session, number)),
+    ];
 
 type Answer = Result<Pending, Error>;
 
@@ -65,12 +70,20 @@ impl Target<'_> {
     }
 
     fn write(&self, number: usize) -> Answer {
-        self.session.send(&Operation::SetData { path: self.path(number), data: Some(self.data), version: -1 })
+        self.session.send(&Operation::SetData {
+            path: self.path(number),
+            data: Some(self.data),
+            version: -1,
+        })
     }
 
     fn create_or_delete(&self, session: usize, number: usize) -> Answer {
         let path = format!("{}/s{session}-{}", self.parent, number / 2);
-        if number.is_multiple_of(2) { create(self.session, &path, self.data) } else { delete(self.session, &path) }
+        if number.is_multiple_of(2) {
+            create(self.session, &path, self.data)
+        } else {
+            delete(self.session, &path)
+        }
     }
 }
 
@@ -103,37 +116,50 @@ struct Outcome {
 pub fn run(load: &Load) -> Result<u8, Failure> {
     let owner = open(&load.servers)?;
     let parent = format!("/oxkeeper-bench-{}", std::process::id());
-    let failed = |what: &'static str| move |error: Error| Failure::unexpected(format!("{what}: {error}"));
+    let failed =
+        |what: &'static str| move |error: Error| Failure::unexpected(format!("{what}: {error}"));
     // Servers before 3.5.3 have no containers.
     let made = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, -1);
     let made = match made {
-        Err(error) if error.code() == ErrorCode::UNIMPLEMENTED => owner.create(&parent, None, &Acl::open(), CreateMode::PERSISTENT, -1),
+        Err(error) if error.code() == ErrorCode::UNIMPLEMENTED => {
+            owner.create(&parent, None, &Acl::open(), CreateMode::PERSISTENT, -1)
+        }
         made => made,
     };
-    made.map_err(failed("the servers allow no znode for the measurement; name a path that may be written as HOST:PORT/PATH"))?;
+    made.map_err(failed(
+        "the servers allow no znode for the measurement; name a path that may be written as \
+         HOST:PORT/PATH",
+    ))?;
     let data = vec![b'x'; load.data_bytes];
     let paths: Vec<String> = (0..load.znodes).map(|number| format!("{parent}/n{number}")).collect();
     let measured = each(&paths, |path| create(&owner, path, &data))
         .map_err(failed("the znodes of the measurement cannot be created"))
         .and_then(|()| measure(load, &parent, &paths, &data));
     // Whatever is left belongs to sessions that are closed now.
-    let removed = each(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
+    let removed =
+        each(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
     owner.close();
     let errors = measured?;
     match removed {
         Ok(()) => say!("All znodes of the measurement were removed."),
-        Err(error) => say!("{parent} could not be removed ({error}): the servers remove it in some minutes."),
+        Err(error) => {
+            say!("{parent} could not be removed ({error}): the servers remove it in some minutes.")
+        }
     }
     Ok(u8::from(errors > 0))
 }
 
 fn open(servers: &str) -> Result<ZooKeeper, Failure> {
     let failed = |why: String| Failure::unexpected(format!("{servers}: {why}"));
-    let session = ZooKeeper::connect(servers, SESSION_TIMEOUT_MS).map_err(|error| failed(error.to_string()))?;
+    let session = ZooKeeper::connect(servers, SESSION_TIMEOUT_MS)
+        .map_err(|error| failed(error.to_string()))?;
     if session.wait_connected(PATIENCE).is_connected() {
         Ok(session)
     } else {
-        Err(failed(format!("no session opens within {} s; `oxkeeper status` says how the servers are", PATIENCE.as_secs())))
+        Err(failed(format!(
+            "no session opens within {} s; `oxkeeper status` says how the servers are",
+            PATIENCE.as_secs()
+        )))
     }
 }
 
@@ -148,26 +174,42 @@ fn each(paths: &[String], send: impl Fn(&str) -> Answer) -> Result<(), Error> {
 
 /// Measures all kinds of requests, and returns the number of errors.
 fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u64, Failure> {
-    let sessions: Vec<ZooKeeper> = (0..load.sessions).map(|_| open(&load.servers)).collect::<Result<_, _>>()?;
+    let sessions: Vec<ZooKeeper> =
+        (0..load.sessions).map(|_| open(&load.servers)).collect::<Result<_, _>>()?;
     say!(
-        "{} sessions with {} requests in flight each, {} znodes of {} bytes, {:.1} s for each line; times in ms",
+        "{} sessions with {} requests in flight each, {} znodes of {} bytes, {:.1} s for each \
+         line; times in ms",
         load.sessions,
         load.outstanding,
         load.znodes,
         load.data_bytes,
         load.duration.as_secs_f64()
     );
-    say!("{:<18}{:>12}{:>10}{:>10}{:>10}{:>10}{:>8}", "REQUESTS", "PER SECOND", "p50", "p99", "p99.9", "max", "ERRORS");
+    say!(
+        "{:<18}{:>12}{:>10}{:>10}{:>10}{:>10}{:>8}",
+        "REQUESTS",
+        "PER SECOND",
+        "p50",
+        "p99",
+        "p99.9",
+        "max",
+        "ERRORS"
+    );
     let mut errors = 0;
     for (title, send) in KINDS {
         let begun = Instant::now();
         let outcomes: Vec<Outcome> = std::thread::scope(|scope| {
             let start = |(index, session)| {
                 let target = Target { session, paths, parent, data };
-                scope.spawn(move || drive(load, begun + load.duration, |number| send(&target, index, number)))
+                scope.spawn(move || {
+                    drive(load, begun + load.duration, |number| send(&target, index, number))
+                })
             };
             let running: Vec<_> = sessions.iter().enumerate().map(start).collect();
-            running.into_iter().map(|thread| thread.join().expect("a load does not panic")).collect()
+            running
+                .into_iter()
+                .map(|thread| thread.join().expect("a load does not panic"))
+                .collect()
         });
         let seconds = begun.elapsed().as_secs_f64();
         let mut latency = Histogram::new();
@@ -176,7 +218,10 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
         let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
         let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|fraction| ms(latency.quantile(fraction)));
         let rate = latency.len() as f64 / seconds;
-        say!("{title:<18}{rate:>12.0}{p50:>10.2}{p99:>10.2}{p999:>10.2}{:>10.2}{failed:>8}", ms(latency.max()));
+        say!(
+            "{title:<18}{rate:>12.0}{p50:>10.2}{p99:>10.2}{p999:>10.2}{:>10.2}{failed:>8}",
+            ms(latency.max())
+        );
         if let Some(error) = outcomes.iter().find_map(|outcome| outcome.last_error.as_ref()) {
             say!("  the last error: {error}");
         }

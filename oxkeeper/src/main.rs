@@ -1,7 +1,8 @@
 //! The program `oxkeeper`. It only passes on its arguments:
 //!
 //! - `oxkeeper <subcommand> ...`: to the table in [`commands`].
-//! - `oxkeeper [-D...] [-cp ...] org.apache.zookeeper.<class> ...`: to [`java`], for scripts that call this program in place of `java`.
+//! - `oxkeeper [-D...] [-cp ...] org.apache.zookeeper.<class> ...`: to [`java`], for scripts that
+//!   call this program in place of `java`.
 //! - Under the name of a script of the container image: to [`container`].
 //! - Everything else, such as `oxkeeper zoo.cfg` or `oxkeeper 2181 /data`, starts a server.
 
@@ -37,7 +38,10 @@ fn main() -> ExitCode {
         match argument.into_string() {
             Ok(argument) => arguments.push(argument),
             Err(odd) => {
-                eprintln!("oxkeeper: the argument {} is not UTF-8: give the file another name", odd.display());
+                eprintln!(
+                    "oxkeeper: the argument {} is not UTF-8: give the file another name",
+                    odd.display()
+                );
                 return ExitCode::from(2);
             }
         }
@@ -52,7 +56,10 @@ fn main() -> ExitCode {
         return code;
     }
     if let Some(meant) = commands::meant(&arguments) {
-        eprintln!("oxkeeper: {} is neither a command nor a file; is `oxkeeper {meant}` meant?", arguments[0]);
+        eprintln!(
+            "oxkeeper: {} is neither a command nor a file; is `oxkeeper {meant}` meant?",
+            arguments[0]
+        );
         return ExitCode::from(2);
     }
     oxkeeper_server::main(arguments)

@@ -1,5 +1,5 @@
-//! Manual pages and the description of `oxkeeper cli`, made from the tables of the programs: `oxkeeper.1`, a page for each subcommand,
-//! and `zoo.cfg.5` with all options of a server.
+//! Manual pages and the description of `oxkeeper cli`, made from the tables of the programs:
+//! `oxkeeper.1`, a page for each subcommand, and `zoo.cfg.5` with all options of a server.
 
 use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
@@ -11,18 +11,28 @@ use oxkeeper_monitor::version;
 use std::io;
 use std::path::Path;
 
-/// Describes the client's options and commands to clap, which makes the completions of shells. The client reads its arguments itself.
+/// Describes the client's options and commands to clap, which makes the completions of shells. The
+/// client reads its arguments itself.
 pub fn cli_arguments(command: Command) -> Command {
-    let command = options().into_iter().filter_map(|option| option_of(&option, "--")).fold(command, Command::arg);
+    let command = options()
+        .into_iter()
+        .filter_map(|option| option_of(&option, "--"))
+        .fold(command, Command::arg);
     let subcommands = commands().into_iter().map(|entry| {
-        let described = Command::new(entry.name).about(entry.about).disable_help_flag(true).disable_version_flag(true);
+        let described = Command::new(entry.name)
+            .about(entry.about)
+            .disable_help_flag(true)
+            .disable_version_flag(true);
         let options = entry.options.iter().filter_map(|option| option_of(option, "-"));
-        options.fold(described, Command::arg).arg(Arg::new("arguments").num_args(0..).value_name(entry.arguments))
+        options
+            .fold(described, Command::arg)
+            .arg(Arg::new("arguments").num_args(0..).value_name(entry.arguments))
     });
     command.disable_help_flag(true).disable_help_subcommand(true).subcommands(subcommands)
 }
 
-/// Returns an option that clap can express: a letter, or a word with two hyphens. `words` tells how many hyphens words may have.
+/// Returns an option that clap can express: a letter, or a word with two hyphens. `words` tells how
+/// many hyphens words may have.
 fn option_of(option: &Entry, words: &str) -> Option<Arg> {
     let name = option.name.trim_start_matches('-');
     let arg = Arg::new(name.to_owned()).help(option.about.clone());
@@ -33,18 +43,24 @@ fn option_of(option: &Entry, words: &str) -> Option<Arg> {
         _ => arg.long(name.to_owned()),
     };
     let action = if option.arguments.is_empty() { ArgAction::SetTrue } else { ArgAction::Set };
-    Some(if option.arguments.is_empty() { arg.action(action) } else { arg.action(action).value_name(option.arguments.clone()) })
+    Some(if option.arguments.is_empty() {
+        arg.action(action)
+    } else {
+        arg.action(action).value_name(option.arguments.clone())
+    })
 }
 
 /// Writes all pages into a directory.
 pub fn write(directory: &Path, program: Command, subcommands: Vec<Command>) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::of_file(directory, &error);
     std::fs::create_dir_all(directory).map_err(failed)?;
-    let put = |name: &str, page: Vec<u8>| std::fs::write(directory.join(name), page).map_err(failed);
+    let put =
+        |name: &str, page: Vec<u8>| std::fs::write(directory.join(name), page).map_err(failed);
     put("oxkeeper.1", page_of(program, "oxkeeper").map_err(failed)?)?;
     for subcommand in subcommands {
         let name = format!("oxkeeper-{}", subcommand.get_name());
-        let page = if subcommand.get_name() == "cli" { cli_page() } else { page_of(subcommand, &name) };
+        let page =
+            if subcommand.get_name() == "cli" { cli_page() } else { page_of(subcommand, &name) };
         put(&format!("{name}.1"), page.map_err(failed)?)?;
     }
     put("zoo.cfg.5", configuration_page().map_err(failed)?)
@@ -53,7 +69,10 @@ pub fn write(directory: &Path, program: Command, subcommands: Vec<Command>) -> R
 /// Returns clap's page. It has no date, so that packages can be reproduced.
 fn page_of(command: Command, name: &str) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
-    let man = Man::new(command.name(name.to_owned()).version(version::OXKEEPER)).date("").source("oxkeeper").manual("ZooKeeper");
+    let man = Man::new(command.name(name.to_owned()).version(version::OXKEEPER))
+        .date("")
+        .source("oxkeeper")
+        .manual("ZooKeeper");
     man.render(&mut text)?;
     if name == "oxkeeper-server" || name == "oxkeeper" {
         let mut end = Roff::new();
@@ -65,7 +84,9 @@ fn page_of(command: Command, name: &str) -> io::Result<Vec<u8>> {
 
 fn begin(name: &str, section: &str, about: &str) -> Roff {
     let mut page = Roff::new();
-    page.control("TH", [name, section, "", "oxkeeper", "ZooKeeper"]).control("SH", ["NAME"]).text([roman(format!("{name} - {about}"))]);
+    page.control("TH", [name, section, "", "oxkeeper", "ZooKeeper"])
+        .control("SH", ["NAME"])
+        .text([roman(format!("{name} - {about}"))]);
     page
 }
 
@@ -77,21 +98,38 @@ fn describe(page: &mut Roff, title: Vec<Inline>, about: &str) {
 /// The client's page, since its options have one hyphen, which clap does not know.
 fn cli_page() -> io::Result<Vec<u8>> {
     let title = |entry: &Entry| vec![bold(&entry.name), roman(" "), italic(&entry.arguments)];
-    let mut page = begin("oxkeeper-cli", "1", "talk to servers as zkCli.sh does: a shell, or a single command");
-    page.control("SH", ["SYNOPSIS"]).text([bold("oxkeeper cli"), roman(" [options] ["), italic("command"), roman(" [arguments]]")]);
+    let mut page = begin(
+        "oxkeeper-cli",
+        "1",
+        "talk to servers as zkCli.sh does: a shell, or a single command",
+    );
+    page.control("SH", ["SYNOPSIS"]).text([
+        bold("oxkeeper cli"),
+        roman(" [options] ["),
+        italic("command"),
+        roman(" [arguments]]"),
+    ]);
     page.control("SH", ["OPTIONS"]);
     options().iter().for_each(|option| describe(&mut page, title(option), &option.about));
-    page.control("SH", ["COMMANDS"]).text([roman("Without a command: a shell, which ends with quit, Ctrl-D, or the end of its input.")]);
+    page.control("SH", ["COMMANDS"]).text([roman(
+        "Without a command: a shell, which ends with quit, Ctrl-D, or the end of its input.",
+    )]);
     for command in commands() {
         describe(&mut page, title(&command), &command.about);
         if !command.options.is_empty() {
             page.control("RS", []);
-            command.options.iter().for_each(|option| describe(&mut page, title(option), &option.about));
+            command
+                .options
+                .iter()
+                .for_each(|option| describe(&mut page, title(option), &option.about));
             page.control("RE", []);
         }
     }
     page.control("SH", ["EXIT STATUS"]);
-    page.text([roman("0, 1 if the command failed, 2 for an invalid client configuration, 127 for an unknown command.")]);
+    page.text([roman(
+        "0, 1 if the command failed, 2 for an invalid client configuration, 127 for an unknown \
+         command.",
+    )]);
     let mut text = Vec::new();
     page.to_writer(&mut text)?;
     Ok(text)
@@ -101,8 +139,9 @@ fn cli_page() -> io::Result<Vec<u8>> {
 fn configuration_page() -> io::Result<Vec<u8>> {
     let mut page = begin("zoo.cfg", "5", "configuration of a ZooKeeper server");
     page.control("SH", ["DESCRIPTION"]).text([roman(
-        "Lines have the form key=value; # begins a comment, and the last of equal keys counts. Most options can also be given as \
-         -Dzookeeper.key=value on the command line or in SERVER_JVMFLAGS, and zoo.cfg wins. The smallest file names dataDir and clientPort.",
+        "Lines have the form key=value; # begins a comment, and the last of equal keys counts. \
+         Most options can also be given as -Dzookeeper.key=value on the command line or in \
+         SERVER_JVMFLAGS, and zoo.cfg wins. The smallest file names dataDir and clientPort.",
     )]);
     page.control("SH", ["OPTIONS"]);
     for row in table::rows().filter(|row| !matches!(row.status, Status::Ignored(_))) {
@@ -119,14 +158,31 @@ fn configuration_page() -> io::Result<Vec<u8>> {
         );
         let status = match row.status {
             Status::EnsembleOnly(_) => " For members of an ensemble.".to_owned(),
-            Status::KnownNotYet(why) | Status::Protective(why) => format!(" Not supported yet: {why}"),
+            Status::KnownNotYet(why) | Status::Protective(why) => {
+                format!(" Not supported yet: {why}")
+            }
             Status::Supported(_) | Status::Ignored(_) => String::new(),
         };
-        describe(&mut page, vec![bold(row.name), roman(format!("  ({})", notes.join("; ")))], &format!("{}{status}", row.effect));
+        describe(
+            &mut page,
+            vec![bold(row.name), roman(format!("  ({})", notes.join("; ")))],
+            &format!("{}{status}", row.effect),
+        );
     }
-    let ignored: Vec<&str> = table::rows().filter(|row| matches!(row.status, Status::Ignored(_))).map(|row| row.name).collect();
-    page.control("SH", ["IGNORED OPTIONS"]).text([roman(format!("These steer the inside of the Java program: {}.", ignored.join(", ")))]);
-    page.control("SH", ["SEE ALSO"]).text([bold("oxkeeper-server"), roman("(1), "), bold("oxkeeper-preflight"), roman("(1)")]);
+    let ignored: Vec<&str> = table::rows()
+        .filter(|row| matches!(row.status, Status::Ignored(_)))
+        .map(|row| row.name)
+        .collect();
+    page.control("SH", ["IGNORED OPTIONS"]).text([roman(format!(
+        "These steer the inside of the Java program: {}.",
+        ignored.join(", ")
+    ))]);
+    page.control("SH", ["SEE ALSO"]).text([
+        bold("oxkeeper-server"),
+        roman("(1), "),
+        bold("oxkeeper-preflight"),
+        roman("(1)"),
+    ]);
     let mut text = Vec::new();
     page.to_writer(&mut text)?;
     Ok(text)
@@ -138,7 +194,9 @@ mod tests {
 
     #[test]
     fn pages_have_every_option() {
-        let text = |page: io::Result<Vec<u8>>| String::from_utf8(page.expect("in memory")).expect("UTF-8").replace("\\-", "-");
+        let text = |page: io::Result<Vec<u8>>| {
+            String::from_utf8(page.expect("in memory")).expect("UTF-8").replace("\\-", "-")
+        };
         let options = text(configuration_page());
         for row in table::rows() {
             assert!(options.contains(row.name), "{}", row.name);

@@ -1,5 +1,5 @@
-//! `oxkeeper preflight zoo.cfg`: checks whether a server would start with this configuration and these directories. It changes nothing.
-//! [`super::members`] asks the other members of an ensemble.
+//! `oxkeeper preflight zoo.cfg`: checks whether a server would start with this configuration and
+//! these directories. It changes nothing. [`super::members`] asks the other members of an ensemble.
 
 use crate::commands::directories_of;
 use crate::{members, security};
@@ -79,16 +79,24 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
     report.add(findings);
 }
 
-/// Returns the `-D` words that are meant for the server. With `zookeeper.client.secure`, the stores are those of the client that asks the
-/// other members.
+/// Returns the `-D` words that are meant for the server. With `zookeeper.client.secure`, the stores
+/// are those of the client that asks the other members.
 pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
     let is_secure = arguments.iter().any(|word| word.starts_with("-Dzookeeper.client.secure="));
-    let is_of_client = move |word: &str| is_secure && word.starts_with("-Dzookeeper.ssl.") && !word.starts_with("-Dzookeeper.ssl.quorum.");
-    arguments.iter().filter(move |word| word.starts_with("-D") && word.contains('=') && !is_of_client(word)).cloned()
+    let is_of_client = move |word: &str| {
+        is_secure
+            && word.starts_with("-Dzookeeper.ssl.")
+            && !word.starts_with("-Dzookeeper.ssl.quorum.")
+    };
+    arguments
+        .iter()
+        .filter(move |word| word.starts_with("-D") && word.contains('=') && !is_of_client(word))
+        .cloned()
 }
 
-/// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would start without options that the
-/// scripts set, or if the ensemble, which is asked if `asks_members`, is not ready for an exchange.
+/// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
+/// start without options that the scripts set, or if the ensemble, which is asked if
+/// `asks_members`, is not ready for an exchange.
 pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
     let mut request = Request::of_file(file, |name| std::env::var(name).ok());
@@ -112,10 +120,13 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     for name in ["logback.xml", "log4j.properties"] {
         let file = file.with_file_name(name);
-        let appenders = fs::read(&file).map(|text| own_appenders(&String::from_utf8_lossy(&text))).unwrap_or_default();
+        let appenders = fs::read(&file)
+            .map(|text| own_appenders(&String::from_utf8_lossy(&text)))
+            .unwrap_or_default();
         if !appenders.is_empty() {
             report.odd(&format!(
-                "{} sends the log to {}, but is not read here: with ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to zookeeper.log in ZOO_LOG_DIR",
+                "{} sends the log to {}, but is not read here: with \
+                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to zookeeper.log in ZOO_LOG_DIR",
                 file.display(),
                 appenders.join(", ")
             ));
@@ -128,7 +139,10 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         }
     }
     let places = match &loaded {
-        Some(loaded) => Some(Directories { data: loaded.config.data_dir.clone(), log: loaded.config.data_log_dir.clone() }),
+        Some(loaded) => Some(Directories {
+            data: loaded.config.data_dir.clone(),
+            log: loaded.config.data_log_dir.clone(),
+        }),
         // The directories can be checked nevertheless.
         None => directories_of(file).ok(),
     };
@@ -137,7 +151,8 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     if let Some(error) = &refusal {
         report.bad(code_of(error.exit_code), &error.message);
     }
-    let usable = places.filter(|places| refusal.is_none() && check_directories(&mut report, places));
+    let usable =
+        places.filter(|places| refusal.is_none() && check_directories(&mut report, places));
     if let Some(loaded) = &loaded {
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
@@ -151,7 +166,9 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     {
         match security::as_reached(config, ensemble) {
             Ok((config, ensemble)) => members::check(&mut report, &config, &ensemble),
-            Err(why) => report.odd(&format!("the members take clients over TLS only, and cannot be asked: {why}")),
+            Err(why) => report.odd(&format!(
+                "the members take clients over TLS only, and cannot be asked: {why}"
+            )),
         }
     }
     Ok(report.code)
@@ -164,14 +181,22 @@ fn own_appenders(text: &str) -> Vec<String> {
     let mut rest = text;
     while !rest.is_empty() {
         let (live, comment) = rest.split_once("<!--").unwrap_or((rest, ""));
-        let named = live.split("<appender-ref").skip(1).filter_map(|tag| tag.split(['"', '\'']).nth(1));
+        let named =
+            live.split("<appender-ref").skip(1).filter_map(|tag| tag.split(['"', '\'']).nth(1));
         appenders.extend(named.map(str::to_owned));
         rest = comment.split_once("-->").map_or("", |(_, behind)| behind);
     }
-    // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has an effect here, too.
-    let loggers = text.lines().filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='));
-    appenders.extend(loggers.flat_map(|(_, value)| value.split(',').skip(1)).map(|name| name.trim().to_owned()));
-    appenders.retain(|name| !name.is_empty() && !name.eq_ignore_ascii_case("CONSOLE") && !name.starts_with("${"));
+    // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has
+    // an effect here, too.
+    let loggers = text
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='));
+    appenders.extend(
+        loggers.flat_map(|(_, value)| value.split(',').skip(1)).map(|name| name.trim().to_owned()),
+    );
+    appenders.retain(|name| {
+        !name.is_empty() && !name.eq_ignore_ascii_case("CONSOLE") && !name.starts_with("${")
+    });
     appenders.dedup();
     appenders
 }
@@ -189,7 +214,10 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
         match fs::metadata(directory) {
             Err(_) => {
                 are_there = false;
-                report.odd(&format!("{} does not exist: a start makes it, and begins with an empty database", directory.display()));
+                report.odd(&format!(
+                    "{} does not exist: a start makes it, and begins with an empty database",
+                    directory.display()
+                ));
                 continue;
             }
             Ok(metadata) if !metadata.is_dir() => {
@@ -203,7 +231,13 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
         match RealDisk.list(directory) {
             Err(error) => {
                 are_there = false;
-                report.bad(unusable, &format!("{} cannot be read ({error}): run this as the server's user", directory.display()));
+                report.bad(
+                    unusable,
+                    &format!(
+                        "{} cannot be read ({error}): run this as the server's user",
+                        directory.display()
+                    ),
+                );
             }
             Ok(_) if lock.exists() && matches!(RealDisk.lock(&lock), Ok(None)) => {
                 report.odd(&format!("{} is in use by a running server", directory.display()));
@@ -221,9 +255,13 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
         if names::is_plain_log(&entry.name) {
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
-                (Some(problem), _) => report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name)),
+                (Some(problem), _) => {
+                    report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
+                }
                 (None, Some(note)) => report.odd(&format!("{}: {note}", entry.name)),
-                (None, None) => report.good(&format!("{}: {} transactions", entry.name, verdict.records)),
+                (None, None) => {
+                    report.good(&format!("{}: {} transactions", entry.name, verdict.records))
+                }
             }
         }
     }
@@ -247,7 +285,10 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Fail
         match verdict.problem {
             Some(problem) => report.odd(&format!("{name} cannot be used: {problem}")),
             None => {
-                report.good(&format!("{name}: {} nodes, {} sessions", verdict.nodes, verdict.sessions));
+                report.good(&format!(
+                    "{name}: {} nodes, {} sessions",
+                    verdict.nodes, verdict.sessions
+                ));
                 return Ok(());
             }
         }
@@ -265,8 +306,15 @@ mod tests {
     #[test]
     fn appenders_beside_the_console_are_found() {
         for (text, expected) in [
-            ("<root level=\"INFO\">\n<appender-ref ref=\"CONSOLE\" />\n<!-- <appender-ref ref=\"ROLLINGFILE\"/> -->\n</root>", &[][..]),
-            ("<!-- a --><appender-ref ref='FILE'/><!-- b --><appender-ref ref=\"Syslog\"/>", &["FILE", "Syslog"]),
+            (
+                "<root level=\"INFO\">\n<appender-ref ref=\"CONSOLE\" />\n<!-- <appender-ref \
+                 ref=\"ROLLINGFILE\"/> -->\n</root>",
+                &[][..],
+            ),
+            (
+                "<!-- a --><appender-ref ref='FILE'/><!-- b --><appender-ref ref=\"Syslog\"/>",
+                &["FILE", "Syslog"],
+            ),
             ("log4j.rootLogger=${zookeeper.root.logger}\n#log4j.rootLogger=INFO, X\n", &[]),
             ("log4j.rootLogger = INFO, CONSOLE, ROLLINGFILE\n", &["ROLLINGFILE"]),
             ("<!-- never closed <appender-ref ref=\"X\"/>", &[]),

@@ -1,4 +1,5 @@
-//! TLS and SASL of the subcommands that talk to servers: the properties of Java's client, from where its tools take them.
+//! TLS and SASL of the subcommands that talk to servers: the properties of Java's client, from
+//! where its tools take them.
 
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
@@ -6,14 +7,18 @@ use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::properties::{self, trim};
 
 /// What a server whose only port is secured asks for.
-pub const HINT: &str = "-Dzookeeper.client.secure=true with -Dzookeeper.ssl.trustStore.location=FILE and, if it asks for a certificate, \
-     -Dzookeeper.ssl.keyStore.location=FILE";
+pub const HINT: &str = "-Dzookeeper.client.secure=true with \
+                        -Dzookeeper.ssl.trustStore.location=FILE and, if it asks for a \
+                        certificate, -Dzookeeper.ssl.keyStore.location=FILE";
 
 /// Help for [`take`].
-pub const HELP: &str = "Servers with TLS or SASL: -Dzookeeper.client.secure=true, -Dzookeeper.ssl.trustStore.location=FILE and the other \
-     properties of ZooKeeper's client, as options, in CLIENT_JVMFLAGS, or in a file that -client-configuration names.";
+pub const HELP: &str = "Servers with TLS or SASL: -Dzookeeper.client.secure=true, \
+                        -Dzookeeper.ssl.trustStore.location=FILE and the other properties of \
+                        ZooKeeper's client, as options, in CLIENT_JVMFLAGS, or in a file that \
+                        -client-configuration names.";
 
-/// Takes `-Dname=value` and `-client-configuration FILE` out of the arguments of a subcommand, and connects accordingly from now on.
+/// Takes `-Dname=value` and `-client-configuration FILE` out of the arguments of a subcommand, and
+/// connects accordingly from now on.
 ///
 /// # Errors
 /// A file cannot be read, or something that is asked for cannot be honoured.
@@ -24,7 +29,9 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
     while let Some(word) = words.next() {
         match word.as_str() {
             "-client-configuration" | "--client-configuration" => {
-                file = Some(words.next().ok_or_else(|| Failure::usage(format!("{word} needs a file")))?);
+                file = Some(
+                    words.next().ok_or_else(|| Failure::usage(format!("{word} needs a file")))?,
+                );
             }
             _ => match word.strip_prefix("-D").filter(|definition| definition.contains('=')) {
                 Some(definition) => properties.define(definition),
@@ -53,7 +60,8 @@ pub fn set_for_words(mut properties: Properties) -> Result<(), Failure> {
 }
 
 fn set(properties: &Properties) -> Result<(), Failure> {
-    let security = Security::from_properties(properties).map_err(|error| Failure::usage(error.to_string()))?;
+    let security =
+        Security::from_properties(properties).map_err(|error| Failure::usage(error.to_string()))?;
     security.remarks().iter().for_each(|remark| eprintln!("{remark}"));
     if security.has_tls() || security.has_login() {
         security.set_for_process();
@@ -61,19 +69,30 @@ fn set(properties: &Properties) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the configuration of a member with the ports at which the ensemble answers us: those for TLS if we connect so, or if there are
-/// no others. The latter are asked with the certificates of this member.
+/// Returns the configuration of a member with the ports at which the ensemble answers us: those for
+/// TLS if we connect so, or if there are no others. The latter are asked with the certificates of
+/// this member.
 ///
 /// # Errors
 /// These cannot be used.
-pub fn as_reached(config: &ServerConfig, ensemble: &EnsembleConfig) -> Result<(ServerConfig, EnsembleConfig), String> {
+pub fn as_reached(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+) -> Result<(ServerConfig, EnsembleConfig), String> {
     let (mut config, mut ensemble) = (config.clone(), ensemble.clone());
     let Some(port) = secured_port(&config) else { return Ok((config, ensemble)) };
     if !ensemble.takes_clients && !Security::of_process().has_tls() {
         let mut properties = Properties::default();
-        config.security.tls.0.iter().for_each(|(name, text)| properties.define(&format!("zookeeper.{name}={text}")));
+        config
+            .security
+            .tls
+            .0
+            .iter()
+            .for_each(|(name, text)| properties.define(&format!("zookeeper.{name}={text}")));
         properties.define("zookeeper.client.secure=true");
-        Security::from_properties(&properties).map_err(|error| error.to_string())?.set_for_process();
+        Security::from_properties(&properties)
+            .map_err(|error| error.to_string())?
+            .set_for_process();
     }
     if Security::of_process().has_tls() {
         ensemble.takes_clients = true;

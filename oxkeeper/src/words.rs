@@ -24,26 +24,36 @@ pub fn address(text: &str) -> Result<(String, u16), Failure> {
         };
     }
     match text.rsplit_once(':') {
-        Some((host, number)) if !host.contains(':') => Ok((if host.is_empty() { "localhost" } else { host }.to_owned(), port(number)?)),
+        Some((host, number)) if !host.contains(':') => {
+            Ok((if host.is_empty() { "localhost" } else { host }.to_owned(), port(number)?))
+        }
         // An IPv6 address without a port.
         Some(_) => Ok((text.to_owned(), 2181)),
-        None if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => Ok(("localhost".to_owned(), port(text)?)),
+        None if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+            Ok(("localhost".to_owned(), port(text)?))
+        }
         None if text.is_empty() => Err(wrong()),
         None => Ok((text.to_owned(), 2181)),
     }
 }
 
-/// Sends a word and reads until the server closes the connection. It goes over TLS if the properties of this process say so.
+/// Sends a word and reads until the server closes the connection. It goes over TLS if the
+/// properties of this process say so.
 ///
 /// # Errors
 /// The server does not answer in time. The message has the remedy.
 pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<String, Failure> {
-    let shown = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let shown =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
         Ok(addresses) => addresses.collect(),
         // Some containers have no /etc/hosts.
-        Err(_) if host == "localhost" => vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()],
-        Err(_) => return Err(Failure::unexpected(format!("{host}: no address is known for this name"))),
+        Err(_) if host == "localhost" => {
+            vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
+        }
+        Err(_) => {
+            return Err(Failure::unexpected(format!("{host}: no address is known for this name")));
+        }
     };
     let security = Security::of_process();
     let mut reason = format!("{host}: no address is known for this name");
@@ -52,7 +62,8 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
             // Java's TLS ports close plain connections without a word.
             Ok(answer) if answer.is_empty() && !security.has_tls() => {
                 return Err(Failure::unexpected(format!(
-                    "{shown}: it closed the connection without an answer. If this is its secureClientPort, add {}",
+                    "{shown}: it closed the connection without an answer. If this is its \
+                     secureClientPort, add {}",
                     security::HINT
                 )));
             }
@@ -60,9 +71,14 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
             Err(error) => {
                 reason = match error.kind() {
                     ErrorKind::ConnectionRefused => {
-                        format!("{shown}: nothing listens there. Is the server running, and is this its clientPort?")
+                        format!(
+                            "{shown}: nothing listens there. Is the server running, and is this \
+                             its clientPort?"
+                        )
                     }
-                    ErrorKind::TimedOut => format!("{shown}: no answer within {} ms", timeout.as_millis()),
+                    ErrorKind::TimedOut => {
+                        format!("{shown}: no answer within {} ms", timeout.as_millis())
+                    }
                     _ => format!("{shown}: {error}"),
                 };
             }
@@ -71,7 +87,8 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
     Err(Failure::unexpected(reason))
 }
 
-/// Runs Java's FourLetterWordMain: `<host> <port> <word> [secure]`. `flags` are those of the JVM, of which `-D` words count.
+/// Runs Java's FourLetterWordMain: `<host> <port> <word> [secure]`. `flags` are those of the JVM,
+/// of which `-D` words count.
 pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     let [host, port, word, rest @ ..] = arguments else {
         say!("Usage: FourLetterWordMain <host> <port> <cmd> <secure(optional)>");
@@ -83,10 +100,14 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     }
     let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
     let secure = rest.first().is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
-    flags.iter().filter_map(|flag| flag.strip_prefix("-D")).for_each(|definition| properties.define(definition));
+    flags
+        .iter()
+        .filter_map(|flag| flag.strip_prefix("-D"))
+        .for_each(|definition| properties.define(definition));
     properties.define(&format!("zookeeper.client.secure={secure}"));
     security::set_for_words(properties)?;
-    let number = port.parse::<u16>().map_err(|_| Failure::unexpected(format!("{port} is no port")))?;
+    let number =
+        port.parse::<u16>().map_err(|_| Failure::unexpected(format!("{port} is no port")))?;
     let answer = ask(host, number, word, Duration::from_millis(TIMEOUT_MS))?;
     // Java ends each line, and then the answer, with a newline.
     let end = if answer.is_empty() || answer.ends_with('\n') { "" } else { "\n" };
@@ -96,14 +117,22 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
 
 /// Returns the servers of arguments that may be connection strings: `zk1:2181,zk2:2181/chroot`.
 fn listed(arguments: &[String]) -> Vec<&str> {
-    arguments.iter().flat_map(|list| list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')).collect()
+    arguments
+        .iter()
+        .flat_map(|list| {
+            list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')
+        })
+        .collect()
 }
 
-/// Prints one line for each server with its role and state, and below them what is wrong. The exit code is 1 if one does not serve
-/// reads and writes.
+/// Prints one line for each server with its role and state, and below them what is wrong. The exit
+/// code is 1 if one does not serve reads and writes.
 pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
     let servers = listed(arguments);
-    let addresses = servers.iter().map(|server| Ok((*server, address(server)?))).collect::<Result<Vec<_>, Failure>>()?;
+    let addresses = servers
+        .iter()
+        .map(|server| Ok((*server, address(server)?)))
+        .collect::<Result<Vec<_>, Failure>>()?;
     let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
     let mut code = 0;
     let mut findings: Vec<(&str, Finding)> = Vec::new();
@@ -125,7 +154,8 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                 let field = |name: &str| value(&answer, name).unwrap_or("?").to_owned();
                 let version = field("Zookeeper version");
                 say!(
-                    "{server:width$}  {:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} ms (min/avg/max)  {}",
+                    "{server:width$}  {:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} \
+                     ms (min/avg/max)  {}",
                     field("Mode"),
                     field("Connections"),
                     field("Node count"),
@@ -135,7 +165,10 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                 );
             }
             Ok(answer) => {
-                say!("{server:width$}  not serving: {}", answer.lines().next().unwrap_or("it closed the connection without an answer"));
+                say!(
+                    "{server:width$}  not serving: {}",
+                    answer.lines().next().unwrap_or("it closed the connection without an answer")
+                );
                 code = 1;
             }
             Err(failure) => {
@@ -144,7 +177,9 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
             }
         }
     }
-    for (finding, text) in health::lines(findings.iter().map(|(server, finding)| (*server, finding))) {
+    for (finding, text) in
+        health::lines(findings.iter().map(|(server, finding)| (*server, finding)))
+    {
         say!("{}: {text}", finding.severity);
     }
     Ok(code)
@@ -163,7 +198,10 @@ mod tests {
     fn servers_are_listed_alone_and_in_connection_strings() {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
         assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
-        assert!(listed(&["zk1,,zk2".to_owned()]).iter().any(|server| address(server).is_err()), "a comma too many is told");
+        assert!(
+            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| address(server).is_err()),
+            "a comma too many is told"
+        );
     }
 
     #[test]
@@ -182,7 +220,11 @@ mod tests {
             ("[::1]5", None),
             ("", None),
         ] {
-            assert_eq!(address(text).ok(), expected.map(|(host, port)| (host.to_owned(), port)), "{text}");
+            assert_eq!(
+                address(text).ok(),
+                expected.map(|(host, port)| (host.to_owned(), port)),
+                "{text}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The parts of a start that `oxkeeper preflight` makes, too: it reads the files for TLS, SASL and Kerberos, and binds the ports for a moment.
+//! The parts of a start that `oxkeeper preflight` makes, too: it reads the files for TLS, SASL and
+//! Kerberos, and binds the ports for a moment.
 
 use crate::peers::security::LinkSecurity;
 use crate::runtime::Failure;
@@ -6,7 +7,10 @@ use crate::tls::{self, ClientAuth, Family, Side};
 use crate::{sasl, use_kerberos_configuration};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, MetricsProvider, ServerConfig};
+use oxkeeper_config::{
+    EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR,
+    MetricsProvider, ServerConfig,
+};
 use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
@@ -34,10 +38,15 @@ pub fn prepare(request: &Request, config: &ServerConfig) {
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
 }
 
-/// Reads the files for TLS, SASL and Kerberos in the order of a start. Warnings about them go to the log.
+/// Reads the files for TLS, SASL and Kerberos in the order of a start. Warnings about them go to
+/// the log.
 #[must_use]
 pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
-    let metrics = config.operator.metrics_tls.as_ref().filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
+    let metrics = config
+        .operator
+        .metrics_tls
+        .as_ref()
+        .filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
     let metrics = metrics.map(|port| open(config, Family::Metrics, Some(port.client_auth)));
     let clients = config.security.takes_tls_clients().then(|| open(config, Family::Client, None));
     let judge = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
@@ -46,11 +55,16 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     };
     let admin = match judge("the certificate of the AdminServer", open_admin(config)) {
         // As in Java, a member runs without its AdminServer if need be.
-        Some(Finding::Bad(failure)) if config.ensemble.is_some() => Some(Finding::Odd(failure.message)),
+        Some(Finding::Bad(failure)) if config.ensemble.is_some() => {
+            Some(Finding::Odd(failure.message))
+        }
         finding => finding,
     };
     let findings = [
-        judge("the files for links between servers", LinkSecurity::open(config).map(|security| security.map(drop))),
+        judge(
+            "the files for links between servers",
+            LinkSecurity::open(config).map(|security| security.map(drop)),
+        ),
         judge("the certificate for metrics", metrics.transpose()),
         admin,
         judge("the certificate for clients", clients.transpose()),
@@ -59,7 +73,11 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-fn open(config: &ServerConfig, family: Family, client_auth: Option<ClientAuth>) -> Result<(), Failure> {
+fn open(
+    config: &ServerConfig,
+    family: Family,
+    client_auth: Option<ClientAuth>,
+) -> Result<(), Failure> {
     let options = tls::options(config, family)?;
     let options = match client_auth {
         Some(client_auth) => options.with_client_auth(client_auth),
@@ -70,7 +88,10 @@ fn open(config: &ServerConfig, family: Family, client_auth: Option<ClientAuth>) 
 
 fn open_admin(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
-    let client_auth = admin.tls().map_err(|message| Failure { exit_code: EXIT_INVALID_INVOCATION, message: message.to_owned() })?;
+    let client_auth = admin.tls().map_err(|message| Failure {
+        exit_code: EXIT_INVALID_INVOCATION,
+        message: message.to_owned(),
+    })?;
     client_auth.map(|client_auth| open(config, Family::Quorum, Some(client_auth))).transpose()
 }
 
@@ -78,40 +99,70 @@ fn open_admin(config: &ServerConfig) -> Result<Option<()>, Failure> {
 fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let options = sasl::scheme_options(config, &Metrics::new())?;
     let has_files = options.sasl.is_some() || options.session_secret.is_some();
-    Schemes::new(&options).map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() })?;
+    Schemes::new(&options).map_err(|error| Failure {
+        exit_code: EXIT_INVALID_INVOCATION,
+        message: error.to_string(),
+    })?;
     Ok(has_files.then_some(()))
 }
 
-/// Binds the ports of the server in the order of a start, and closes all of them at the end. A port in use is no error: the server to be
-/// replaced may have it.
+/// Binds the ports of the server in the order of a start, and closes all of them at the end. A port
+/// in use is no error: the server to be replaced may have it.
 #[must_use]
 pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
     let mut ports = Ports::default();
-    let clients = |address: SocketAddr| Listener::bind(address, config.clients.client_port_listen_backlog);
+    let clients =
+        |address: SocketAddr| Listener::bind(address, config.clients.client_port_listen_backlog);
     if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
         let tls = config.operator.metrics_tls.as_ref();
         if tls.is_none_or(|tls| !tls.is_only_port) {
-            ports.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), |port| http::bind(address, port));
+            ports.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), |port| {
+                http::bind(address, port)
+            });
         }
         if let Some(tls) = tls.filter(|tls| tls.is_only_port || tls.port != port) {
-            ports.check("metricsProvider.httpsPort", tls.port, Some(EXIT_UNEXPECTED_ERROR), |port| http::bind(address, port));
+            ports.check(
+                "metricsProvider.httpsPort",
+                tls.port,
+                Some(EXIT_UNEXPECTED_ERROR),
+                |port| http::bind(address, port),
+            );
         }
     }
     if let Some(admin) = &config.operator.admin {
         let exit_code = config.ensemble.is_none().then_some(EXIT_ADMIN_SERVER);
-        ports.check("admin.serverPort", admin.port, exit_code, |port| http::bind(admin.address, port));
+        ports.check("admin.serverPort", admin.port, exit_code, |port| {
+            http::bind(admin.address, port)
+        });
     }
-    ports.check("clientPort", config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| clients(config.client_address()));
+    ports.check("clientPort", config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| {
+        clients(config.client_address())
+    });
     if let Some(address) = config.security.secure_client_address {
-        ports.check("secureClientPort", address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| clients(address));
+        ports.check("secureClientPort", address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| {
+            clients(address)
+        });
     }
     if let Some(ensemble) = &config.ensemble {
         let is_only = ensemble.own_addresses().len() == 1;
         for own in ensemble.own_addresses() {
-            // The quorum port is left alone: a server that runs here may become the leader and need it at this moment.
+            // The quorum port is left alone: a server that runs here may become the leader and need
+            // it at this moment.
             let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-            let bind = |port| clients((host, port).to_socket_addrs()?.next().ok_or(io::ErrorKind::AddrNotAvailable)?);
-            ports.check("the election port", own.election_port, is_only.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT), bind);
+            let bind = |port| {
+                clients(
+                    (host, port)
+                        .to_socket_addrs()?
+                        .next()
+                        .ok_or(io::ErrorKind::AddrNotAvailable)?,
+                )
+            };
+            ports.check(
+                "the election port",
+                own.election_port,
+                is_only.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT),
+                bind,
+            );
         }
     }
     ports.findings
@@ -126,7 +177,13 @@ struct Ports {
 
 impl Ports {
     /// Binds a port unless it is 0. `exit_code` is that of a start that needs it.
-    fn check<L: Any>(&mut self, option: &'static str, port: u16, exit_code: Option<i32>, bind: impl Fn(u16) -> io::Result<L>) {
+    fn check<L: Any>(
+        &mut self,
+        option: &'static str,
+        port: u16,
+        exit_code: Option<i32>,
+        bind: impl Fn(u16) -> io::Result<L>,
+    ) {
         if port == 0 {
             return;
         }
@@ -139,11 +196,21 @@ impl Ports {
             Err(error) => error,
         };
         let text = format!("{option} {port} cannot be bound now ({error})");
-        let own = self.bound.iter().find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
+        let own = self
+            .bound
+            .iter()
+            .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
         let (text, exit_code) = match (error.kind(), own) {
-            (_, Some((other, ..))) => (format!("{option} {port} is the port of {other}, too: change one of them"), exit_code),
-            (io::ErrorKind::AddrInUse, None) => (format!("{text}: the server to be replaced may still be running"), None),
-            (io::ErrorKind::PermissionDenied, None) => (format!("{text}: run this as the server's user"), None),
+            (_, Some((other, ..))) => (
+                format!("{option} {port} is the port of {other}, too: change one of them"),
+                exit_code,
+            ),
+            (io::ErrorKind::AddrInUse, None) => {
+                (format!("{text}: the server to be replaced may still be running"), None)
+            }
+            (io::ErrorKind::PermissionDenied, None) => {
+                (format!("{text}: run this as the server's user"), None)
+            }
             _ => (text, exit_code),
         };
         self.findings.push(match exit_code {

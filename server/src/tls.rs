@@ -1,11 +1,12 @@
-//! TLS for all ports of the server: certificates from the files that the configuration names, followed while the server runs.
+//! TLS for all ports of the server: certificates from the files that the configuration names,
+//! followed while the server runs.
 
 use crate::runtime::Failure;
 use log::{error, info, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 pub use oxkeeper_tls::{
-    Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload, Session, SessionError, Side,
-    first_bytes,
+    Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload,
+    Session, SessionError, Side, first_bytes,
 };
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{self, Builder};
@@ -28,11 +29,12 @@ struct Followed {
 /// An option that cannot be honoured.
 pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure> {
     let texts = &config.security.tls.0;
-    Options::read(family, config.security.fips_mode, &|name| texts.get(name).cloned()).map_err(|error| refusal(&error))
+    Options::read(family, config.security.fips_mode, &|name| texts.get(name).cloned())
+        .map_err(|error| refusal(&error))
 }
 
-/// Reads the stores, and reads them again when their files change, as long as somebody has the context. Old certificates stay in use if
-/// the new ones cannot be.
+/// Reads the stores, and reads them again when their files change, as long as somebody has the
+/// context. Old certificates stay in use if the new ones cannot be.
 ///
 /// # Errors
 /// Whatever would make every handshake fail, on one line with option, file, cause and remedy.
@@ -79,6 +81,8 @@ fn reload(context: &Context) {
             info!("{ports}*: the files have changed, and new connections use the new certificates");
             context.remarks().iter().for_each(|remark| warn!("{remark}"));
         }
-        Reload::Failed(error) => error!("{error}. The files have changed; the certificates from before stay in use"),
+        Reload::Failed(error) => {
+            error!("{error}. The files have changed; the certificates from before stay in use")
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! The connections of the election port over real sockets, with peers that keep to the protocol and peers that do
-//! not. Time is an argument: nothing here waits for a timeout.
+//! The connections of the election port over real sockets, with peers that keep to the protocol and
+//! peers that do not. Time is an argument: nothing here waits for a timeout.
 
 use bytes::Bytes;
 use oxkeeper_config::args::{self, Invocation};
@@ -20,11 +20,15 @@ const PATIENCE: Duration = Duration::from_secs(30);
 fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let directory = std::env::temp_dir().join(format!("oxkeeper-links-{}-{count}", std::process::id()));
+    let directory =
+        std::env::temp_dir().join(format!("oxkeeper-links-{}-{count}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("myid"), my_id.to_string()).unwrap();
     let file: PathBuf = directory.join("zoo.cfg");
-    let text = format!("dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\ntickTime=2000\n{lines}", directory.display());
+    let text = format!(
+        "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\ntickTime=2000\n{lines}",
+        directory.display()
+    );
     std::fs::write(&file, text).unwrap();
     let parsed = args::parse([file.display().to_string()], |_| None).unwrap();
     let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
@@ -39,7 +43,11 @@ fn ports<const N: usize>() -> [u16; N] {
 }
 
 fn lines(ports: &[u16]) -> String {
-    ports.iter().enumerate().map(|(index, port)| format!("server.{}=127.0.0.1:1:{port}\n", index + 1)).collect()
+    ports
+        .iter()
+        .enumerate()
+        .map(|(index, port)| format!("server.{}=127.0.0.1:1:{port}\n", index + 1))
+        .collect()
 }
 
 struct Node {
@@ -72,7 +80,12 @@ impl Node {
     }
 
     fn send(&mut self, to: i64, message: &str) {
-        self.links.send(self.poll.registry(), Sid(to), Bytes::copy_from_slice(message.as_bytes()), self.now_ms);
+        self.links.send(
+            self.poll.registry(),
+            Sid(to),
+            Bytes::copy_from_slice(message.as_bytes()),
+            self.now_ms,
+        );
     }
 
     fn has(&self, from: i64, message: &str) -> bool {
@@ -145,7 +158,8 @@ impl Fake {
 }
 
 fn opening(sid: i64, port: u16) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }] }.encode(false)
+    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }] }
+        .encode(false)
 }
 
 fn framed(message: &str) -> Vec<u8> {
@@ -166,7 +180,11 @@ fn everybody_hears_everybody_whoever_begins() {
         }
         let mut nodes: Vec<&mut Node> = nodes.iter_mut().collect();
         until(&mut nodes, |nodes| {
-            (1..=3).all(|from| (1..=3).all(|to| from == to || nodes[to as usize - 1].has(from, &format!("from {from}"))))
+            (1..=3).all(|from| {
+                (1..=3).all(|to| {
+                    from == to || nodes[to as usize - 1].has(from, &format!("from {from}"))
+                })
+            })
         });
         // Over what is there now nothing is lost or doubled, in either direction.
         nodes.iter_mut().for_each(|node| node.received.clear());
@@ -223,7 +241,9 @@ fn a_higher_number_keeps_its_connection_and_replaces_an_earlier_one() {
 #[test]
 fn a_lower_number_is_called_back_where_the_configuration_or_it_says() {
     let [own, configured, said] = ports::<3>();
-    let text = format!("server.2=127.0.0.1:1:{configured}\nserver.3=127.0.0.1:1:{own}\nserver.5=127.0.0.1:1:2\n");
+    let text = format!(
+        "server.2=127.0.0.1:1:{configured}\nserver.3=127.0.0.1:1:{own}\nserver.5=127.0.0.1:1:2\n"
+    );
     for (sid, port) in [(2, configured), (1, said)] {
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         let mut node = Node::new(&ensemble(3, &text));
@@ -252,7 +272,8 @@ fn who_has_the_lower_number_calls_says_who_it_is_and_hangs_up() {
     let mut called = Fake::accept(&mut node, &listener);
     assert_eq!(called.read(&mut node, opening(1, own).len()), opening(1, own));
     until(&mut [&mut node], |_| called.is_closed());
-    // More to say is no reason to call again at once; the message goes when the other has connected.
+    // More to say is no reason to call again at once; the message goes when the other has
+    // connected.
     node.send(2, "newer");
     node.turn();
     assert!(listener.accept().is_err());
@@ -270,7 +291,9 @@ fn who_comes_and_goes_is_told() {
         while changes.len() < expected.len() {
             assert!(begin.elapsed() < PATIENCE, "{changes:?}");
             node.turn();
-            changes.extend(node.links.take_changes().into_iter().map(|change| (change.peer.0, change.is_up)));
+            changes.extend(
+                node.links.take_changes().into_iter().map(|change| (change.peer.0, change.is_up)),
+            );
         }
         assert_eq!(changes, expected);
         changes.clear();
@@ -320,8 +343,10 @@ fn peers_of_old_and_those_without_a_number_are_served() {
     old.0.write_all(&framed("old")).unwrap();
     until(&mut [&mut node], |nodes| nodes[0].has(2, "old"));
     // Several addresses, whatever our own configuration says.
-    let several = [HostPort { host: "a".to_owned(), port: 1 }, HostPort { host: "b".to_owned(), port: 2 }];
-    let mut fake = Fake::call(&node, &Opening { sid: Sid(3), addresses: several.to_vec() }.encode(true));
+    let several =
+        [HostPort { host: "a".to_owned(), port: 1 }, HostPort { host: "b".to_owned(), port: 2 }];
+    let mut fake =
+        Fake::call(&node, &Opening { sid: Sid(3), addresses: several.to_vec() }.encode(true));
     fake.0.write_all(&framed("several")).unwrap();
     until(&mut [&mut node], |nodes| nodes[0].has(3, "several"));
     // Each gets a number below zero and is called back.
@@ -340,8 +365,9 @@ fn hostile_bytes_cost_only_their_own_connection() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut good = Fake::call(&node, &opening(3, 1));
     let with = |tail: &[u8]| [&opening(2, 1)[..], tail].concat();
-    let raw =
-        |version: i64, length: i32, text: &[u8]| [&version.to_be_bytes()[..], &2i64.to_be_bytes(), &length.to_be_bytes(), text].concat();
+    let raw = |version: i64, length: i32, text: &[u8]| {
+        [&version.to_be_bytes()[..], &2i64.to_be_bytes(), &length.to_be_bytes(), text].concat()
+    };
     for bytes in [
         raw(-65537, 3, b"a:1"),
         raw(-65536, 0, b""),
@@ -418,7 +444,13 @@ fn messages_that_nobody_takes_are_bounded() {
         nodes[0].has(3, "0999")
     });
     // The newest are there, in order, at most a hundred of a turn.
-    let last: Vec<String> = node.received.iter().rev().take(50).map(|(_, bytes)| String::from_utf8(bytes.to_vec()).unwrap()).collect();
+    let last: Vec<String> = node
+        .received
+        .iter()
+        .rev()
+        .take(50)
+        .map(|(_, bytes)| String::from_utf8(bytes.to_vec()).unwrap())
+        .collect();
     assert_eq!(last, (950..1000).rev().map(|count| format!("{count:04}")).collect::<Vec<_>>());
 }
 
@@ -426,7 +458,9 @@ fn messages_that_nobody_takes_are_bounded() {
 fn a_port_that_is_taken_is_tried_again_and_then_the_server_stops() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    for (more, attempts) in [("", 3), ("electionPortBindRetry=5\n", 5), ("electionPortBindRetry=-1\n", 3)] {
+    for (more, attempts) in
+        [("", 3), ("electionPortBindRetry=5\n", 5), ("electionPortBindRetry=-1\n", 3)]
+    {
         let mut node = Node::new(&ensemble(1, &format!("{}{more}", lines(&[port, 2, 3]))));
         for attempt in 1..attempts {
             assert_eq!(node.links.failure(), None, "{more} {attempt}");
@@ -437,7 +471,8 @@ fn a_port_that_is_taken_is_tried_again_and_then_the_server_stops() {
         assert_eq!(failure.exit_code, 14);
         assert!(failure.message.contains(&format!("127.0.0.1:{port}")), "{}", failure.message);
     }
-    let mut node = Node::new(&ensemble(1, &format!("{}electionPortBindRetry=0\n", lines(&[port, 2, 3]))));
+    let mut node =
+        Node::new(&ensemble(1, &format!("{}electionPortBindRetry=0\n", lines(&[port, 2, 3]))));
     for _ in 0..50 {
         node.now_ms += 1000;
         node.turn();
@@ -453,13 +488,20 @@ fn names_are_looked_up_and_all_addresses_tried() {
     let [own, dead, other] = ports::<3>();
     let listener = TcpListener::bind(("127.0.0.1", other)).unwrap();
     let text = format!(
-        "multiAddress.enabled=true\nserver.1=localhost:1:{dead}|127.0.0.1:1:{other}|no.such.host.invalid:1:3\nserver.2=localhost:1:{own}\n"
+        "multiAddress.enabled=true\nserver.1=localhost:1:{dead}|127.0.0.1:1:{other}|no.such.host.\
+         invalid:1:3\nserver.2=localhost:1:{own}\n"
     );
     let mut node = Node::new(&ensemble(2, &text));
-    until(&mut [&mut node], |nodes| nodes[0].links.listening().any(|address| address.port() == own));
+    until(&mut [&mut node], |nodes| {
+        nodes[0].links.listening().any(|address| address.port() == own)
+    });
     node.send(1, "hello");
     let mut called = Fake::accept(&mut node, &listener);
-    let opening = Opening { sid: Sid(2), addresses: vec![HostPort { host: "localhost".to_owned(), port: own }] }.encode(true);
+    let opening = Opening {
+        sid: Sid(2),
+        addresses: vec![HostPort { host: "localhost".to_owned(), port: own }],
+    }
+    .encode(true);
     assert_eq!(called.read(&mut node, opening.len()), opening);
     assert_eq!(called.message(&mut node), "hello");
 }
@@ -467,7 +509,12 @@ fn names_are_looked_up_and_all_addresses_tried() {
 #[test]
 fn all_addresses_are_listened_on_if_asked_and_move_with_the_configuration() {
     let [first, second] = ports::<2>();
-    let ensemble = ensemble(1, &format!("quorumListenOnAllIPs=true\nserver.1=192.0.2.1:1:{first}\nserver.2=127.0.0.1:1:2\n"));
+    let ensemble = ensemble(
+        1,
+        &format!(
+            "quorumListenOnAllIPs=true\nserver.1=192.0.2.1:1:{first}\nserver.2=127.0.0.1:1:2\n"
+        ),
+    );
     let mut node = Node::new(&ensemble);
     // A connection of another test may hold the port for a moment.
     until(&mut [&mut node], |nodes| nodes[0].links.listening().next().is_some());
@@ -475,7 +522,9 @@ fn all_addresses_are_listened_on_if_asked_and_move_with_the_configuration() {
     let mut moved = ensemble.config.clone();
     moved.members.get_mut(&Sid(1)).unwrap().addresses[0].election_port = second;
     node.links.set_config(node.poll.registry(), &moved, None);
-    until(&mut [&mut node], |nodes| nodes[0].links.listening().any(|address| address.port() == second));
+    until(&mut [&mut node], |nodes| {
+        nodes[0].links.listening().any(|address| address.port() == second)
+    });
     assert!(TcpStream::connect(("127.0.0.1", first)).is_err());
 }
 

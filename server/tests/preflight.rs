@@ -7,21 +7,30 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
-const MEMBERS: &str = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:0\nserver.2=127.0.0.1:2:3\nserver.3=127.0.0.1:4:5\n";
+const MEMBERS: &str = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:0\nserver.2=127.0.0.1:2:3\n\
+                       server.3=127.0.0.1:4:5\n";
 
 /// Reads a zoo.cfg beside a JAAS file, with `STORES` and `HERE` for the two directories.
 fn load(name: &str, lines: &str) -> ServerConfig {
     let here: PathBuf = [env!("CARGO_TARGET_TMPDIR"), "preflight", name].iter().collect();
     std::fs::create_dir_all(&here).unwrap();
     std::fs::write(here.join("myid"), "1").unwrap();
-    std::fs::write(here.join("jaas.conf"), "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };\n")
-        .unwrap();
+    std::fs::write(
+        here.join("jaas.conf"),
+        "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"b\"; };\n",
+    )
+    .unwrap();
     let path = here.join("zoo.cfg");
     let lines = lines.replace("STORES", STORES).replace("HERE", &here.display().to_string());
-    std::fs::write(&path, format!("dataDir={}\nadmin.enableServer=false\n{lines}", here.display())).unwrap();
+    std::fs::write(&path, format!("dataDir={}\nadmin.enableServer=false\n{lines}", here.display()))
+        .unwrap();
     let jaas = lines.lines().find_map(|line| line.strip_prefix("#jaas="));
     let flags = jaas.map(|jaas| format!("-Djava.security.auth.login.config={jaas}"));
-    match args::parse([path.display().to_string()], |name| flags.clone().filter(|_| name == "JVMFLAGS")).unwrap() {
+    match args::parse([path.display().to_string()], |name| {
+        flags.clone().filter(|_| name == "JVMFLAGS")
+    })
+    .unwrap()
+    {
         Invocation::Serve(request) => config::load(&request).unwrap().config,
         other => panic!("{other:?}"),
     }
@@ -39,28 +48,49 @@ fn problems(findings: Vec<Finding>) -> Vec<(i32, String)> {
 fn files_that_a_start_refuses_are_found_for_each_port() {
     let store = |family: &str, password: &str| {
         format!(
-            "{family}keyStore.location=STORES/keytool17.p12\n{family}keyStore.password={password}\n{family}trustStore.location=STORES/ca.pem\n"
+            "{family}keyStore.location=STORES/keytool17.p12\n{family}keyStore.password={password}\n\
+             {family}trustStore.location=STORES/ca.pem\n"
         )
     };
-    let metrics = "clientPort=0\nmetricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
-                   metricsProvider.httpsPort=1\n";
+    let metrics = "clientPort=0\nmetricsProvider.className=org.apache.zookeeper.metrics.\
+                   prometheus.PrometheusMetricsProvider\nmetricsProvider.httpsPort=1\n";
     for (name, ports, family) in [
         ("secure", "secureClientPort=0\n".to_owned(), "ssl."),
         ("unified", "clientPort=0\nclient.portUnification=true\n".to_owned(), "ssl."),
-        ("admin", "clientPort=0\nadmin.enableServer=true\nadmin.forceHttps=true\n".to_owned(), "ssl.quorum."),
+        (
+            "admin",
+            "clientPort=0\nadmin.enableServer=true\nadmin.forceHttps=true\n".to_owned(),
+            "ssl.quorum.",
+        ),
         ("metrics", metrics.to_owned(), "metricsProvider.ssl."),
         ("quorum", format!("clientPort=0\nsslQuorum=true\n{MEMBERS}"), "ssl.quorum."),
     ] {
-        assert_eq!(problems(check_security(&load(name, &format!("{ports}{}", store(family, "changeit"))))), [], "{name}");
+        assert_eq!(
+            problems(check_security(&load(name, &format!("{ports}{}", store(family, "changeit"))))),
+            [],
+            "{name}"
+        );
         for (lines, part) in [
             (store(family, "swordfish"), "password"),
-            (format!("{family}keyStore.location=/nonexistent.jks\n{family}trustStore.location=STORES/ca.pem\n"), "/nonexistent.jks"),
-            (format!("{}{family}enabledProtocols=SSLv3\n", store(family, "changeit")), "enabledProtocols"),
+            (
+                format!(
+                    "{family}keyStore.location=/nonexistent.jks\n{family}trustStore.\
+                     location=STORES/ca.pem\n"
+                ),
+                "/nonexistent.jks",
+            ),
+            (
+                format!("{}{family}enabledProtocols=SSLv3\n", store(family, "changeit")),
+                "enabledProtocols",
+            ),
             (String::new(), "not set"),
         ] {
             // The exit code is that of `tls::open`, which a start calls.
             let found = problems(check_security(&load(name, &format!("{ports}{lines}"))));
-            assert!(found.len() == 1 && found[0].0 == 2 && found[0].1.contains(part), "{name}, {lines}: {found:?}");
+            assert!(
+                found.len() == 1 && found[0].0 == 2 && found[0].1.contains(part),
+                "{name}, {lines}: {found:?}"
+            );
         }
     }
 }
@@ -71,8 +101,16 @@ fn logins_that_a_start_refuses_are_found() {
     for (name, lines, expected) in [
         ("digest", "#jaas=HERE/jaas.conf\n".to_owned(), None),
         ("none", "#jaas=/nonexistent.conf\n".to_owned(), Some((1, "/nonexistent.conf"))),
-        ("section", "#jaas=HERE/jaas.conf\nsasl.serverconfig=Other\n".to_owned(), Some((1, "Other"))),
-        ("secret", "oxkeeper.session.secretFile=/nonexistent.key\n".to_owned(), Some((2, "/nonexistent.key"))),
+        (
+            "section",
+            "#jaas=HERE/jaas.conf\nsasl.serverconfig=Other\n".to_owned(),
+            Some((1, "Other")),
+        ),
+        (
+            "secret",
+            "oxkeeper.session.secretFile=/nonexistent.key\n".to_owned(),
+            Some((2, "/nonexistent.key")),
+        ),
         ("members", quorum.clone(), Some((1, "needs a JAAS file"))),
         ("learners", format!("#jaas=HERE/jaas.conf\n{quorum}"), Some((1, "QuorumServer"))),
     ] {
@@ -88,13 +126,15 @@ fn logins_that_a_start_refuses_are_found() {
 
 #[test]
 fn each_port_in_use_is_named() {
-    let taken: Vec<TcpListener> = (0..5).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+    let taken: Vec<TcpListener> =
+        (0..5).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let port = |index: usize| taken[index].local_addr().unwrap().port();
     let config = load(
         "ports",
         &format!(
-            "clientPort={}\nsecureClientPort={}\nadmin.enableServer=true\nadmin.serverPort={}\nmetricsProvider.httpPort={}\n\
-             metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n{}",
+            "clientPort={}\nsecureClientPort={}\nadmin.enableServer=true\nadmin.serverPort={}\n\
+             metricsProvider.httpPort={}\nmetricsProvider.className=org.apache.zookeeper.metrics.\
+             prometheus.PrometheusMetricsProvider\n{}",
             port(0),
             port(1),
             port(2),
@@ -120,9 +160,15 @@ fn each_port_in_use_is_named() {
     let free = port(0);
     drop(taken);
     assert_eq!(taken_ones(check_ports(&config)), Vec::<String>::new());
-    let config = load("twice", &format!("clientPort={free}\nadmin.enableServer=true\nadmin.serverPort={free}\n"));
+    let config = load(
+        "twice",
+        &format!("clientPort={free}\nadmin.enableServer=true\nadmin.serverPort={free}\n"),
+    );
     assert_eq!(
         problems(check_ports(&config)),
-        [(1, format!("clientPort {free} is the port of admin.serverPort, too: change one of them"))]
+        [(
+            1,
+            format!("clientPort {free} is the port of admin.serverPort, too: change one of them")
+        )]
     );
 }

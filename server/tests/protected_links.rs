@@ -1,4 +1,5 @@
-//! Connections of the election port that are protected with TLS and logins, between ours and with peers that break the rules.
+//! Connections of the election port that are protected with TLS and logins, between ours and with
+//! peers that break the rules.
 
 use bytes::Bytes;
 use oxkeeper_config::args::{self, Invocation};
@@ -20,10 +21,14 @@ const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/te
 const PATIENCE: Duration = Duration::from_secs(60);
 const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];
 /// Options for logins in order, each of which needs the ones before.
-const LOGIN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\nquorum.auth.serverRequireSasl=true\n";
+const LOGIN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\nquorum.\
+                     auth.serverRequireSasl=true\n";
 
 fn tls_lines() -> String {
-    format!("ssl.quorum.keyStore.location={STORES}server.pem\nssl.quorum.trustStore.location={STORES}ca.pem\n")
+    format!(
+        "ssl.quorum.keyStore.location={STORES}server.pem\nssl.quorum.trustStore.\
+         location={STORES}ca.pem\n"
+    )
 }
 
 /// Reads the configuration of a member, whose JAAS file has this password.
@@ -39,14 +44,20 @@ fn load(my_id: i64, lines: &str, password: &str) -> ServerConfig {
     fs::write(
         &jaas,
         format!(
-            "QuorumServer {{ {module} user_test=\"{password}\"; }}; QuorumLearner {{ {module} username=test password=\"{password}\"; }};"
+            "QuorumServer {{ {module} user_test=\"{password}\"; }}; QuorumLearner {{ {module} \
+             username=test password=\"{password}\"; }};"
         ),
     )
     .unwrap();
     let file = directory.join("zoo.cfg");
-    let text = format!("dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\ntickTime=2000\n{lines}", directory.display());
+    let text = format!(
+        "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\ntickTime=2000\n{lines}",
+        directory.display()
+    );
     fs::write(&file, text).unwrap();
-    let named = lines.contains("enableSasl=true").then(|| format!("-Djava.security.auth.login.config={}", jaas.display()));
+    let named = lines
+        .contains("enableSasl=true")
+        .then(|| format!("-Djava.security.auth.login.config={}", jaas.display()));
     let arguments = named.into_iter().chain([file.display().to_string()]);
     let parsed = args::parse(arguments, |_| None).unwrap();
     let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
@@ -72,10 +83,13 @@ impl Node {
     fn new(config: &ServerConfig) -> Self {
         let poll = Poll::new().unwrap();
         let mut links = ElectionLinks::open(config.ensemble.as_ref().unwrap(), poll.registry());
-        if let Some(security) = LinkSecurity::open(config).unwrap_or_else(|failure| panic!("{failure:?}")) {
+        if let Some(security) =
+            LinkSecurity::open(config).unwrap_or_else(|failure| panic!("{failure:?}"))
+        {
             links.protect(security, Wakeup::of_poll(poll.registry(), Token(usize::MAX)).unwrap());
         }
-        let mut node = Self { poll, links, received: Vec::new(), begun: Instant::now(), clock_ms: None };
+        let mut node =
+            Self { poll, links, received: Vec::new(), begun: Instant::now(), clock_ms: None };
         node.turn();
         node
     }
@@ -97,7 +111,12 @@ impl Node {
 
     fn send(&mut self, to: i64, message: &str) {
         let now_ms = self.now_ms();
-        self.links.send(self.poll.registry(), Sid(to), Bytes::copy_from_slice(message.as_bytes()), now_ms);
+        self.links.send(
+            self.poll.registry(),
+            Sid(to),
+            Bytes::copy_from_slice(message.as_bytes()),
+            now_ms,
+        );
     }
 
     fn has(&self, from: i64, message: &str) -> bool {
@@ -117,7 +136,8 @@ fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
     }
 }
 
-/// Both hear each other, whoever begins, and with each combination of options that a change in steps passes through.
+/// Both hear each other, whoever begins, and with each combination of options that a change in
+/// steps passes through.
 #[test]
 fn members_with_options_of_neighbouring_steps_hear_each_other() {
     let (plain, tls) = (String::new(), tls_lines());
@@ -149,27 +169,38 @@ fn members_with_options_of_neighbouring_steps_hear_each_other() {
                 } else {
                     high.send(1, "first")
                 }
-                let has_first = |nodes: &[&mut Node]| if beginner == 1 { nodes[1].has(1, "first") } else { nodes[0].has(2, "first") };
+                let has_first = |nodes: &[&mut Node]| {
+                    if beginner == 1 { nodes[1].has(1, "first") } else { nodes[0].has(2, "first") }
+                };
                 until(&mut [&mut low, &mut high], has_first);
                 if beginner == 1 {
                     high.send(1, "answer")
                 } else {
                     low.send(2, "answer")
                 }
-                let has_answer = |nodes: &[&mut Node]| if beginner == 1 { nodes[0].has(2, "answer") } else { nodes[1].has(1, "answer") };
+                let has_answer = |nodes: &[&mut Node]| {
+                    if beginner == 1 {
+                        nodes[0].has(2, "answer")
+                    } else {
+                        nodes[1].has(1, "answer")
+                    }
+                };
                 until(&mut [&mut low, &mut high], has_answer);
                 // Long messages over many records, and the other way at the same time.
                 let long = "x".repeat(300_000);
                 low.send(2, &long);
                 high.send(1, &long);
-                until(&mut [&mut low, &mut high], |nodes| nodes[0].has(2, &long) && nodes[1].has(1, &long));
+                until(&mut [&mut low, &mut high], |nodes| {
+                    nodes[0].has(2, &long) && nodes[1].has(1, &long)
+                });
             }
         }
     }
 }
 
 fn opening(sid: i64) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }] }.encode(false)
+    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }] }
+        .encode(false)
 }
 
 fn packet(status: i32, token: &[u8]) -> Vec<u8> {
@@ -200,8 +231,13 @@ fn peers_without_the_right_login_are_refused() {
     let begun = |rest: Vec<u8>| [opening(2), rest].concat();
     let message = [&5_i32.to_be_bytes()[..], b"hello"].concat();
     assert_eq!(answer(&mut node, &begun(message)), b"", "whoever does not log in gets no answer");
-    assert_eq!(answer(&mut node, &begun([&MAGIC[..], &[0; 4], &i32::MAX.to_be_bytes()].concat())), b"", "a token without end");
-    let guess = b"username=\"test\",realm=\"zk-quorum-sasl-md5\",nonce=\"x\",cnonce=\"y\",response=0";
+    assert_eq!(
+        answer(&mut node, &begun([&MAGIC[..], &[0; 4], &i32::MAX.to_be_bytes()].concat())),
+        b"",
+        "a token without end"
+    );
+    let guess =
+        b"username=\"test\",realm=\"zk-quorum-sasl-md5\",nonce=\"x\",cnonce=\"y\",response=0";
     let refused = answer(&mut node, &begun([packet(0, b""), packet(0, guess)].concat()));
     assert!(refused.starts_with(&MAGIC) && refused.ends_with(&packet(-1, b"")), "{refused:?}");
     assert!(node.received.is_empty());
@@ -248,13 +284,25 @@ fn what_is_missing_for_the_protection_stops_the_start() {
     for (lines, expected) in [
         ("sslQuorum=true", "ssl.quorum.keyStore.location: the option is not set"),
         ("portUnification=true", "ssl.quorum.keyStore.location: the option is not set"),
-        ("quorum.auth.enableSasl=true\nquorum.auth.server.saslLoginContext=Other", "there is no section \"Other\""),
-        ("quorum.auth.enableSasl=true\nquorum.auth.learner.saslLoginContext=Other", "there is no section \"Other\""),
+        (
+            "quorum.auth.enableSasl=true\nquorum.auth.server.saslLoginContext=Other",
+            "there is no section \"Other\"",
+        ),
+        (
+            "quorum.auth.enableSasl=true\nquorum.auth.learner.saslLoginContext=Other",
+            "there is no section \"Other\"",
+        ),
         ("quorum.auth.enableSasl=true\nfips-mode=true", "set fips-mode=false, or use Kerberos"),
     ] {
-        let failure = LinkSecurity::open(&load(1, &format!("{members}{lines}\n"), "secret")).err().expect(lines);
+        let failure = LinkSecurity::open(&load(1, &format!("{members}{lines}\n"), "secret"))
+            .err()
+            .expect(lines);
         assert!(failure.message.contains(expected), "{lines}: {}", failure.message);
-        assert!(!failure.message.contains('\n') && !failure.message.contains("secret"), "{}", failure.message);
+        assert!(
+            !failure.message.contains('\n') && !failure.message.contains("secret"),
+            "{}",
+            failure.message
+        );
     }
     let mut config = load(1, &format!("{members}quorum.auth.enableSasl=true\n"), "secret");
     let refused_with = |text: &str| {
@@ -262,37 +310,58 @@ fn what_is_missing_for_the_protection_stops_the_start() {
         fs::write(file, text).unwrap();
         let failure = LinkSecurity::open(&config).err().unwrap();
         assert!(failure.message.contains(&file.display().to_string()), "{}", failure.message);
-        assert!(!failure.message.contains('\n') && !failure.message.contains("pLanTed"), "{}", failure.message);
+        assert!(
+            !failure.message.contains('\n') && !failure.message.contains("pLanTed"),
+            "{}",
+            failure.message
+        );
         failure.message
     };
     let digest = "org.apache.zookeeper.server.auth.DigestLoginModule required";
-    let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true principal=\"zk/h@R\"";
+    let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
+                    storeKey=true principal=\"zk/h@R\"";
     for (module, expected) in [
         (format!("{digest} user_a='pLanTed';"), "expected [option value]"),
         (
             format!("{digest} user_a=\"pLanTed\" passwort=\"pLanTed\";"),
-            "line 1, section QuorumServer: the login module org.apache.zookeeper.server.auth.DigestLoginModule has no such option",
+            "line 1, section QuorumServer: the login module \
+             org.apache.zookeeper.server.auth.DigestLoginModule has no such option",
         ),
         (format!("{kerberos} keytab=\"/k\";"), "has no option \"keytab\"; remove or correct it"),
         (format!("{kerberos} keyTab=\"/no/such/keytab\";"), "keyTab=/no/such/keytab: "),
         (format!("{digest} user_a=\"pLanTed\";"), "needs username and password; add both"),
         ("my.Module required;".to_owned(), "my.Module is not supported; use "),
     ] {
-        let message = refused_with(&format!("QuorumServer {{ {module} }}; QuorumLearner {{ {module} }};"));
+        let message =
+            refused_with(&format!("QuorumServer {{ {module} }}; QuorumLearner {{ {module} }};"));
         assert!(message.contains(expected), "{message}");
     }
     config.security.sasl.jaas_file = Some("/no/such/file".into());
     let message = LinkSecurity::open(&config).err().unwrap().message;
-    assert!(message.contains("java.security.auth.login.config=/no/such/file: there is no such file; correct the path"), "{message}");
+    assert!(
+        message.contains(
+            "java.security.auth.login.config=/no/such/file: there is no such file; correct the \
+             path"
+        ),
+        "{message}"
+    );
     config.security.sasl.jaas_file = None;
-    assert!(LinkSecurity::open(&config).err().unwrap().message.contains("name it with -Djava.security.auth.login.config=FILE"));
+    assert!(
+        LinkSecurity::open(&config)
+            .err()
+            .unwrap()
+            .message
+            .contains("name it with -Djava.security.auth.login.config=FILE")
+    );
 }
 
 /// Returns a keytab with one key, of this principal.
 fn keytab(realm: &str, service: &str, host: &str) -> Vec<u8> {
     let counted = |text: &str| [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat();
-    let (components, host_based, aes256) = (2_u16.to_be_bytes(), 1_u32.to_be_bytes(), 18_u16.to_be_bytes());
-    let principal = [&components[..], &counted(realm), &counted(service), &counted(host), &host_based].concat();
+    let (components, host_based, aes256) =
+        (2_u16.to_be_bytes(), 1_u32.to_be_bytes(), 18_u16.to_be_bytes());
+    let principal =
+        [&components[..], &counted(realm), &counted(service), &counted(host), &host_based].concat();
     let (written, version) = ([0; 4], [1]);
     let entry = [&principal[..], &written, &version, &aes256, &counted(&"k".repeat(32))].concat();
     [&[5, 2][..], &(entry.len() as u32).to_be_bytes(), &entry].concat()
@@ -314,25 +383,41 @@ fn without_keys_or_a_ticket_for_its_own_login_a_server_does_not_start() {
              QuorumLearner {{ com.sun.security.auth.module.Krb5LoginModule required principal=\"zk/host@TEST.LOCAL\" {options}; }};"
         );
         fs::write(jaas, text).unwrap();
-        LinkSecurity::open(&config).map(drop).map_err(|failure| (failure.exit_code, failure.message))
+        LinkSecurity::open(&config)
+            .map(drop)
+            .map_err(|failure| (failure.exit_code, failure.message))
     };
     assert_eq!(open(&format!("useKeyTab=true keyTab=\"{}\"", place("right"))), Ok(()));
     for name in ["missing", "other", "junk", "empty"] {
-        let (exit_code, message) = open(&format!("useKeyTab=true keyTab=\"{}\"", place(name))).expect_err(name);
+        let (exit_code, message) =
+            open(&format!("useKeyTab=true keyTab=\"{}\"", place(name))).expect_err(name);
         println!("{message}");
         assert_eq!(exit_code, 1, "{message}");
-        let expected = format!("{}, section QuorumLearner, for logins between servers: Kerberos: keyTab={}: ", jaas.display(), place(name));
+        let expected = format!(
+            "{}, section QuorumLearner, for logins between servers: Kerberos: keyTab={}: ",
+            jaas.display(),
+            place(name)
+        );
         assert!(message.starts_with(&expected) && !message.contains('\n'), "{message}");
     }
-    let (exit_code, message) = open(&format!("useTicketCache=true ticketCache=\"{}\"", place("missing"))).unwrap_err();
+    let (exit_code, message) =
+        open(&format!("useTicketCache=true ticketCache=\"{}\"", place("missing"))).unwrap_err();
     println!("{message}");
     assert_eq!(exit_code, 1, "{message}");
-    assert!(message.contains("section QuorumLearner") && message.contains(&place("missing")), "{message}");
+    assert!(
+        message.contains("section QuorumLearner") && message.contains(&place("missing")),
+        "{message}"
+    );
 }
 
-/// Lets a minute of the node's time pass, in which it wants to tell server `to` something every second. Returns how often it connects to
-/// this listener, which `answer`s.
-fn attempts_in_a_minute(node: &mut Node, to: i64, listener: &TcpListener, answer: impl Fn(&mut TcpStream) + Sync) -> u32 {
+/// Lets a minute of the node's time pass, in which it wants to tell server `to` something every
+/// second. Returns how often it connects to this listener, which `answer`s.
+fn attempts_in_a_minute(
+    node: &mut Node,
+    to: i64,
+    listener: &TcpListener,
+    answer: impl Fn(&mut TcpStream) + Sync,
+) -> u32 {
     listener.set_nonblocking(true).unwrap();
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -368,7 +453,9 @@ fn attempts_in_a_minute(node: &mut Node, to: i64, listener: &TcpListener, answer
 #[test]
 fn after_refused_logins_a_server_waits_longer_and_longer() {
     let members = two_members();
-    let address = |sid: usize| members.lines().nth(sid - 1).unwrap().rsplit_once(':').unwrap().1.parse().unwrap();
+    let address = |sid: usize| {
+        members.lines().nth(sid - 1).unwrap().rsplit_once(':').unwrap().1.parse().unwrap()
+    };
     let listen = |sid: usize| TcpListener::bind((Ipv4Addr::LOCALHOST, address(sid))).unwrap();
     let config = load(2, &format!("{members}{LOGIN}"), "secret");
     let (mut high, listener) = (Node::new(&config), listen(1));
@@ -381,11 +468,14 @@ fn after_refused_logins_a_server_waits_longer_and_longer() {
         stream.write_all(&packet(-1, b"")).unwrap();
     });
     assert!((2..=10).contains(&attempts), "{attempts}");
-    // The other side starts again, with the right password. Its first word ends the pause: no more time passes here.
+    // The other side starts again, with the right password. Its first word ends the pause: no more
+    // time passes here.
     drop(listener);
     let mut low = Node::new(&load(1, &format!("{members}{LOGIN}"), "secret"));
     low.send(2, "I am back");
-    until(&mut [&mut low, &mut high], |nodes| nodes[1].has(1, "I am back") && nodes[0].has(2, "hello"));
+    until(&mut [&mut low, &mut high], |nodes| {
+        nodes[1].has(1, "I am back") && nodes[0].has(2, "hello")
+    });
 
     // A server that refuses the login of a higher one makes it try again with each opening.
     let members = two_members();

@@ -25,7 +25,8 @@ fn a_line_end_is_no_part_of_the_secret() {
     let config = load(&directory, &format!("oxkeeper.session.secretFile={}\n", secret.display()));
     let password = |content: &str| {
         fs::write(&secret, content).unwrap();
-        let options = scheme_options(&config, &Metrics::new()).unwrap_or_else(|failure| panic!("{failure:?}"));
+        let options = scheme_options(&config, &Metrics::new())
+            .unwrap_or_else(|failure| panic!("{failure:?}"));
         options.session_secret.unwrap().password(SessionId(7))
     };
     let expected = password("0123456789abcdef");

@@ -1,4 +1,5 @@
-//! Certificates of the server's ports: from lines of zoo.cfg to a context, and what a start that fails says.
+//! Certificates of the server's ports: from lines of zoo.cfg to a context, and what a start that
+//! fails says.
 
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};
@@ -9,7 +10,11 @@ const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/te
 
 fn load(name: &str, lines: &str) -> ServerConfig {
     let path: PathBuf = [env!("CARGO_TARGET_TMPDIR"), name].iter().collect();
-    std::fs::write(&path, format!("dataDir=/nonexistent\nclientPort=2181\n{}", lines.replace("STORES", STORES))).unwrap();
+    std::fs::write(
+        &path,
+        format!("dataDir=/nonexistent\nclientPort=2181\n{}", lines.replace("STORES", STORES)),
+    )
+    .unwrap();
     match args::parse([path.display().to_string()], |_| None).unwrap() {
         Invocation::Serve(request) => config::load(&request).unwrap().config,
         other => panic!("{other:?}"),
@@ -21,15 +26,17 @@ fn each_family_of_options_makes_a_context_of_its_own() {
     let config = load(
         "families.cfg",
         "ssl.quorum.keyStore.location=STORES/keytool.jks\nssl.quorum.keyStore.password=changeit\n\
-         ssl.quorum.trustStore.location=STORES/trust.jks\nssl.quorum.trustStore.password=changeit\n\
-         metricsProvider.ssl.keyStore.location=STORES/server.pem\n",
+         ssl.quorum.trustStore.location=STORES/trust.jks\nssl.quorum.trustStore.\
+         password=changeit\nmetricsProvider.ssl.keyStore.location=STORES/server.pem\n",
     );
     let quorum = tls::open(tls::options(&config, Family::Quorum).unwrap(), Side::Both).unwrap();
-    let metrics = tls::options(&config, Family::Metrics).unwrap().with_client_auth(ClientAuth::None);
+    let metrics =
+        tls::options(&config, Family::Metrics).unwrap().with_client_auth(ClientAuth::None);
     let metrics = tls::open(metrics, Side::Server).unwrap();
     assert!(quorum.not_after().is_some() && metrics.not_after().is_some());
     assert_eq!(quorum.dial(&["localhost"]).phase(), tls::Phase::Handshake);
-    let families = || tls::in_use().iter().map(|context| context.options().family()).collect::<Vec<_>>();
+    let families =
+        || tls::in_use().iter().map(|context| context.options().family()).collect::<Vec<_>>();
     assert!(families().contains(&Family::Metrics));
     drop(metrics);
     assert!(!families().contains(&Family::Metrics), "a context that nobody has is not followed");
@@ -38,26 +45,34 @@ fn each_family_of_options_makes_a_context_of_its_own() {
 /// Java forgets about the client's host as soon as `ssl.authProvider` is set (ZOOKEEPER-4958).
 #[test]
 fn the_hosts_of_clients_are_checked_with_any_auth_provider() {
-    let stores = "secureClientPort=2281\nssl.keyStore.location=STORES/server.pem\nssl.trustStore.location=STORES/ca.pem\n";
+    let stores = "secureClientPort=2281\nssl.keyStore.location=STORES/server.pem\nssl.trustStore.\
+                  location=STORES/ca.pem\n";
     let checks = format!("{stores}ssl.clientHostnameVerification=true\n");
-    let provider = "ssl.authProvider=mine\nauthProvider.mine=org.apache.zookeeper.server.auth.X509AuthenticationProvider\n";
+    let provider = "ssl.authProvider=mine\nauthProvider.mine=org.apache.zookeeper.server.auth.\
+                    X509AuthenticationProvider\n";
     for (name, lines, expected) in [
         ("unchecked.cfg", stores.to_owned(), true),
         ("checked.cfg", checks.clone(), false),
         ("provided.cfg", format!("{checks}{provider}"), false),
     ] {
         let config = load(name, &lines);
-        let server = tls::open(tls::options(&config, Family::Client).unwrap(), Side::Server).unwrap();
+        let server =
+            tls::open(tls::options(&config, Family::Client).unwrap(), Side::Server).unwrap();
         let key = load("client.cfg", &stores.replace("server.pem", "client.pem"));
         let client = tls::open(tls::options(&key, Family::Client).unwrap(), Side::Client).unwrap();
         // The client's certificate names client.example.org.
-        let (mut accepted, mut dialled) = (server.accept(PortMode::Tls, &["127.0.0.1"]), client.dial(&["localhost"]));
+        let (mut accepted, mut dialled) =
+            (server.accept(PortMode::Tls, &["127.0.0.1"]), client.dial(&["localhost"]));
         let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
         dialled.receive(&mut [], &mut plain, &mut to_server).unwrap();
         accepted.receive(&mut to_server, &mut plain, &mut to_client).unwrap();
         to_server.clear();
         dialled.receive(&mut to_client, &mut plain, &mut to_server).unwrap();
-        assert_eq!(accepted.receive(&mut to_server, &mut plain, &mut to_client).is_ok(), expected, "{name}");
+        assert_eq!(
+            accepted.receive(&mut to_server, &mut plain, &mut to_client).is_ok(),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -73,15 +88,26 @@ fn a_store_that_cannot_be_used_ends_the_start_with_one_line() {
             ["ssl.keyStore.location=/nonexistent/key.jks", "no such file"],
         ),
         ("password.cfg", key.replace("changeit", "swordfish"), ["keytool17.p12", "password"]),
-        ("crl.cfg", format!("{key}ssl.enabledProtocols=SSLv3"), ["ssl.enabledProtocols", "TLSv1.2"]),
+        (
+            "crl.cfg",
+            format!("{key}ssl.enabledProtocols=SSLv3"),
+            ["ssl.enabledProtocols", "TLSv1.2"],
+        ),
     ] {
         let config = load(name, &lines);
-        let failure = tls::options(&config, Family::Client).and_then(|options| tls::open(options, Side::Server)).map(drop).unwrap_err();
+        let failure = tls::options(&config, Family::Client)
+            .and_then(|options| tls::open(options, Side::Server))
+            .map(drop)
+            .unwrap_err();
         assert_eq!(failure.exit_code, 2);
         for part in parts {
             assert!(failure.message.contains(part), "{name}: {}", failure.message);
         }
-        assert!(!failure.message.contains('\n') && !failure.message.contains("swordfish"), "{}", failure.message);
+        assert!(
+            !failure.message.contains('\n') && !failure.message.contains("swordfish"),
+            "{}",
+            failure.message
+        );
         assert!(!format!("{config:?}").contains("swordfish"));
     }
 }

@@ -1,5 +1,5 @@
-//! The functions that only the static archives export: serialisation to and from buffers (`recordio.h`) and of each
-//! record (`records.rs`). `oxkeeper-capi` defines the records.
+//! The functions that only the static archives export: serialisation to and from buffers
+//! (`recordio.h`) and of each record (`records.rs`). `oxkeeper-capi` defines the records.
 
 use oxkeeper_capi::memory::Buffer;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -77,13 +77,15 @@ macro_rules! record {
             }
         }
 
-        /// Reads the record. Returns 0 or an error, after which the caller still has to free the record.
+        /// Reads the record. Returns 0 or an error, after which the caller still has to free the
+        /// record.
         ///
         /// # Safety
         /// The archive is valid, the record may be overwritten.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $deserialize(input: *mut crate::InArchive, tag: *const std::ffi::c_char, v: *mut $name) -> std::ffi::c_int {
-            // SAFETY: the caller's promise. All members are numbers and pointers, for which zeros are valid.
+            // SAFETY: the caller's promise. All members are numbers and pointers, for which zeros
+            // are valid.
             unsafe {
                 std::ptr::write_bytes(v, 0, 1);
                 attempt!(((*input).start_record)(input, tag));
@@ -113,7 +115,8 @@ macro_rules! vector {
             }
         }
 
-        /// Reads the vector. Returns 0 or an error, after which the caller still has to free the vector.
+        /// Reads the vector. Returns 0 or an error, after which the caller still has to free the
+        /// vector.
         ///
         /// # Safety
         /// The archive is valid, the vector may be overwritten.
@@ -178,7 +181,9 @@ impl Bytes {
             (self.start, self.length) = (grown.cast(), room);
         }
         // SAFETY: the buffer has at least `end` bytes.
-        unsafe { ptr::copy_nonoverlapping(bytes.as_ptr(), self.start.add(self.at).cast(), bytes.len()) };
+        unsafe {
+            ptr::copy_nonoverlapping(bytes.as_ptr(), self.start.add(self.at).cast(), bytes.len())
+        };
         self.at = end;
         0
     }
@@ -198,15 +203,18 @@ impl Bytes {
     }
 }
 
-/// Rejects a count that exceeds the remaining bytes, since every element takes at least one. Only the archives of this
-/// library can be checked.
+/// Rejects a count that exceeds the remaining bytes, since every element takes at least one. Only
+/// the archives of this library can be checked.
 ///
 /// # Safety
 /// `archive` is valid.
 unsafe fn check_count(archive: *mut InArchive, count: i32) -> c_int {
     // SAFETY: the caller's promise. Archives with the function `in_int` have `Bytes`.
     let left = unsafe {
-        if !ptr::fn_addr_eq((*archive).int, in_int as unsafe extern "C" fn(*mut InArchive, *const c_char, *mut i32) -> c_int) {
+        if !ptr::fn_addr_eq(
+            (*archive).int,
+            in_int as unsafe extern "C" fn(*mut InArchive, *const c_char, *mut i32) -> c_int,
+        ) {
             return 0;
         }
         let bytes = read(archive);
@@ -219,25 +227,43 @@ unsafe extern "C" fn out_nothing(_: *mut OutArchive, _: *const c_char) -> c_int 
     0
 }
 
-unsafe extern "C" fn out_int(archive: *mut OutArchive, _: *const c_char, value: *const i32) -> c_int {
+unsafe extern "C" fn out_int(
+    archive: *mut OutArchive,
+    _: *const c_char,
+    value: *const i32,
+) -> c_int {
     // SAFETY: called for archives of this library, with a valid value.
     unsafe { written(archive).append(&(*value).to_be_bytes()) }
 }
 
-unsafe extern "C" fn out_long(archive: *mut OutArchive, _: *const c_char, value: *const i64) -> c_int {
+unsafe extern "C" fn out_long(
+    archive: *mut OutArchive,
+    _: *const c_char,
+    value: *const i64,
+) -> c_int {
     // SAFETY: as above.
     unsafe { written(archive).append(&(*value).to_be_bytes()) }
 }
 
-unsafe extern "C" fn out_boolean(archive: *mut OutArchive, _: *const c_char, value: *const i32) -> c_int {
+unsafe extern "C" fn out_boolean(
+    archive: *mut OutArchive,
+    _: *const c_char,
+    value: *const i32,
+) -> c_int {
     // SAFETY: as above.
     unsafe { written(archive).append(&[u8::from(*value != 0)]) }
 }
 
-unsafe extern "C" fn out_buffer(archive: *mut OutArchive, _: *const c_char, value: *const Buffer) -> c_int {
+unsafe extern "C" fn out_buffer(
+    archive: *mut OutArchive,
+    _: *const c_char,
+    value: *const Buffer,
+) -> c_int {
     // SAFETY: as above; the buffer has the given length.
     unsafe {
-        let Some(buffer) = value.as_ref() else { return written(archive).append(&(-1_i32).to_be_bytes()) };
+        let Some(buffer) = value.as_ref() else {
+            return written(archive).append(&(-1_i32).to_be_bytes());
+        };
         attempt!(written(archive).append(&buffer.len.to_be_bytes()));
         match usize::try_from(buffer.len) {
             Ok(length) if length > 0 && !buffer.buff.is_null() => {
@@ -248,7 +274,11 @@ unsafe extern "C" fn out_buffer(archive: *mut OutArchive, _: *const c_char, valu
     }
 }
 
-unsafe extern "C" fn out_string(archive: *mut OutArchive, _: *const c_char, value: *mut *mut c_char) -> c_int {
+unsafe extern "C" fn out_string(
+    archive: *mut OutArchive,
+    _: *const c_char,
+    value: *mut *mut c_char,
+) -> c_int {
     // SAFETY: as above; the string is null or NUL-terminated.
     unsafe {
         if (*value).is_null() {
@@ -283,7 +313,11 @@ unsafe extern "C" fn in_long(archive: *mut InArchive, _: *const c_char, value: *
     0
 }
 
-unsafe extern "C" fn in_boolean(archive: *mut InArchive, _: *const c_char, value: *mut i32) -> c_int {
+unsafe extern "C" fn in_boolean(
+    archive: *mut InArchive,
+    _: *const c_char,
+    value: *mut i32,
+) -> c_int {
     // SAFETY: as above.
     unsafe {
         let Some([byte]) = read(archive).array() else { return -libc::E2BIG };
@@ -300,12 +334,18 @@ unsafe fn in_bytes(archive: *mut InArchive) -> Result<Option<(i32, *mut c_char)>
     // SAFETY: the caller's promise.
     let from = unsafe { read(archive) };
     let length = i32::from_be_bytes(from.array().ok_or(-libc::E2BIG)?);
-    let Ok(count) = usize::try_from(length) else { return if length == -1 { Ok(None) } else { Err(-libc::EINVAL) } };
+    let Ok(count) = usize::try_from(length) else {
+        return if length == -1 { Ok(None) } else { Err(-libc::EINVAL) };
+    };
     let copy = oxkeeper_capi::memory::copy_string(from.take(count).ok_or(-libc::E2BIG)?);
     if copy.is_null() { Err(-libc::ENOMEM) } else { Ok(Some((length, copy))) }
 }
 
-unsafe extern "C" fn in_buffer(archive: *mut InArchive, _: *const c_char, value: *mut Buffer) -> c_int {
+unsafe extern "C" fn in_buffer(
+    archive: *mut InArchive,
+    _: *const c_char,
+    value: *mut Buffer,
+) -> c_int {
     // SAFETY: as above.
     unsafe {
         match in_bytes(archive) {
@@ -319,7 +359,11 @@ unsafe extern "C" fn in_buffer(archive: *mut InArchive, _: *const c_char, value:
     }
 }
 
-unsafe extern "C" fn in_string(archive: *mut InArchive, _: *const c_char, value: *mut *mut c_char) -> c_int {
+unsafe extern "C" fn in_string(
+    archive: *mut InArchive,
+    _: *const c_char,
+    value: *mut *mut c_char,
+) -> c_int {
     // SAFETY: as above.
     unsafe {
         match in_bytes(archive) {
@@ -351,7 +395,8 @@ fn allocate<T>(value: T) -> *mut T {
 pub extern "C" fn create_buffer_oarchive() -> *mut OutArchive {
     // SAFETY: any size is allowed.
     let start = unsafe { libc::malloc(INITIAL_BYTES) }.cast();
-    let bytes = allocate(Bytes { start, length: if start.is_null() { 0 } else { INITIAL_BYTES }, at: 0 });
+    let bytes =
+        allocate(Bytes { start, length: if start.is_null() { 0 } else { INITIAL_BYTES }, at: 0 });
     let archive = allocate(OutArchive {
         start_record: out_nothing,
         end_record: out_nothing,

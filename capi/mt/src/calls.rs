@@ -1,5 +1,5 @@
-//! The synchronous functions. They block until the reply arrives, and work within callbacks because they do not depend
-//! on the callback thread.
+//! The synchronous functions. They block until the reply arrives, and work within callbacks because
+//! they do not depend on the callback thread.
 
 use oxkeeper_capi::arguments::{acl, data as bytes, string};
 use oxkeeper_capi::completion::stat as c_stat;
@@ -8,7 +8,9 @@ use oxkeeper_capi::handle::{Handle, handle};
 use oxkeeper_capi::memory::copy_out;
 use oxkeeper_capi::multi::{Op, OpResult};
 use oxkeeper_capi::records::{ACL_vector, ClientInfo_vector, Stat, String_vector};
-use oxkeeper_capi::requests::{AddMode, NewNode, WatcherType, add_watch_mode, flagged, named, watches_to_remove, with_multi};
+use oxkeeper_capi::requests::{
+    AddMode, NewNode, WatcherType, add_watch_mode, flagged, named, watches_to_remove, with_multi,
+};
 use oxkeeper_capi::sync;
 use oxkeeper_capi::vectors::{put_acl, put_identities, put_strings};
 use oxkeeper_capi::watchers::WatcherFn;
@@ -17,8 +19,13 @@ use oxkeeper_proto::JuteError;
 use oxkeeper_proto::records as wire;
 use std::ffi::{c_char, c_int, c_void};
 
-/// Submits an operation and blocks until its reply. `found` decodes the reply of a successful request.
-fn call(zh: &Handle, operation: &Operation<'_>, found: &mut dyn FnMut(&[u8]) -> Result<c_int, JuteError>) -> c_int {
+/// Submits an operation and blocks until its reply. `found` decodes the reply of a successful
+/// request.
+fn call(
+    zh: &Handle,
+    operation: &Operation<'_>,
+    found: &mut dyn FnMut(&[u8]) -> Result<c_int, JuteError>,
+) -> c_int {
     sync::call(|tag| zh.engine.submit(tag, operation), &mut |rc, body| {
         if rc == ZOK { found(body).unwrap_or(ZMARSHALLINGERROR) } else { rc }
     })
@@ -35,8 +42,8 @@ unsafe fn put_stat(to: *mut Stat, found: &wire::Stat) {
     }
 }
 
-/// Copies node data to a buffer of `length` bytes, truncated, and sets `length` to the number of bytes. Null data has
-/// length -1.
+/// Copies node data to a buffer of `length` bytes, truncated, and sets `length` to the number of
+/// bytes. Null data has length -1.
 ///
 /// # Safety
 /// `to` is null or has room for `*length` bytes.
@@ -160,9 +167,13 @@ struct CreateOutput {
 /// As `zookeeper.h` requires.
 unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(acl)) = (unsafe { (handle(zh), acl(node.acl)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(acl)) = (unsafe { (handle(zh), acl(node.acl)) }) else {
+        return ZBADARGUMENTS;
+    };
     // SAFETY: the caller's promise.
-    let Some(operation) = (unsafe { node.operation(&acl, to.stat.is_some()) }) else { return ZBADARGUMENTS };
+    let Some(operation) = (unsafe { node.operation(&acl, to.stat.is_some()) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &operation, &mut |body| {
         let (path, found) = reply::created(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -183,7 +194,9 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn zoo_delete(zh: *mut Handle, path: *const c_char, version: c_int) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::Delete { path, version }, &mut |_| Ok(ZOK))
 }
 
@@ -192,9 +205,16 @@ pub unsafe extern "C" fn zoo_delete(zh: *mut Handle, path: *const c_char, versio
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_exists(zh: *mut Handle, path: *const c_char, watch: c_int, stat: *mut Stat) -> c_int {
+pub unsafe extern "C" fn zoo_exists(
+    zh: *mut Handle,
+    path: *const c_char,
+    watch: c_int,
+    stat: *mut Stat,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::Exists { path, watch: flagged(zh, watch) }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
@@ -215,7 +235,9 @@ pub unsafe extern "C" fn zoo_wexists(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::Exists { path, watch: named(watcher, context) }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
@@ -237,7 +259,11 @@ pub unsafe extern "C" fn zoo_get(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Some(length)) = (unsafe { (handle(zh), string(path), buffer_len.as_mut()) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path), Some(length)) =
+        (unsafe { (handle(zh), string(path), buffer_len.as_mut()) })
+    else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetData { path, watch: flagged(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -264,7 +290,11 @@ pub unsafe extern "C" fn zoo_wget(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Some(length)) = (unsafe { (handle(zh), string(path), buffer_len.as_mut()) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path), Some(length)) =
+        (unsafe { (handle(zh), string(path), buffer_len.as_mut()) })
+    else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetData { path, watch: named(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -289,7 +319,9 @@ pub unsafe extern "C" fn zoo_getconfig(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetConfig { watch: flagged(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -315,7 +347,9 @@ pub unsafe extern "C" fn zoo_wgetconfig(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetConfig { watch: named(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -343,18 +377,25 @@ pub unsafe extern "C" fn zoo_reconfig(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
+        return ZBADARGUMENTS;
+    };
     // SAFETY: the caller's promise.
-    let (joining, leaving, members) = unsafe { (string(joining), string(leaving), string(members)) };
-    call(zh, &Operation::Reconfig { joining, leaving, members, from_config: version }, &mut |body| {
-        let (data, found) = reply::data(body)?;
-        // SAFETY: the caller's promise; the caller is blocked.
-        unsafe {
-            put_data(data, buffer, length);
-            put_stat(stat, &found);
-        }
-        Ok(ZOK)
-    })
+    let (joining, leaving, members) =
+        unsafe { (string(joining), string(leaving), string(members)) };
+    call(
+        zh,
+        &Operation::Reconfig { joining, leaving, members, from_config: version },
+        &mut |body| {
+            let (data, found) = reply::data(body)?;
+            // SAFETY: the caller's promise; the caller is blocked.
+            unsafe {
+                put_data(data, buffer, length);
+                put_stat(stat, &found);
+            }
+            Ok(ZOK)
+        },
+    )
 }
 
 /// See `zookeeper.h`.
@@ -362,7 +403,13 @@ pub unsafe extern "C" fn zoo_reconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set(zh: *mut Handle, path: *const c_char, buffer: *const c_char, buflen: c_int, version: c_int) -> c_int {
+pub unsafe extern "C" fn zoo_set(
+    zh: *mut Handle,
+    path: *const c_char,
+    buffer: *const c_char,
+    buflen: c_int,
+    version: c_int,
+) -> c_int {
     // SAFETY: the caller's promise.
     unsafe { zoo_set2(zh, path, buffer, buflen, version, std::ptr::null_mut()) }
 }
@@ -381,7 +428,11 @@ pub unsafe extern "C" fn zoo_set2(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Ok(data)) = (unsafe { (handle(zh), string(path), bytes(buffer, buflen)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path), Ok(data)) =
+        (unsafe { (handle(zh), string(path), bytes(buffer, buflen)) })
+    else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::SetData { path, data, version }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
@@ -394,14 +445,25 @@ pub unsafe extern "C" fn zoo_set2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_children(zh: *mut Handle, path: *const c_char, watch: c_int, strings: *mut String_vector) -> c_int {
+pub unsafe extern "C" fn zoo_get_children(
+    zh: *mut Handle,
+    path: *const c_char,
+    watch: c_int,
+    strings: *mut String_vector,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    call(zh, &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false }, &mut |body| {
-        let (names, _) = reply::strings(body)?;
-        // SAFETY: the caller's promise; the caller is blocked.
-        Ok(unsafe { put_strings(names, strings) })
-    })
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    call(
+        zh,
+        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: false },
+        &mut |body| {
+            let (names, _) = reply::strings(body)?;
+            // SAFETY: the caller's promise; the caller is blocked.
+            Ok(unsafe { put_strings(names, strings) })
+        },
+    )
 }
 
 /// See `zookeeper.h`.
@@ -417,12 +479,18 @@ pub unsafe extern "C" fn zoo_wget_children(
     strings: *mut String_vector,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    call(zh, &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false }, &mut |body| {
-        let (names, _) = reply::strings(body)?;
-        // SAFETY: the caller's promise; the caller is blocked.
-        Ok(unsafe { put_strings(names, strings) })
-    })
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    call(
+        zh,
+        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: false },
+        &mut |body| {
+            let (names, _) = reply::strings(body)?;
+            // SAFETY: the caller's promise; the caller is blocked.
+            Ok(unsafe { put_strings(names, strings) })
+        },
+    )
 }
 
 /// See `zookeeper.h`.
@@ -438,16 +506,22 @@ pub unsafe extern "C" fn zoo_get_children2(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    call(zh, &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true }, &mut |body| {
-        let (names, found) = reply::strings(body)?;
-        let found = found.ok_or(JuteError::EndOfInput)?;
-        // SAFETY: the caller's promise; the caller is blocked.
-        unsafe {
-            put_stat(stat, &found);
-            Ok(put_strings(names, strings))
-        }
-    })
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    call(
+        zh,
+        &Operation::GetChildren { path, watch: flagged(zh, watch), with_stat: true },
+        &mut |body| {
+            let (names, found) = reply::strings(body)?;
+            let found = found.ok_or(JuteError::EndOfInput)?;
+            // SAFETY: the caller's promise; the caller is blocked.
+            unsafe {
+                put_stat(stat, &found);
+                Ok(put_strings(names, strings))
+            }
+        },
+    )
 }
 
 /// See `zookeeper.h`.
@@ -464,16 +538,22 @@ pub unsafe extern "C" fn zoo_wget_children2(
     stat: *mut Stat,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    call(zh, &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true }, &mut |body| {
-        let (names, found) = reply::strings(body)?;
-        let found = found.ok_or(JuteError::EndOfInput)?;
-        // SAFETY: the caller's promise; the caller is blocked.
-        unsafe {
-            put_stat(stat, &found);
-            Ok(put_strings(names, strings))
-        }
-    })
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    call(
+        zh,
+        &Operation::GetChildren { path, watch: named(watcher, context), with_stat: true },
+        &mut |body| {
+            let (names, found) = reply::strings(body)?;
+            let found = found.ok_or(JuteError::EndOfInput)?;
+            // SAFETY: the caller's promise; the caller is blocked.
+            unsafe {
+                put_stat(stat, &found);
+                Ok(put_strings(names, strings))
+            }
+        },
+    )
 }
 
 /// See `zookeeper.h`.
@@ -481,9 +561,16 @@ pub unsafe extern "C" fn zoo_wget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_acl(zh: *mut Handle, path: *const c_char, entries: *mut ACL_vector, stat: *mut Stat) -> c_int {
+pub unsafe extern "C" fn zoo_get_acl(
+    zh: *mut Handle,
+    path: *const c_char,
+    entries: *mut ACL_vector,
+    stat: *mut Stat,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetAcl { path }, &mut |body| {
         let (acl, found) = reply::acl(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -499,9 +586,17 @@ pub unsafe extern "C" fn zoo_get_acl(zh: *mut Handle, path: *const c_char, entri
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set_acl(zh: *mut Handle, path: *const c_char, version: c_int, entries: *const ACL_vector) -> c_int {
+pub unsafe extern "C" fn zoo_set_acl(
+    zh: *mut Handle,
+    path: *const c_char,
+    version: c_int,
+    entries: *const ACL_vector,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path), Some(acl)) = (unsafe { (handle(zh), string(path), acl(entries)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path), Some(acl)) = (unsafe { (handle(zh), string(path), acl(entries)) })
+    else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::SetAcl { path, acl: Some(&acl), version }, &mut |_| Ok(ZOK))
 }
 
@@ -510,22 +605,38 @@ pub unsafe extern "C" fn zoo_set_acl(zh: *mut Handle, path: *const c_char, versi
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_multi(zh: *mut Handle, count: c_int, ops: *const Op, results: *mut OpResult) -> c_int {
+pub unsafe extern "C" fn zoo_multi(
+    zh: *mut Handle,
+    count: c_int,
+    ops: *const Op,
+    results: *mut OpResult,
+) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     // SAFETY: the caller's promise; the caller is blocked.
     unsafe {
         with_multi(zh, count, ops, results, |operation, plan| {
-            sync::call(|tag| zh.engine.submit(tag, operation), &mut |rc, body| plan.finish(&zh.chroot, rc, body))
+            sync::call(|tag| zh.engine.submit(tag, operation), &mut |rc, body| {
+                plan.finish(&zh.chroot, rc, body)
+            })
         })
     }
 }
 
 /// Removes one watcher, or all without `watcher`. A local removal needs no reply.
-fn remove(zh: &Handle, path: &[u8], kind: c_int, watcher: Option<WatcherId>, is_local: bool) -> c_int {
+fn remove(
+    zh: &Handle,
+    path: &[u8],
+    kind: c_int,
+    watcher: Option<WatcherId>,
+    is_local: bool,
+) -> c_int {
     let Some(which) = watches_to_remove(kind) else { return ZNOWATCHER };
     if is_local {
-        return zh.engine.remove_watches(0, path, which, watcher, true).map_or_else(|refused| refused.code().0, |()| ZOK);
+        return zh
+            .engine
+            .remove_watches(0, path, which, watcher, true)
+            .map_or_else(|refused| refused.code().0, |()| ZOK);
     }
     sync::call(|tag| zh.engine.remove_watches(tag, path, which, watcher, false), &mut |rc, _| rc)
 }
@@ -544,7 +655,9 @@ pub unsafe extern "C" fn zoo_remove_watches(
     local: c_int,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     remove(zh, path, kind, named(watcher, context), local != 0)
 }
 
@@ -553,9 +666,16 @@ pub unsafe extern "C" fn zoo_remove_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_remove_all_watches(zh: *mut Handle, path: *const c_char, kind: WatcherType, local: c_int) -> c_int {
+pub unsafe extern "C" fn zoo_remove_all_watches(
+    zh: *mut Handle,
+    path: *const c_char,
+    kind: WatcherType,
+    local: c_int,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     remove(zh, path, kind, None, local != 0)
 }
 
@@ -572,8 +692,12 @@ pub unsafe extern "C" fn zoo_add_watch(
     context: *mut c_void,
 ) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
-    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
+    let (Some(mode), Some(watcher)) = (add_watch_mode(mode), named(watcher, context)) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::AddWatch { path, mode, watcher }, &mut |_| Ok(ZOK))
 }
 
@@ -597,9 +721,15 @@ pub unsafe extern "C" fn zoo_who_am_i(zh: *mut Handle, infos: *mut ClientInfo_ve
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_ephemerals(zh: *mut Handle, prefix: *const c_char, strings: *mut String_vector) -> c_int {
+pub unsafe extern "C" fn zoo_get_ephemerals(
+    zh: *mut Handle,
+    prefix: *const c_char,
+    strings: *mut String_vector,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetEphemerals { prefix }, &mut |body| {
         let (names, _) = reply::strings(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -612,9 +742,15 @@ pub unsafe extern "C" fn zoo_get_ephemerals(zh: *mut Handle, prefix: *const c_ch
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_all_children_number(zh: *mut Handle, path: *const c_char, number: *mut c_int) -> c_int {
+pub unsafe extern "C" fn zoo_get_all_children_number(
+    zh: *mut Handle,
+    path: *const c_char,
+    number: *mut c_int,
+) -> c_int {
     // SAFETY: the caller's promise.
-    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else { return ZBADARGUMENTS };
+    let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
+        return ZBADARGUMENTS;
+    };
     call(zh, &Operation::GetAllChildrenNumber { path }, &mut |body| {
         let found = reply::number(body)?;
         if !number.is_null() {

@@ -1,5 +1,5 @@
-//! The exports of `libzookeeper_mt`: the functions of `oxkeeper-capi`, threads for each handle, and the synchronous
-//! functions.
+//! The exports of `libzookeeper_mt`: the functions of `oxkeeper-capi`, threads for each handle, and
+//! the synchronous functions.
 
 pub use oxkeeper_capi as capi;
 

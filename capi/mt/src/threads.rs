@@ -1,8 +1,9 @@
-//! The threads of a handle: the I/O thread runs the connection, the callback thread runs all callbacks.
+//! The threads of a handle: the I/O thread runs the connection, the callback thread runs all
+//! callbacks.
 //!
-//! Callers append requests to a batch with its own lock, held only while a request is encoded; the I/O thread submits
-//! the batch to the client. If that thread is asleep, a synchronous call submits and writes by itself, which saves a
-//! context switch.
+//! Callers append requests to a batch with its own lock, held only while a request is encoded; the
+//! I/O thread submits the batch to the client. If that thread is asleep, a synchronous call submits
+//! and writes by itself, which saves a context switch.
 
 use oxkeeper_capi::completion::{SYNCHRONOUS, Scratch};
 use oxkeeper_capi::connection::{BlockingTask, Connection, ReadBuffer, WRITE};
@@ -11,8 +12,8 @@ use oxkeeper_capi::errors::ZOK;
 use oxkeeper_capi::handle::{Common, Handle, StartOptions, finish_sync_calls, now_ms};
 use oxkeeper_capi::lock::{Condvar, Mutex, MutexGuard};
 use oxkeeper_client::{
-    Batch, Chroot, Completion, Delivery, HostPort, Input, Operation, PendingRequests, RequestBatch, State, SubmitError, WatcherId,
-    WatchesToRemove,
+    Batch, Chroot, Completion, Delivery, HostPort, Input, Operation, PendingRequests, RequestBatch,
+    State, SubmitError, WatcherId, WatchesToRemove,
 };
 use oxkeeper_proto::{ErrorCode, OpCode};
 use std::ffi::c_int;
@@ -30,8 +31,8 @@ const SPARE_BATCHES: usize = 4;
 /// The largest batch whose memory is kept for reuse.
 const SPARE_BYTES: usize = 1 << 20;
 
-/// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread never waits for a
-/// callback.
+/// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread
+/// never waits for a callback.
 #[derive(Default)]
 struct Queue {
     inner: Mutex<Waiting>,
@@ -111,13 +112,18 @@ impl Waker {
         // SAFETY: no pointers; the descriptor is owned from here on.
         unsafe {
             let waker = libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC);
-            if waker < 0 { Err(io::Error::last_os_error()) } else { Ok(Self(OwnedFd::from_raw_fd(waker))) }
+            if waker < 0 {
+                Err(io::Error::last_os_error())
+            } else {
+                Ok(Self(OwnedFd::from_raw_fd(waker)))
+            }
         }
     }
 
     fn wake(&self) {
         let one = 1_u64;
-        // SAFETY: eight bytes, as an eventfd requires. The write only fails if the eventfd is already readable.
+        // SAFETY: eight bytes, as an eventfd requires. The write only fails if the eventfd is
+        // already readable.
         unsafe { libc::write(self.0.as_raw_fd(), (&raw const one).cast(), 8) };
     }
 
@@ -223,7 +229,10 @@ impl Shared {
     }
 
     /// Calls a method of the client after submitting all earlier requests.
-    fn with_client(&self, act: impl FnOnce(&mut Connection) -> Result<(), SubmitError>) -> Result<(), SubmitError> {
+    fn with_client(
+        &self,
+        act: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
+    ) -> Result<(), SubmitError> {
         let mut connection = lock(&self.connection);
         let mut requests = lock(&self.requests);
         if requests.is_closing {
@@ -238,7 +247,8 @@ impl Shared {
         outcome
     }
 
-    /// Completes synchronous calls and queues the batch for the callback thread. Returns an empty batch for reuse.
+    /// Completes synchronous calls and queues the batch for the callback thread. Returns an empty
+    /// batch for reuse.
     fn deliver(&self, mut batch: Batch) -> Batch {
         if batch.is_empty() {
             return batch;
@@ -300,15 +310,23 @@ fn run_connection(shared: &Shared) {
             results.into_iter().for_each(|result| connection.finish_task(result));
             let wanted = connection.wanted();
             drop(connection);
-            // The tasks may have taken long. Received bytes are read before the client checks its timeouts.
+            // The tasks may have taken long. Received bytes are read before the client checks its
+            // timeouts.
             ready = wait(&shared.waker, wanted.descriptor, wanted.events, 0);
             continue;
         }
         let mut requests = lock(&shared.requests);
-        let has_work = !requests.batch.is_empty() || requests.has_client_changed || (requests.is_closing && !has_begun_closing);
+        let has_work = !requests.batch.is_empty()
+            || requests.has_client_changed
+            || (requests.is_closing && !has_begun_closing);
         requests.is_asleep = !has_work;
         drop(requests);
-        ready = wait(&shared.waker, wanted.descriptor, wanted.events, if has_work { 0 } else { wanted.wait_ms });
+        ready = wait(
+            &shared.waker,
+            wanted.descriptor,
+            wanted.events,
+            if has_work { 0 } else { wanted.wait_ms },
+        );
         if !has_work {
             lock(&shared.requests).is_asleep = false;
         }
@@ -326,15 +344,23 @@ struct Ready {
 fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready {
     let mut wanted = [
         libc::pollfd { fd: waker.0.as_raw_fd(), events: libc::POLLIN, revents: 0 },
-        libc::pollfd { fd: socket, events: libc::POLLIN | if events & WRITE != 0 { libc::POLLOUT } else { 0 }, revents: 0 },
+        libc::pollfd {
+            fd: socket,
+            events: libc::POLLIN | if events & WRITE != 0 { libc::POLLOUT } else { 0 },
+            revents: 0,
+        },
     ];
-    // SAFETY: two valid structures; a descriptor of -1 is ignored. An error only ends the wait early.
+    // SAFETY: two valid structures; a descriptor of -1 is ignored. An error only ends the wait
+    // early.
     unsafe { libc::poll(wanted.as_mut_ptr(), 2, c_int::try_from(wait_ms).unwrap_or(c_int::MAX)) };
     if wanted[0].revents != 0 {
         waker.reset();
     }
     let failed = libc::POLLERR | libc::POLLHUP;
-    Ready { can_read: wanted[1].revents & (libc::POLLIN | failed) != 0, can_write: wanted[1].revents & (libc::POLLOUT | failed) != 0 }
+    Ready {
+        can_read: wanted[1].revents & (libc::POLLIN | failed) != 0,
+        can_write: wanted[1].revents & (libc::POLLOUT | failed) != 0,
+    }
 }
 
 /// The engine with threads.
@@ -382,9 +408,12 @@ fn run_callbacks(handle: &Handle, queue: &Queue) {
     }
 }
 
-/// Starts a thread and stores its join handle. The slot stays locked meanwhile, because the first callback may already
-/// close the handle.
-fn start(slot: &Mutex<Option<JoinHandle<()>>>, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+/// Starts a thread and stores its join handle. The slot stays locked meanwhile, because the first
+/// callback may already close the handle.
+fn start(
+    slot: &Mutex<Option<JoinHandle<()>>>,
+    run: impl FnOnce() + Send + 'static,
+) -> io::Result<()> {
     let mut slot = lock(slot);
     *slot = Some(thread::Builder::new().stack_size(default_stack_bytes()).spawn(run)?);
     Ok(())
@@ -407,7 +436,9 @@ fn default_stack_bytes() -> usize {
 fn join(slot: &Mutex<Option<JoinHandle<()>>>) {
     let thread = lock(slot).take();
     // SAFETY: no pointers.
-    let is_self = |thread: &JoinHandle<()>| unsafe { libc::pthread_equal(thread.as_pthread_t(), libc::pthread_self()) != 0 };
+    let is_self = |thread: &JoinHandle<()>| unsafe {
+        libc::pthread_equal(thread.as_pthread_t(), libc::pthread_self()) != 0
+    };
     if let Some(thread) = thread.filter(|thread| !is_self(thread)) {
         // Joining only fails after a panic, which aborts the process.
         let _ = thread.join();
@@ -434,24 +465,35 @@ impl Engine for Threads {
         watcher: Option<WatcherId>,
         is_local: bool,
     ) -> Result<(), SubmitError> {
-        self.shared.with_client(|connection| connection.client.remove_watches(now_ms(), tag, path, which, watcher, is_local))
+        self.shared.with_client(|connection| {
+            connection.client.remove_watches(now_ms(), tag, path, which, watcher, is_local)
+        })
     }
 
     fn add_auth(&self, tag: u64, scheme: &[u8], credentials: &[u8]) -> Result<(), SubmitError> {
-        self.shared.with_client(|connection| connection.client.add_auth(now_ms(), tag, scheme, credentials))
+        self.shared.with_client(|connection| {
+            connection.client.add_auth(now_ms(), tag, scheme, credentials)
+        })
     }
 
     fn complete_locally(&self, tag: u64) {
         let mut batch = Batch::default();
-        let completion = Completion { tag, op: OpCode::CHECK_WATCHES, xid: 0, error: ErrorCode::OK, zxid: -1, body: &[] };
+        let completion = Completion {
+            tag,
+            op: OpCode::CHECK_WATCHES,
+            xid: 0,
+            error: ErrorCode::OK,
+            zxid: -1,
+            body: &[],
+        };
         batch.push(Delivery::Completed(completion));
         self.shared.queue.push(batch);
     }
 
     fn close(&self, _: &Arc<Handle>) -> c_int {
         if self.process != std::process::id() {
-            // In a forked child, only the socket is closed: the session belongs to the parent. The connection stays
-            // locked forever if the parent was using it during the fork.
+            // In a forked child, only the socket is closed: the session belongs to the parent. The
+            // connection stays locked forever if the parent was using it during the fork.
             if let Ok(mut connection) = self.shared.connection.try_lock() {
                 connection.drop_link();
             }

@@ -1,4 +1,5 @@
-//! The exports of `libzookeeper_st`: the functions of `oxkeeper-capi`, driven by the application's event loop.
+//! The exports of `libzookeeper_st`: the functions of `oxkeeper-capi`, driven by the application's
+//! event loop.
 
 pub use oxkeeper_capi as capi;
 

@@ -1,11 +1,12 @@
-//! Measures failover: the time from killing the leader of three servers until the next acknowledged write of a client
-//! that was connected before. Java's servers and ours take turns, so that their ratio refers to the same minutes on
-//! the same machine. This is a measurement, not a test.
+//! Measures failover: the time from killing the leader of three servers until the next acknowledged
+//! write of a client that was connected before. Java's servers and ours take turns, so that their
+//! ratio refers to the same minutes on the same machine. This is a measurement, not a test.
 //!
 //!     cargo run --release -p oxkeeper-compat-tests --bin failover -- [--rounds 9] [--znodes 0] [--heap-mib 1024]
 //!         [--servers java-3.8.0,oxkeeper] [--tick-ms 2000]
 //!
-//! A `+` in a name makes a mixed ensemble: `java-3.9.5+oxkeeper+oxkeeper` runs these servers in that order.
+//! A `+` in a name makes a mixed ensemble: `java-3.9.5+oxkeeper+oxkeeper` runs these servers in
+//! that order.
 
 #![forbid(unsafe_code)]
 
@@ -36,7 +37,8 @@ fn subject(name: &str) -> Result<Subject, String> {
 }
 
 fn arguments() -> Result<Arguments, String> {
-    let mut arguments = Arguments { rounds: 9, znodes: 0, heap_mib: 1024, tick_ms: 2000, servers: Vec::new() };
+    let mut arguments =
+        Arguments { rounds: 9, znodes: 0, heap_mib: 1024, tick_ms: 2000, servers: Vec::new() };
     let mut names = "java-3.8.0,oxkeeper".to_owned();
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
@@ -74,15 +76,26 @@ struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     fn new(ensemble: &'a Ensemble) -> Writer<'a> {
-        Writer { ensemble, connection: None, session: Session { id: 0, password: vec![0; 16] }, next_member: 0, xid: 0 }
+        Writer {
+            ensemble,
+            connection: None,
+            session: Session { id: 0, password: vec![0; 16] },
+            next_member: 0,
+            xid: 0,
+        }
     }
 
     fn connect(&mut self) -> Option<()> {
         self.next_member += 1;
         let members = self.ensemble.members.len();
-        let mut connection = Connection::open(self.ensemble.address(self.next_member % members)).ok()?;
-        let request =
-            Connect { timeout_ms: 40_000, session: self.session.id, password: Some(self.session.password.clone()), ..Connect::default() };
+        let mut connection =
+            Connection::open(self.ensemble.address(self.next_member % members)).ok()?;
+        let request = Connect {
+            timeout_ms: 40_000,
+            session: self.session.id,
+            password: Some(self.session.password.clone()),
+            ..Connect::default()
+        };
         connection.send(&request.frame());
         let answer = Connected::parse(&connection.receive(Duration::from_secs(10)).ok()?).ok()?;
         assert!(answer.session != 0, "the session expired");
@@ -99,7 +112,9 @@ impl<'a> Writer<'a> {
         }
         self.xid += 1;
         let Some(connection) = &mut self.connection else { return false };
-        connection.send(&request::set_data("/failover", Some(&self.xid.to_be_bytes()), -1).frame(self.xid));
+        connection.send(
+            &request::set_data("/failover", Some(&self.xid.to_be_bytes()), -1).frame(self.xid),
+        );
         match connection.receive(Duration::from_secs(20)) {
             Ok(payload) => {
                 assert_eq!(header(&payload).2, 0, "error of a write");
@@ -116,7 +131,9 @@ impl<'a> Writer<'a> {
 /// Fills the tree with multis of 999 creates.
 fn populate(ensemble: &Ensemble, znodes: usize) {
     let leader = ensemble.wait_for_leader();
-    let (mut connection, _) = oxkeeper_compat_tests::load::connect(ensemble.address(leader), None, 40_000).expect("a session");
+    let (mut connection, _) =
+        oxkeeper_compat_tests::load::connect(ensemble.address(leader), None, 40_000)
+            .expect("a session");
     let mut xid = 0;
     let mut sent = std::collections::VecDeque::new();
     let mut next = |connection: &mut Connection, request: oxkeeper_compat_tests::wire::Request| {
@@ -131,7 +148,9 @@ fn populate(ensemble: &Ensemble, znodes: usize) {
     next(&mut connection, request::create("/failover", ""));
     for top in 0..znodes.div_ceil(1000) {
         next(&mut connection, request::create(&format!("/tree{top:05}"), ""));
-        let parts: Vec<_> = (0..999).map(|at| request::create(&format!("/tree{top:05}/node{at:04}"), &"x".repeat(100))).collect();
+        let parts: Vec<_> = (0..999)
+            .map(|at| request::create(&format!("/tree{top:05}/node{at:04}"), &"x".repeat(100)))
+            .collect();
         next(&mut connection, request::multi(op::MULTI, &parts));
     }
     while sent.pop_front().is_some() {
@@ -139,7 +158,8 @@ fn populate(ensemble: &Ensemble, znodes: usize) {
     }
 }
 
-/// Kills the leader while a client writes. Returns the milliseconds until the next acknowledged write.
+/// Kills the leader while a client writes. Returns the milliseconds until the next acknowledged
+/// write.
 fn measure(ensemble: &mut Ensemble) -> f64 {
     let leader = ensemble.wait_for_leader();
     let gap = std::thread::scope(|scope| {
@@ -152,7 +172,10 @@ fn measure(ensemble: &mut Ensemble) -> f64 {
         // Another thread sends the signal, so that a write can be in flight.
         let killed = scope.spawn(move || {
             let now = Instant::now();
-            let status = std::process::Command::new("kill").args(["-9", &victim]).status().expect("kill runs");
+            let status = std::process::Command::new("kill")
+                .args(["-9", &victim])
+                .status()
+                .expect("kill runs");
             assert!(status.success());
             now
         });
@@ -162,7 +185,8 @@ fn measure(ensemble: &mut Ensemble) -> f64 {
                 break killed.join().expect("kill");
             }
         };
-        // A write in flight may still have been acknowledged. After this one, no reply comes from the old leader.
+        // A write in flight may still have been acknowledged. After this one, no reply comes from
+        // the old leader.
         std::thread::sleep(Duration::from_millis(2));
         writer.write();
         while !writer.write() {
@@ -185,7 +209,11 @@ fn main() -> ExitCode {
     };
     let mut ensembles = Vec::new();
     for (name, voters) in &arguments.servers {
-        let mut plan = Plan { init_limit: 10, sync_limit: 5, ..Plan::new(voters, &[]).tick_ms(arguments.tick_ms) };
+        let mut plan = Plan {
+            init_limit: 10,
+            sync_limit: 5,
+            ..Plan::new(voters, &[]).tick_ms(arguments.tick_ms)
+        };
         plan.options.lines.retain(|(key, _)| key != "preAllocSize");
         plan.options.heap_mib = Some(arguments.heap_mib);
         let mut ensemble = Ensemble::new(&format!("failover {name}"), &plan);
@@ -209,7 +237,8 @@ fn main() -> ExitCode {
     };
     let mut baseline = None;
     println!(
-        "kill -9 of the leader to the next acknowledged write, ms, {} rounds, {} znodes, tick {} ms",
+        "kill -9 of the leader to the next acknowledged write, ms, {} rounds, {} znodes, tick {} \
+         ms",
         arguments.rounds, arguments.znodes, arguments.tick_ms
     );
     println!("| servers | median | least | most | ratio to the first |");
@@ -217,7 +246,12 @@ fn main() -> ExitCode {
     for (name, _, samples) in &mut ensembles {
         let middle = median(samples);
         let first = *baseline.get_or_insert(middle);
-        println!("| {name} | {middle:.0} | {:.0} | {:.0} | {:.2} |", samples[0], samples[samples.len() - 1], middle / first);
+        println!(
+            "| {name} | {middle:.0} | {:.0} | {:.0} | {:.2} |",
+            samples[0],
+            samples[samples.len() - 1],
+            middle / first
+        );
     }
     ExitCode::SUCCESS
 }

@@ -109,7 +109,13 @@ fn lists(client: &mut Conversation) {
             client.ask("a", &request::path(op::ACL, "/lists/o"));
             client.ask("a", &request::set_acl("/lists/o", &open(), -1));
             client.ask("a", &request::delete("/lists/o", -1));
-            client.ask("a", &request::multi(op::MULTI, &[request::create_acl("/lists/m", &list), request::delete("/lists/m", 0)]));
+            client.ask(
+                "a",
+                &request::multi(
+                    op::MULTI,
+                    &[request::create_acl("/lists/m", &list), request::delete("/lists/m", 0)],
+                ),
+            );
         }
     }
     let one = |permissions| acl(permissions, "world", "anyone");
@@ -166,7 +172,11 @@ fn operations(path: &str) -> Vec<Request> {
         request::multi(op::MULTI, &[request::create(&new, ""), request::delete(&new, -1)]),
         request::multi(
             op::MULTI_READ,
-            &[request::read(op::DATA, path, false), request::read(op::CHILDREN, path, false), request::read(op::DATA, &child, false)],
+            &[
+                request::read(op::DATA, path, false),
+                request::read(op::CHILDREN, path, false),
+                request::read(op::DATA, &child, false),
+            ],
         ),
     ]
 }
@@ -181,7 +191,13 @@ fn permissions(client: &mut Conversation) {
     for bits in [0, 1, 2, 4, 8, 16, 30, 29, 27, 23, 15, 31, 32] {
         client.note(format!("permissions {bits}"));
         let hashed = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
-        client.ask("admin", &request::create_acl("/perm/n", &[acl(bits, "digest", hashed), acl(1, "ip", "10.0.0.0/8")]));
+        client.ask(
+            "admin",
+            &request::create_acl(
+                "/perm/n",
+                &[acl(bits, "digest", hashed), acl(1, "ip", "10.0.0.0/8")],
+            ),
+        );
         client.ask("admin", &request::create("/perm/n/child", ""));
         for one in operations("/perm/n") {
             client.ask("user", &one);
@@ -256,7 +272,8 @@ fn add_auth(client: &mut Conversation) {
     client.ask_as("a", -4, &request::auth("nonsense", b"x"));
     client.expect_close("a");
     if let Some((session, password)) = kept {
-        let connect = crate::connection::Connect { session, password: Some(password), ..Default::default() };
+        let connect =
+            crate::connection::Connect { session, password: Some(password), ..Default::default() };
         client.connect_with("a", &connect);
         client.ask("a", &request::read(op::EXISTS, "/auth-e", false));
         client.ask("a", &request::delete("/auth-e", -1));
@@ -287,7 +304,10 @@ fn ip_ranges(client: &mut Conversation) {
     .enumerate()
     {
         let path = format!("/ip/{at}");
-        client.ask("a", &request::create_acl(&path, &[acl(1, "ip", range), acl(24, "world", "anyone")]));
+        client.ask(
+            "a",
+            &request::create_acl(&path, &[acl(1, "ip", range), acl(24, "world", "anyone")]),
+        );
         client.ask("a", &request::read(op::DATA, &path, false));
         client.ask("a", &request::path(op::ACL, &path));
     }
@@ -346,7 +366,8 @@ fn super_user(client: &mut Conversation) {
     client.remove_tree("a", "/super");
 }
 
-/// Sends events only to clients that may read the node, but uses up their one-shot watches in any case.
+/// Sends events only to clients that may read the node, but uses up their one-shot watches in any
+/// case.
 fn events(client: &mut Conversation) {
     let hashed = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
     let private = [acl(31, "digest", hashed)];
@@ -385,7 +406,10 @@ fn events(client: &mut Conversation) {
         request::set_data("/ev/m/hidden", Some(b"x"), -1),
         request::delete("/ev/m/child", -1),
         request::delete("/ev/m/hidden", -1),
-        request::multi(op::MULTI, &[request::set_data("/ev/m", None, -1), request::create_acl("/ev/m/k", &private)]),
+        request::multi(
+            op::MULTI,
+            &[request::set_data("/ev/m", None, -1), request::create_acl("/ev/m/k", &private)],
+        ),
         request::delete("/ev/m/k", -1),
         request::delete("/ev/m", -1),
         request::delete("/ev/n", -1),
@@ -399,7 +423,10 @@ fn events(client: &mut Conversation) {
     client.ask("writer", &request::set_data("/ev/l", None, -1));
     everybody.iter().for_each(|name| client.drain(name));
     client.note("WRITE alone does not show an event");
-    client.ask("writer", &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]));
+    client.ask(
+        "writer",
+        &request::create_acl("/ev/w", &[acl(2, "world", "anyone"), acl(31, "digest", "z:z")]),
+    );
     everybody.iter().for_each(|name| client.drain(name));
     client.become_super("writer");
     client.remove_tree("writer", "/ev");

@@ -1,4 +1,5 @@
-//! Connecting: the fields of the request, resumed sessions, timeouts, pings, and the end of a session.
+//! Connecting: the fields of the request, resumed sessions, timeouts, pings, and the end of a
+//! session.
 
 use std::time::Duration;
 
@@ -11,7 +12,11 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("connect: variants of the request", Setup::Usual, variants),
     Script::new("connect: negotiated timeouts", Setup::Usual, timeouts),
     Script::new("connect: negotiated timeouts within configured bounds", Setup::Limits, timeouts),
-    Script::new("connect: negotiated timeouts within the default bounds", Setup::Defaults, timeouts),
+    Script::new(
+        "connect: negotiated timeouts within the default bounds",
+        Setup::Defaults,
+        timeouts,
+    ),
     Script::new("connect: zxid ahead of the server", Setup::Usual, ahead),
     Script::new("connect: session taken over", Setup::Usual, take_over),
     Script::new("connect: wrong passwords at a take-over", Setup::Usual, wrong_passwords),
@@ -47,7 +52,8 @@ fn variants(client: &mut Conversation) {
             client.connect_with("d", &Connect { session, read_only, ..Connect::default() });
             client.expect_close("d");
             let password = Some(crate::mask::session_password(session).to_vec());
-            client.connect_with("d", &Connect { session, password, read_only, ..Connect::default() });
+            client
+                .connect_with("d", &Connect { session, password, read_only, ..Connect::default() });
             client.expect_close("d");
         }
     }
@@ -62,7 +68,24 @@ fn variants(client: &mut Conversation) {
 }
 
 fn timeouts(client: &mut Conversation) {
-    for timeout_ms in [i32::MIN, -1, 0, 1, 500, 999, 1000, 1001, 2999, 3001, 6999, 7001, 9999, 10_000, 10_001, i32::MAX] {
+    for timeout_ms in [
+        i32::MIN,
+        -1,
+        0,
+        1,
+        500,
+        999,
+        1000,
+        1001,
+        2999,
+        3001,
+        6999,
+        7001,
+        9999,
+        10_000,
+        10_001,
+        i32::MAX,
+    ] {
         client.note(format!("timeout {timeout_ms}"));
         client.connect_with("a", &Connect { timeout_ms, ..Connect::default() });
         client.ask("a", &request::bare(op::CLOSE_SESSION));
@@ -74,7 +97,13 @@ fn ahead(client: &mut Conversation) {
     client.connect("a");
     let zxid = client.ask_as("a", -2, &request::ping()).map_or(0, |reply| reply.header.zxid);
     // The new sessions below use zxids, so the third value is no longer ahead in the last step.
-    for (last_zxid_seen, what) in [(zxid, "same"), (zxid + 100, "ahead"), (i64::MAX, "far ahead"), (-1, "negative"), (i64::MIN, "least")] {
+    for (last_zxid_seen, what) in [
+        (zxid, "same"),
+        (zxid + 100, "ahead"),
+        (i64::MAX, "far ahead"),
+        (-1, "negative"),
+        (i64::MIN, "least"),
+    ] {
         client.note(what);
         client.connect_with("b", &Connect { last_zxid_seen, ..Connect::default() });
         client.note(format!("{what}, session of a"));
@@ -82,7 +111,8 @@ fn ahead(client: &mut Conversation) {
             Some(open) => (open.session, open.password.clone()),
             None => return,
         };
-        let connect = Connect { last_zxid_seen, session, password: Some(password), ..Connect::default() };
+        let connect =
+            Connect { last_zxid_seen, session, password: Some(password), ..Connect::default() };
         if client.connect_with("c", &connect).is_some() {
             client.drain("c");
             client.disconnect("a");
@@ -115,7 +145,15 @@ fn take_over(client: &mut Conversation) {
         return;
     };
     let (session, password) = (line.session, line.password.clone());
-    client.connect_with("d", &Connect { session, password: Some(password.clone()), timeout_ms: 4321, ..Connect::default() });
+    client.connect_with(
+        "d",
+        &Connect {
+            session,
+            password: Some(password.clone()),
+            timeout_ms: 4321,
+            ..Connect::default()
+        },
+    );
     client.expect_close("c");
     client.drain("d");
     client.ask("d", &request::bare(op::CLOSE_SESSION));
@@ -147,7 +185,10 @@ fn wrong_passwords(client: &mut Conversation) {
         client.connect_with("e", &Connect { session, password: wrong, ..Connect::default() });
         client.expect_close("e");
         client.drain("d");
-        client.connect_with("d", &Connect { session, password: Some(password.clone()), ..Connect::default() });
+        client.connect_with(
+            "d",
+            &Connect { session, password: Some(password.clone()), ..Connect::default() },
+        );
         client.drain("d");
     }
     client.ask("d", &request::bare(op::CLOSE_SESSION));
@@ -160,16 +201,30 @@ fn malformed(client: &mut Conversation) {
         client.note(format!("connect request of {length} bytes"));
         raw(client, &frame(&whole[..length]));
     }
-    for (what, password_length) in [("negative", -2), ("huge", i32::MAX), ("longer than the frame", 200)] {
+    for (what, password_length) in
+        [("negative", -2), ("huge", i32::MAX), ("longer than the frame", 200)]
+    {
         client.note(format!("{what} password length"));
-        let payload = Writer::new().int(0).long(0).int(10_000).long(0).int(password_length).raw(&[0; 17]).bytes;
+        let payload = Writer::new()
+            .int(0)
+            .long(0)
+            .int(10_000)
+            .long(0)
+            .int(password_length)
+            .raw(&[0; 17])
+            .bytes;
         raw(client, &frame(&payload));
     }
     for length in [-1, i32::MIN, 1_048_576, i32::MAX] {
         client.note(format!("first frame length {length}"));
         raw(client, &Writer::new().int(length).raw(&[0; 16]).bytes);
     }
-    for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", b"quit\r\n", b"\n\n\n\n"] {
+    for garbage in [
+        &b"GET / HTTP/1.1\r\n\r\n"[..],
+        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
+        b"quit\r\n",
+        b"\n\n\n\n",
+    ] {
         client.note(format!("garbage {}", garbage.escape_ascii()));
         raw(client, garbage);
     }
@@ -199,7 +254,11 @@ fn note_rest(client: &mut Conversation, mut connection: Connection) {
     loop {
         match connection.receive(Duration::from_secs(3)) {
             Ok(payload) => match crate::connection::Connected::parse(&payload) {
-                Ok(connected) => client.note(format!("< connected timeout {} rest {}", connected.timeout_ms, hex(&connected.rest))),
+                Ok(connected) => client.note(format!(
+                    "< connected timeout {} rest {}",
+                    connected.timeout_ms,
+                    hex(&connected.rest)
+                )),
                 Err(_) => client.note(format!("< frame {}", hex(&payload))),
             },
             Err(failure) => {
@@ -277,13 +336,24 @@ fn ping(client: &mut Conversation) {
         client.ask_as("a", xid, &request::ping());
     }
     client.note("with a body");
-    client.ask_as("a", -2, &crate::wire::Request::raw(op::PING, "junk", Writer::new().raw(b"junk")));
+    client.ask_as(
+        "a",
+        -2,
+        &crate::wire::Request::raw(op::PING, "junk", Writer::new().raw(b"junk")),
+    );
     client.note("odd xids on other requests");
     for xid in [-2, -4, -8, 0, -1000, i32::MIN, i32::MAX] {
         client.ask_as("a", xid, &request::read(op::EXISTS, "/zookeeper", false));
     }
     client.note("the same xid twice");
-    client.pipeline_as("a", &[(5, request::ping()), (5, request::read(op::EXISTS, "/none", false)), (5, request::ping())]);
+    client.pipeline_as(
+        "a",
+        &[
+            (5, request::ping()),
+            (5, request::read(op::EXISTS, "/none", false)),
+            (5, request::ping()),
+        ],
+    );
 }
 
 fn close(client: &mut Conversation) {
@@ -302,7 +372,11 @@ fn close(client: &mut Conversation) {
     client.note("requests before closeSession are answered, those behind are not");
     client.pipeline(
         "a",
-        &[request::read(op::EXISTS, "/close/1", false), request::set_data("/close/1", Some(b"x"), -1), request::bare(op::CLOSE_SESSION)],
+        &[
+            request::read(op::EXISTS, "/close/1", false),
+            request::set_data("/close/1", Some(b"x"), -1),
+            request::bare(op::CLOSE_SESSION),
+        ],
     );
     client.expect_close("a");
     client.drain_sorted("watcher");
@@ -312,7 +386,10 @@ fn close(client: &mut Conversation) {
     client.expect_close("b");
     client.ask("watcher", &request::delete("/close", -1));
     client.note("close with a body, and of a session without ephemerals");
-    client.ask("watcher", &crate::wire::Request::raw(op::CLOSE_SESSION, "junk", Writer::new().raw(b"junk")));
+    client.ask(
+        "watcher",
+        &crate::wire::Request::raw(op::CLOSE_SESSION, "junk", Writer::new().raw(b"junk")),
+    );
     client.expect_close("watcher");
 }
 

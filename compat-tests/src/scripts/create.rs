@@ -19,7 +19,8 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("create: containers", Setup::Usual, containers),
 ];
 
-/// Omits createTTL with another mode and a negative TTL, which crashes a Java server (`tests/hazards.rs`).
+/// Omits createTTL with another mode and a negative TTL, which crashes a Java server
+/// (`tests/hazards.rs`).
 fn all_modes() -> Vec<Request> {
     let mut requests = Vec::new();
     for flags in [0, 1, 2, 3, 4, 5, 6, 7, 8, -1, 100, i32::MIN, i32::MAX] {
@@ -44,7 +45,13 @@ fn modes(client: &mut Conversation) {
         client.ask("a", &request::create("/modes", ""));
         client.note("in a multi");
         client.ask("a", &request::multi(op::MULTI, std::slice::from_ref(&one)));
-        client.ask("a", &request::multi(op::MULTI, &[request::check("/modes", 0), one, request::check("/modes", 1)]));
+        client.ask(
+            "a",
+            &request::multi(
+                op::MULTI,
+                &[request::check("/modes", 0), one, request::check("/modes", 1)],
+            ),
+        );
         client.remove_tree("a", "/modes");
         client.ask("a", &request::create("/modes", ""));
     }
@@ -55,14 +62,22 @@ fn ttl_values(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/ttl", ""));
     for flags in [5, 6] {
-        for ttl_ms in [1_000_000, (1 << 40) - 1, 1 << 40, 0, -1, -2, i64::MIN, i64::MAX, 1 << 39, 60_000] {
+        for ttl_ms in
+            [1_000_000, (1 << 40) - 1, 1 << 40, 0, -1, -2, i64::MIN, i64::MAX, 1 << 39, 60_000]
+        {
             client.ask("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
             client.ask("a", &request::read(op::CHILDREN, "/ttl", false));
             client.ask("a", &request::read(op::EXISTS, "/ttl/n", false));
             client.ask("a", &request::create("/ttl/n/child", ""));
             client.remove_tree("a", "/ttl");
             client.ask("a", &request::create("/ttl", ""));
-            client.ask("a", &request::multi(op::MULTI, &[request::create_ttl("/ttl/n", &open(), flags, ttl_ms)]));
+            client.ask(
+                "a",
+                &request::multi(
+                    op::MULTI,
+                    &[request::create_ttl("/ttl/n", &open(), flags, ttl_ms)],
+                ),
+            );
             client.remove_tree("a", "/ttl");
             client.ask("a", &request::create("/ttl", ""));
         }
@@ -70,7 +85,13 @@ fn ttl_values(client: &mut Conversation) {
     for flags in [0, 1, 2, 3, 4] {
         for ttl_ms in [0, 1, 60_000, i64::MAX] {
             client.ask("a", &request::create_ttl("/ttl/n", &open(), flags, ttl_ms));
-            client.ask("a", &request::multi(op::MULTI, &[request::create_ttl("/ttl/n", &open(), flags, ttl_ms)]));
+            client.ask(
+                "a",
+                &request::multi(
+                    op::MULTI,
+                    &[request::create_ttl("/ttl/n", &open(), flags, ttl_ms)],
+                ),
+            );
             client.remove_tree("a", "/ttl");
             client.ask("a", &request::create("/ttl", ""));
         }
@@ -86,7 +107,8 @@ fn order(client: &mut Conversation) {
     client.ask("a", &request::create("/order/node", ""));
     client.ask("a", &request::create_acl("/order/closed", &nobody));
     client.ask("a", &request::create_flags("/order/e", 1));
-    let bad_lists: [&[crate::wire::Acl]; 3] = [&[], &[acl(31, "nonsense", "x")], &[acl(31, "world", "somebody")]];
+    let bad_lists: [&[crate::wire::Acl]; 3] =
+        [&[], &[acl(31, "nonsense", "x")], &[acl(31, "world", "somebody")]];
     for path in [
         "/order/node",
         "/order/closed/x",
@@ -107,9 +129,18 @@ fn order(client: &mut Conversation) {
         for flags in [0, 1, 2, 3, 4, 5, 9] {
             client.ask("a", &request::create_flags(path, flags));
             client.ask("a", &request::create_as(op::CREATE2, path, None, bad_lists[0], flags));
-            client.ask("a", &request::create_as(op::CREATE_CONTAINER, path, None, bad_lists[1], flags));
+            client.ask(
+                "a",
+                &request::create_as(op::CREATE_CONTAINER, path, None, bad_lists[1], flags),
+            );
             client.ask("a", &request::create_as(op::CREATE, path, None, bad_lists[2], flags));
-            client.ask("a", &request::multi(op::MULTI, &[request::create_as(op::CREATE, path, None, bad_lists[1], flags)]));
+            client.ask(
+                "a",
+                &request::multi(
+                    op::MULTI,
+                    &[request::create_as(op::CREATE, path, None, bad_lists[1], flags)],
+                ),
+            );
         }
         for (flags, ttl_ms) in [(5, 1000), (5, 0), (6, -1), (0, 5), (9, 5)] {
             client.ask("a", &request::create_ttl(path, &open(), flags, ttl_ms));
@@ -141,7 +172,13 @@ fn below_ephemeral(client: &mut Conversation) {
         client.ask("a", &request::read(op::CHILDREN2, parent, false));
     }
     client.note("an ephemeral that the same multi makes");
-    client.ask("a", &request::multi(op::MULTI, &[request::create_flags("/below/m", 1), request::create("/below/m/x", "")]));
+    client.ask(
+        "a",
+        &request::multi(
+            op::MULTI,
+            &[request::create_flags("/below/m", 1), request::create("/below/m/x", "")],
+        ),
+    );
     client.remove_tree("a", "/below");
 }
 
@@ -196,7 +233,9 @@ fn stats(client: &mut Conversation) {
 fn containers(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/containers", ""));
-    for (code, flags) in [(op::CREATE_CONTAINER, 4), (op::CREATE_CONTAINER, 4), (op::CREATE, 4), (op::CREATE2, 4)] {
+    for (code, flags) in
+        [(op::CREATE_CONTAINER, 4), (op::CREATE_CONTAINER, 4), (op::CREATE, 4), (op::CREATE2, 4)]
+    {
         client.ask("a", &request::create_as(code, "/containers/c", Some(b"data"), &open(), flags));
         client.ask("a", &request::read(op::DATA, "/containers/c", false));
         client.ask("a", &request::create("/containers/c/x", ""));

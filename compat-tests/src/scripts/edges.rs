@@ -1,5 +1,5 @@
-//! Counters at their limits: versions, and the number in sequential names. Since no test can count so far, the server
-//! starts on a log that contains such values.
+//! Counters at their limits: versions, and the number in sequential names. Since no test can count
+//! so far, the server starts on a log that contains such values.
 
 use std::fs;
 use std::path::Path;
@@ -18,10 +18,22 @@ pub const SCRIPTS: &[Script] = &[
 /// Transactions that set the counters close to their limits.
 fn transactions() -> Vec<(i32, Writer)> {
     let create = |path: &str, parent_c_version: i32| {
-        (op::CREATE, Writer::new().string(path).buffer(Some(b"d")).acls(&open()).boolean(false).int(parent_c_version))
+        (
+            op::CREATE,
+            Writer::new()
+                .string(path)
+                .buffer(Some(b"d"))
+                .acls(&open())
+                .boolean(false)
+                .int(parent_c_version),
+        )
     };
-    let set_data = |path: &str, version: i32| (op::SET_DATA, Writer::new().string(path).buffer(Some(b"d")).int(version));
-    let set_acl = |path: &str, version: i32| (op::SET_ACL, Writer::new().string(path).acls(&open()).int(version));
+    let set_data = |path: &str, version: i32| {
+        (op::SET_DATA, Writer::new().string(path).buffer(Some(b"d")).int(version))
+    };
+    let set_acl = |path: &str, version: i32| {
+        (op::SET_ACL, Writer::new().string(path).acls(&open()).int(version))
+    };
     vec![
         create("/edge", 1),
         create("/edge/last", 1),
@@ -70,7 +82,13 @@ fn data_versions(client: &mut Conversation) {
             client.ask("a", &request::read(op::EXISTS, path, false));
         }
         client.ask("a", &request::delete(path, i32::MAX));
-        client.ask("a", &request::multi(op::MULTI, &[request::set_data(path, Some(b"y"), -1), request::set_data(path, Some(b"z"), -1)]));
+        client.ask(
+            "a",
+            &request::multi(
+                op::MULTI,
+                &[request::set_data(path, Some(b"y"), -1), request::set_data(path, Some(b"z"), -1)],
+            ),
+        );
         client.ask("a", &request::read(op::EXISTS, path, false));
     }
 }
@@ -106,7 +124,9 @@ fn children_in_a_multi(client: &mut Conversation) {
     client.connect("a");
     let parent = "/edge/multi";
     for at in 0..3 {
-        let parts: Vec<_> = (0..4).map(|part| request::create_flags(&format!("{parent}/{at}-{part}-"), 2)).collect();
+        let parts: Vec<_> = (0..4)
+            .map(|part| request::create_flags(&format!("{parent}/{at}-{part}-"), 2))
+            .collect();
         client.ask("a", &request::multi(op::MULTI, &parts));
         client.ask("a", &request::read(op::CHILDREN2, parent, false));
     }

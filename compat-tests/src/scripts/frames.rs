@@ -19,7 +19,9 @@ pub const SCRIPTS: &[Script] = &[
 
 /// Sends each request alone: Java may answer unknown ones before earlier requests.
 fn unknown(client: &mut Conversation) {
-    for code in [0, -1, 10, op::CHECK, 23, 24, 50, 99, 108, 109, 999, -2, -9, -12, i32::MAX, i32::MIN] {
+    for code in
+        [0, -1, 10, op::CHECK, 23, 24, 50, 99, 108, 109, 999, -2, -9, -12, i32::MAX, i32::MIN]
+    {
         client.connect("a");
         client.ask("a", &Request::raw(code, "", Writer::new().string("/x").int(0)));
         client.expect_close("a");
@@ -29,7 +31,11 @@ fn unknown(client: &mut Conversation) {
 fn lengths(client: &mut Conversation) {
     for length in [-1, i32::MIN, 1_048_576, i32::MAX] {
         client.connect("a");
-        client.send("a", &Writer::new().int(length).int(1).bytes, &format!("frame length {length}"));
+        client.send(
+            "a",
+            &Writer::new().int(length).int(1).bytes,
+            &format!("frame length {length}"),
+        );
         client.expect_close("a");
     }
     for length in 0..8 {
@@ -62,9 +68,19 @@ fn small_limit(client: &mut Conversation) {
 
 fn large_limit(client: &mut Conversation) {
     client.connect("a");
-    let create = |path: &str, length: usize| request::create_as(op::CREATE2, path, Some(&vec![b'x'; length]), &crate::wire::open(), 0);
+    let create = |path: &str, length: usize| {
+        request::create_as(op::CREATE2, path, Some(&vec![b'x'; length]), &crate::wire::open(), 0)
+    };
     let around = create("/large", 0).frame(0).len() - 4;
-    for length in [1_048_575, 1_048_576, 2_097_152, 2_900_000, 3_000_000 - around - 1, 3_000_000 - around, 3_000_000 - around + 1] {
+    for length in [
+        1_048_575,
+        1_048_576,
+        2_097_152,
+        2_900_000,
+        3_000_000 - around - 1,
+        3_000_000 - around,
+        3_000_000 - around + 1,
+    ] {
         client.note(format!("data of {length} bytes"));
         client.ask("a", &create("/large", length));
         if !client.connections.contains_key("a") {
@@ -116,7 +132,11 @@ fn examples() -> Vec<Request> {
         request::set_watches(i64::MAX, &[&[path], &[], &[], &[], &[]]),
         request::multi(op::MULTI, &[request::check(path, -1)]),
         request::multi(op::MULTI_READ, &[request::read(op::DATA, path, false)]),
-        Request::raw(op::RECONFIG, "null x3 0", Writer::new().buffer(None).buffer(None).buffer(None).long(0)),
+        Request::raw(
+            op::RECONFIG,
+            "null x3 0",
+            Writer::new().buffer(None).buffer(None).buffer(None).long(0),
+        ),
     ]
 }
 
@@ -171,7 +191,10 @@ fn nulls(client: &mut Conversation) {
     prepare(client);
     for code in [op::EXISTS, op::DATA, op::CHILDREN, op::CHILDREN2] {
         ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1).boolean(false)));
-        ask_afresh(client, &Request::raw(code, "null path, watch", Writer::new().int(-1).boolean(true)));
+        ask_afresh(
+            client,
+            &Request::raw(code, "null path, watch", Writer::new().int(-1).boolean(true)),
+        );
     }
     for code in [op::ACL, op::SYNC, op::EPHEMERALS, op::ALL_CHILDREN_NUMBER] {
         ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1)));
@@ -180,17 +203,37 @@ fn nulls(client: &mut Conversation) {
         ask_afresh(client, &Request::raw(code, "null path", Writer::new().int(-1).int(3)));
     }
     for mode in [0, 1] {
-        ask_afresh(client, &Request::raw(op::ADD_WATCH, format!("null path mode {mode}"), Writer::new().int(-1).int(mode)));
+        ask_afresh(
+            client,
+            &Request::raw(
+                op::ADD_WATCH,
+                format!("null path mode {mode}"),
+                Writer::new().int(-1).int(mode),
+            ),
+        );
     }
     for code in [op::CREATE, op::CREATE2, op::CREATE_CONTAINER] {
         let label = "null path";
-        ask_afresh(client, &Request::raw(code, label, Writer::new().int(-1).string("d").acls(&open()).int(0)));
+        ask_afresh(
+            client,
+            &Request::raw(code, label, Writer::new().int(-1).string("d").acls(&open()).int(0)),
+        );
         let label = "null data";
-        ask_afresh(client, &Request::raw(code, label, Writer::new().string("/frames/d").int(-1).acls(&open()).int(0)));
+        ask_afresh(
+            client,
+            &Request::raw(
+                code,
+                label,
+                Writer::new().string("/frames/d").int(-1).acls(&open()).int(0),
+            ),
+        );
         ask_afresh(client, &request::read(op::DATA, "/frames/d", false));
         ask_afresh(client, &request::delete("/frames/d", 0));
         let label = "null access list";
-        ask_afresh(client, &Request::raw(code, label, Writer::new().string("/frames/d").int(-1).int(-1).int(0)));
+        ask_afresh(
+            client,
+            &Request::raw(code, label, Writer::new().string("/frames/d").int(-1).int(-1).int(0)),
+        );
         let label = "null scheme and id";
         let writer = Writer::new().string("/frames/d").int(-1).int(1).int(31);
         ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(-1).int(0)));
@@ -205,16 +248,47 @@ fn nulls(client: &mut Conversation) {
         ask_afresh(client, &Request::raw(code, label, writer.int(-1).int(0)));
         ask_afresh(client, &request::delete("/frames/d", 0));
     }
-    ask_afresh(client, &Request::raw(op::SET_DATA, "null path", Writer::new().int(-1).int(-1).int(-1)));
-    ask_afresh(client, &Request::raw(op::SET_DATA, "null data", Writer::new().string("/frames/n").int(-1).int(-1)));
+    ask_afresh(
+        client,
+        &Request::raw(op::SET_DATA, "null path", Writer::new().int(-1).int(-1).int(-1)),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::SET_DATA, "null data", Writer::new().string("/frames/n").int(-1).int(-1)),
+    );
     ask_afresh(client, &request::read(op::DATA, "/frames/n", false));
-    ask_afresh(client, &Request::raw(op::SET_ACL, "null path", Writer::new().int(-1).acls(&open()).int(-1)));
-    ask_afresh(client, &Request::raw(op::SET_ACL, "null list", Writer::new().string("/frames/n").int(-1).int(-1)));
-    ask_afresh(client, &Request::raw(op::SET_WATCHES, "null lists", Writer::new().long(0).int(-1).int(-1).int(-1)));
-    ask_afresh(client, &Request::raw(op::SET_WATCHES2, "null lists", Writer::new().long(0).int(-1).int(-1).int(-1).int(-1).int(-1)));
-    ask_afresh(client, &Request::raw(op::AUTH, "null scheme", Writer::new().int(0).int(-1).string("u:p")));
-    ask_afresh(client, &Request::raw(op::AUTH, "null data", Writer::new().int(0).string("digest").int(-1)));
-    ask_afresh(client, &Request::raw(op::AUTH, "null data, ip", Writer::new().int(0).string("ip").int(-1)));
+    ask_afresh(
+        client,
+        &Request::raw(op::SET_ACL, "null path", Writer::new().int(-1).acls(&open()).int(-1)),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::SET_ACL, "null list", Writer::new().string("/frames/n").int(-1).int(-1)),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::SET_WATCHES, "null lists", Writer::new().long(0).int(-1).int(-1).int(-1)),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(
+            op::SET_WATCHES2,
+            "null lists",
+            Writer::new().long(0).int(-1).int(-1).int(-1).int(-1).int(-1),
+        ),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::AUTH, "null scheme", Writer::new().int(0).int(-1).string("u:p")),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::AUTH, "null data", Writer::new().int(0).string("digest").int(-1)),
+    );
+    ask_afresh(
+        client,
+        &Request::raw(op::AUTH, "null data, ip", Writer::new().int(0).string("ip").int(-1)),
+    );
     for code in [op::CREATE, op::DELETE, op::CHECK] {
         let part = match code {
             op::CREATE => Writer::new().int(-1).string("d").acls(&open()).int(0),
@@ -232,7 +306,17 @@ fn inner_lengths(client: &mut Conversation) {
         for (code, fields) in [
             (op::EXISTS, Writer::new().int(length).raw(b"/frames/n\0")),
             (op::SET_DATA, Writer::new().string("/frames/n").int(length).raw(b"data").int(-1)),
-            (op::CREATE, Writer::new().string("/frames/l").string("d").int(length).int(31).string("world").string("anyone").int(0)),
+            (
+                op::CREATE,
+                Writer::new()
+                    .string("/frames/l")
+                    .string("d")
+                    .int(length)
+                    .int(31)
+                    .string("world")
+                    .string("anyone")
+                    .int(0),
+            ),
             (op::SET_WATCHES, Writer::new().long(0).int(length).string("/frames/n")),
             (op::AUTH, Writer::new().int(0).int(length).raw(b"digest")),
             (op::AUTH, Writer::new().int(0).string("digest").int(length).raw(b"u:p")),
@@ -245,13 +329,14 @@ fn inner_lengths(client: &mut Conversation) {
     clean_up(client);
 }
 
-/// A character beyond the basic plane: Java has two surrogates in memory, but writes other bytes to its files.
+/// A character beyond the basic plane: Java has two surrogates in memory, but writes other bytes to
+/// its files.
 fn beyond_the_plane(client: &mut Conversation) {
     use_strings(client, &["/😀".as_bytes()]);
 }
 
-/// Java decodes strings with replacement characters and encodes each UTF-16 unit alone. Both are visible in replies to
-/// sync, ids of ACLs, and paths.
+/// Java decodes strings with replacement characters and encodes each UTF-16 unit alone. Both are
+/// visible in replies to sync, ids of ACLs, and paths.
 fn strings(client: &mut Conversation) {
     let samples: &[&[u8]] = &[
         "/ä/€".as_bytes(),
@@ -284,18 +369,23 @@ fn use_strings(client: &mut Conversation, samples: &[&[u8]]) {
         let shown = sample.escape_ascii().to_string();
         let with_path = |code, fields: Writer| Request::raw(code, shown.clone(), fields);
         ask_afresh(client, &with_path(op::SYNC, Writer::new().buffer(Some(sample))));
-        ask_afresh(client, &with_path(op::EXISTS, Writer::new().buffer(Some(sample)).boolean(true)));
+        ask_afresh(
+            client,
+            &with_path(op::EXISTS, Writer::new().buffer(Some(sample)).boolean(true)),
+        );
         let below = [b"/frames", *sample].concat();
         let create = Writer::new().buffer(Some(&below)).string("d").acls(&open()).int(0);
         ask_afresh(client, &with_path(op::CREATE, create));
         ask_afresh(client, &with_path(op::DELETE, Writer::new().buffer(Some(&below)).int(-1)));
         let id = [&sample[1..], b":h"].concat();
-        let list = Writer::new().string("/frames/n").int(2).int(31).string("world").string("anyone");
+        let list =
+            Writer::new().string("/frames/n").int(2).int(31).string("world").string("anyone");
         let list = list.int(1).string("digest").buffer(Some(&id)).int(-1);
         ask_afresh(client, &with_path(op::SET_ACL, list));
         ask_afresh(client, &request::path(op::ACL, "/frames/n"));
         client.connect("u");
-        let auth = Writer::new().int(0).string("digest").buffer(Some(&[&sample[1..], b":pw"].concat()));
+        let auth =
+            Writer::new().int(0).string("digest").buffer(Some(&[&sample[1..], b":pw"].concat()));
         client.ask_as("u", -4, &with_path(op::AUTH, auth));
         client.ask("u", &request::bare(op::WHO_AM_I));
         let mine = vec![crate::wire::acl(31, "auth", ""), crate::wire::acl(31, "world", "anyone")];

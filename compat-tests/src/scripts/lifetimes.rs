@@ -1,7 +1,8 @@
-//! Nodes that the server deletes by itself: empty containers, expired TTL nodes, and ephemerals of ended sessions.
+//! Nodes that the server deletes by itself: empty containers, expired TTL nodes, and ephemerals of
+//! ended sessions.
 //!
-//! An event shows when a node has been deleted, so nothing depends on a clock. Only one node expires at a time, since
-//! Java deletes expired ones in the order of a hash set.
+//! An event shows when a node has been deleted, so nothing depends on a clock. Only one node
+//! expires at a time, since Java deletes expired ones in the order of a hash set.
 
 use super::{Script, Setup};
 use crate::connection::Connect;
@@ -14,7 +15,11 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("reaping: what stays", Setup::Reaping, unexpired),
     Script::new("reaping: containers that were never used", Setup::ReapingUnused, never_used),
     Script::new("session: ephemerals of the dead", Setup::Usual, ephemerals_of_ended_sessions),
-    Script::new("session: expiry, without the list of ephemerals", Setup::PlainTransactions, ephemerals_of_ended_sessions),
+    Script::new(
+        "session: expiry, without the list of ephemerals",
+        Setup::PlainTransactions,
+        ephemerals_of_ended_sessions,
+    ),
 ];
 
 /// A kind of node that the server deletes.
@@ -34,7 +39,13 @@ fn create(node: Node, path: &str) -> Request {
 
 /// Creates a container or TTL node together with a child, since an empty one could expire before.
 fn with_child(client: &mut Conversation, node: Node, path: &str) {
-    client.ask("a", &request::multi(op::MULTI, &[create(node, path), request::create(&format!("{path}/child"), "")]));
+    client.ask(
+        "a",
+        &request::multi(
+            op::MULTI,
+            &[create(node, path), request::create(&format!("{path}/child"), "")],
+        ),
+    );
 }
 
 /// Sets every kind of watch on a node and its parent, each on its own connection.
@@ -53,11 +64,14 @@ fn watch(client: &mut Conversation, parent: &str, path: &str) {
     }
 }
 
-const WATCHERS: [&str; 7] = ["exists", "data", "children", "of parent", "persistent", "persistent parent", "recursive"];
+const WATCHERS: [&str; 7] =
+    ["exists", "data", "children", "of parent", "persistent", "persistent parent", "recursive"];
 
-/// Deletes the last child of `path` and waits until the server deletes `path`; then records all events and the tree.
+/// Deletes the last child of `path` and waits until the server deletes `path`; then records all
+/// events and the tree.
 fn empty_and_wait(client: &mut Conversation, parent: &str, path: &str) {
-    // This connection's watch reports the deletion. The other connections have received their events by then.
+    // This connection's watch reports the deletion. The other connections have received their
+    // events by then.
     client.connect("gone");
     client.ask("gone", &request::read(op::EXISTS, path, true));
     client.ask("a", &request::delete(&format!("{path}/child"), -1));
@@ -103,7 +117,13 @@ fn containers(client: &mut Conversation) {
     client.ask("a", &request::read(op::CHILDREN2, "/reap", false));
     client.note("its only child was an ephemeral");
     client.connect("owner");
-    client.ask("owner", &request::multi(op::MULTI, &[create(Node::Container, "/reap/e"), request::create_flags("/reap/e/child", 1)]));
+    client.ask(
+        "owner",
+        &request::multi(
+            op::MULTI,
+            &[create(Node::Container, "/reap/e"), request::create_flags("/reap/e/child", 1)],
+        ),
+    );
     client.ask("a", &request::read(op::EXISTS, "/reap/e", true));
     client.ask("owner", &request::bare(op::CLOSE_SESSION));
     client.expect_close("owner");
@@ -115,7 +135,13 @@ fn containers(client: &mut Conversation) {
         &request::multi(
             op::MULTI,
             &[
-                request::create_as(op::CREATE_CONTAINER, "/reap/closed", None, &[acl(5, "world", "anyone")], 4),
+                request::create_as(
+                    op::CREATE_CONTAINER,
+                    "/reap/closed",
+                    None,
+                    &[acl(5, "world", "anyone")],
+                    4,
+                ),
                 request::create("/reap/closed/child", ""),
             ],
         ),
@@ -169,7 +195,8 @@ fn ttl_nodes(client: &mut Conversation) {
     client.remove_tree("a", "/reap");
 }
 
-/// Creates nodes that must stay, and one that expires: its deletion proves that the server has checked them all.
+/// Creates nodes that must stay, and one that expires: its deletion proves that the server has
+/// checked them all.
 fn unexpired(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/reap", ""));
@@ -211,10 +238,13 @@ fn never_used(client: &mut Conversation) {
 fn ephemerals_of_ended_sessions(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/dead", ""));
-    client.note("one ephemeral each: one session disconnects, one is silent, one is closed, one is resumed");
+    client.note(
+        "one ephemeral each: one session disconnects, one is silent, one is closed, one is resumed",
+    );
     let short = Connect { timeout_ms: 1000, ..Connect::default() };
     for name in ["hangs-up", "silent", "polite", "moves"] {
-        let connect = if name == "moves" || name == "polite" { Connect::default() } else { short.clone() };
+        let connect =
+            if name == "moves" || name == "polite" { Connect::default() } else { short.clone() };
         let watcher = format!("watcher of {name}");
         client.connect(&watcher);
         client.connect_with(name, &connect);
@@ -229,7 +259,8 @@ fn ephemerals_of_ended_sessions(client: &mut Conversation) {
             }
             "silent" => {
                 client.expect_close(name);
-                // A Java learner may close the silent connection before its leader has ended the session.
+                // A Java learner may close the silent connection before its leader has ended the
+                // session.
                 client.wait_for_event(&watcher);
             }
             "polite" => {

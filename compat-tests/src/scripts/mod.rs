@@ -1,5 +1,6 @@
-//! The hand-written cases: each script is a conversation that all servers must answer alike. A script uses its own
-//! subtree and tolerates what earlier scripts left, so a difference affects only the script that shows it.
+//! The hand-written cases: each script is a conversation that all servers must answer alike. A
+//! script uses its own subtree and tolerates what earlier scripts left, so a difference affects
+//! only the script that shows it.
 
 use std::path::Path;
 
@@ -90,7 +91,9 @@ impl Setup {
         match self {
             Setup::Fresh | Setup::Usual => usual,
             Setup::ExtendedTypes => usual.property("zookeeper.extendedTypesEnabled", "true"),
-            Setup::Emulate353 => usual.property("zookeeper.extendedTypesEnabled", "true").property("zookeeper.emulate353TTLNodes", "true"),
+            Setup::Emulate353 => usual
+                .property("zookeeper.extendedTypesEnabled", "true")
+                .property("zookeeper.emulate353TTLNodes", "true"),
             Setup::EnforceQuota => usual.line("enforceQuota", "true"),
             Setup::SkipAcl => usual.line("skipACL", "yes"),
             Setup::Defaults => Options::default(),
@@ -102,14 +105,18 @@ impl Setup {
                 .property("zookeeper.nio.sessionlessCnxnTimeout", "700"),
             Setup::Reconfig => usual.line("reconfigEnabled", "true"),
             Setup::EagerAcl => usual.property("zookeeper.enableEagerACLCheck", "true"),
-            Setup::DigestSha256 => usual.property("zookeeper.DigestAuthenticationProvider.digestAlg", "SHA-256"),
-            Setup::NoDigestScheme => usual.property("zookeeper.DigestAuthenticationProvider.enabled", "false"),
-            Setup::PlainTransactions => {
-                usual.property("zookeeper.closeSessionTxn.enabled", "false").property("zookeeper.digest.enabled", "false")
+            Setup::DigestSha256 => {
+                usual.property("zookeeper.DigestAuthenticationProvider.digestAlg", "SHA-256")
             }
-            Setup::Reaping => {
-                usual.property("zookeeper.extendedTypesEnabled", "true").property("znode.container.checkIntervalMs", REAPING_INTERVAL_MS)
+            Setup::NoDigestScheme => {
+                usual.property("zookeeper.DigestAuthenticationProvider.enabled", "false")
             }
+            Setup::PlainTransactions => usual
+                .property("zookeeper.closeSessionTxn.enabled", "false")
+                .property("zookeeper.digest.enabled", "false"),
+            Setup::Reaping => usual
+                .property("zookeeper.extendedTypesEnabled", "true")
+                .property("znode.container.checkIntervalMs", REAPING_INTERVAL_MS),
             Setup::ReapingUnused => usual
                 .property("znode.container.checkIntervalMs", REAPING_INTERVAL_MS)
                 // Leaves the script time to set its watch.
@@ -121,7 +128,8 @@ impl Setup {
     }
 }
 
-/// Milliseconds between two checks. A check before the last one's deletion is applied would use another zxid.
+/// Milliseconds between two checks. A check before the last one's deletion is applied would use
+/// another zxid.
 const REAPING_INTERVAL_MS: &str = "300";
 
 /// A conversation and the configuration that it needs.
@@ -158,7 +166,8 @@ pub fn all() -> Vec<Script> {
     .collect()
 }
 
-/// Known differences between 3.8.0 and 3.9.5: the reason, and the scripts that show it. Oxkeeper follows 3.9.5.
+/// Known differences between 3.8.0 and 3.9.5: the reason, and the scripts that show it. Oxkeeper
+/// follows 3.9.5.
 pub const UNLIKE_38: &[(&str, &[&str])] = &[
     (
         "events carry the zxid of the change since 3.9; before, -1",
@@ -183,8 +192,8 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "checkWatches and removeWatches know the types Persistent and PersistentRecursive only since 3.9, and type Any \
-         then looks at the persistent tables too",
+        "checkWatches and removeWatches know the types Persistent and PersistentRecursive only \
+         since 3.9, and type Any then looks at the persistent tables too",
         &[
             "paths: the rules",
             "watches: checkWatches and removeWatches",
@@ -195,10 +204,20 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
     ),
     (
         "exists needs READ only since the fix of CVE-2024-23944",
-        &["access: each permission for each operation", "access: each permission, checked eagerly", "access: super"],
+        &[
+            "access: each permission for each operation",
+            "access: each permission, checked eagerly",
+            "access: super",
+        ],
     ),
-    ("a write that cannot be decoded uses up a zxid only before 3.9", &["frames: records cut short", "frames: lengths inside records"]),
-    ("check outside of a multi is executed, and never answered, before 3.9", &["frames: unknown operations"]),
+    (
+        "a write that cannot be decoded uses up a zxid only before 3.9",
+        &["frames: records cut short", "frames: lengths inside records"],
+    ),
+    (
+        "check outside of a multi is executed, and never answered, before 3.9",
+        &["frames: unknown operations"],
+    ),
     ("null paths and lists fail in other places before 3.9", &["frames: null strings and vectors"]),
     (
         "create2 and createContainer inside a multi come back as plain create before 3.9",
@@ -210,8 +229,13 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "an unknown create flag inside a multi is an error of its part, not of the whole multi, before 3.9",
-        &["create: order of checks", "create: order of checks with eager access checks", "multi: each error in each place"],
+        "an unknown create flag inside a multi is an error of its part, not of the whole multi, \
+         before 3.9",
+        &[
+            "create: order of checks",
+            "create: order of checks with eager access checks",
+            "multi: each error in each place",
+        ],
     ),
     (
         "access lists of scheme ip take IPv6 addresses only since 3.9",
@@ -223,5 +247,8 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
             "access: ip ranges",
         ],
     ),
-    ("the child counter of the root depends on the differences above", &["paths: special nodes", "nodes: reads", "multi: reads"]),
+    (
+        "the child counter of the root depends on the differences above",
+        &["paths: special nodes", "nodes: reads", "multi: reads"],
+    ),
 ];

@@ -107,7 +107,9 @@ fn failing() -> Vec<Request> {
 
 fn errors(client: &mut Conversation) {
     prepare(client);
-    let good = || [request::create("/multi/good", ""), request::set_data("/multi/n", Some(b"changed"), -1)];
+    let good = || {
+        [request::create("/multi/good", ""), request::set_data("/multi/n", Some(b"changed"), -1)]
+    };
     for bad in failing() {
         let [first, second] = good();
         for parts in [
@@ -130,25 +132,61 @@ fn inner_state(client: &mut Conversation) {
     let c = |path: &str| request::create(path, "x");
     let cases: Vec<Vec<Request>> = vec![
         vec![c("/multi/p"), c("/multi/p/q"), c("/multi/p/q/r"), request::check("/multi/p/q", 0)],
-        vec![request::delete("/multi/p/q/r", 0), request::delete("/multi/p/q", 0), request::delete("/multi/p", 0)],
-        vec![c("/multi/p"), request::delete("/multi/p", 0), c("/multi/p"), request::check("/multi/p", 0)],
+        vec![
+            request::delete("/multi/p/q/r", 0),
+            request::delete("/multi/p/q", 0),
+            request::delete("/multi/p", 0),
+        ],
+        vec![
+            c("/multi/p"),
+            request::delete("/multi/p", 0),
+            c("/multi/p"),
+            request::check("/multi/p", 0),
+        ],
         vec![request::delete("/multi/p", -1), request::check("/multi/p", -1)],
         vec![c("/multi/p"), c("/multi/p")],
         vec![request::set_data("/multi/p", None, 0), request::set_data("/multi/p", None, 0)],
-        vec![request::set_data("/multi/p", Some(b"1"), 0), request::set_data("/multi/p", Some(b"2"), 1), request::check("/multi/p", 2)],
+        vec![
+            request::set_data("/multi/p", Some(b"1"), 0),
+            request::set_data("/multi/p", Some(b"2"), 1),
+            request::check("/multi/p", 2),
+        ],
         vec![c("/multi/p/q"), request::delete("/multi/p", -1)],
-        vec![c("/multi/p/q"), request::delete("/multi/p/q", -1), request::delete("/multi/p", -1), c("/multi/p")],
+        vec![
+            c("/multi/p/q"),
+            request::delete("/multi/p/q", -1),
+            request::delete("/multi/p", -1),
+            c("/multi/p"),
+        ],
         vec![
             request::create_flags("/multi/p/s-", 2),
             request::create_flags("/multi/p/s-", 2),
             request::delete("/multi/p/s-0000000000", -1),
         ],
         vec![request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]), c("/multi/p/c/x")],
-        vec![request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]), request::check("/multi/p/c", 0)],
-        vec![request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]), request::set_data("/multi/p/c", None, 0)],
-        vec![request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]), request::delete("/multi/p/c", 0)],
-        vec![request::create_flags("/multi/p/e", 1), request::delete("/multi/p/e", 0), c("/multi/p/e"), c("/multi/p/e/x")],
-        vec![c("/multi/f"), request::set_data("/multi/f", Some(b"ff"), 0), request::check("/none", 0)],
+        vec![
+            request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]),
+            request::check("/multi/p/c", 0),
+        ],
+        vec![
+            request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]),
+            request::set_data("/multi/p/c", None, 0),
+        ],
+        vec![
+            request::create_acl("/multi/p/c", &[acl(0, "world", "anyone")]),
+            request::delete("/multi/p/c", 0),
+        ],
+        vec![
+            request::create_flags("/multi/p/e", 1),
+            request::delete("/multi/p/e", 0),
+            c("/multi/p/e"),
+            c("/multi/p/e/x"),
+        ],
+        vec![
+            c("/multi/f"),
+            request::set_data("/multi/f", Some(b"ff"), 0),
+            request::check("/none", 0),
+        ],
         vec![c("/multi/f"), request::set_data("/multi/f", Some(b"ff"), 0)],
     ];
     for parts in cases {
@@ -162,13 +200,19 @@ fn inner_state(client: &mut Conversation) {
     client.pipeline(
         "a",
         &[
-            request::multi(op::MULTI, &[c("/multi/g"), request::delete("/multi/p", -1), request::check("/none", 0)]),
+            request::multi(
+                op::MULTI,
+                &[c("/multi/g"), request::delete("/multi/p", -1), request::check("/none", 0)],
+            ),
             c("/multi/g/x"),
             c("/multi/g"),
             request::multi(op::MULTI, &[c("/multi/g/x"), request::check("/multi/g", 1)]),
             c("/multi/g/x"),
             request::read(op::CHILDREN2, "/multi/g", false),
-            request::multi(op::MULTI, &[request::delete("/multi/g/x", 0), request::delete("/multi/g", 0)]),
+            request::multi(
+                op::MULTI,
+                &[request::delete("/multi/g/x", 0), request::delete("/multi/g", 0)],
+            ),
             request::delete("/multi/g", 0),
             request::read(op::CHILDREN2, "/multi", false),
         ],
@@ -221,21 +265,46 @@ fn mixtures(client: &mut Conversation) {
 
 fn framing(client: &mut Conversation) {
     prepare(client);
-    let header = |code: i32, done: bool, error: i32| Writer::new().int(code).boolean(done).int(error).bytes;
+    let header =
+        |code: i32, done: bool, error: i32| Writer::new().int(code).boolean(done).int(error).bytes;
     let change = request::set_data("/multi/n", Some(b"framed"), -1);
     let cases: Vec<(&str, Vec<u8>)> = vec![
         ("nothing at all", vec![]),
         ("end with another type", header(5, true, -1)),
         ("end with another error", header(-1, true, 0)),
         ("no end", [header(5, false, -1), change.body.clone()].concat()),
-        ("header error 0", [header(5, false, 0), change.body.clone(), header(-1, true, -1)].concat()),
-        ("type -1, not done", [header(-1, false, -1), Writer::new().int(0).bytes, header(-1, true, -1)].concat()),
-        ("done with a part behind", [header(-1, true, -1), header(5, false, -1), change.body.clone()].concat()),
-        ("part marked done", [header(5, true, -1), change.body.clone(), header(-1, true, -1)].concat()),
+        (
+            "header error 0",
+            [header(5, false, 0), change.body.clone(), header(-1, true, -1)].concat(),
+        ),
+        (
+            "type -1, not done",
+            [header(-1, false, -1), Writer::new().int(0).bytes, header(-1, true, -1)].concat(),
+        ),
+        (
+            "done with a part behind",
+            [header(-1, true, -1), header(5, false, -1), change.body.clone()].concat(),
+        ),
+        (
+            "part marked done",
+            [header(5, true, -1), change.body.clone(), header(-1, true, -1)].concat(),
+        ),
         ("half a header", header(5, false, -1)[..7].to_vec()),
         ("half a part", [header(5, false, -1), change.body[..6].to_vec()].concat()),
-        ("done byte 2", [header(5, false, -1), change.body.clone(), vec![255, 255, 255, 255, 2, 255, 255, 255, 255]].concat()),
-        ("bytes behind the end", [header(5, false, -1), change.body.clone(), header(-1, true, -1), vec![1, 2, 3]].concat()),
+        (
+            "done byte 2",
+            [
+                header(5, false, -1),
+                change.body.clone(),
+                vec![255, 255, 255, 255, 2, 255, 255, 255, 255],
+            ]
+            .concat(),
+        ),
+        (
+            "bytes behind the end",
+            [header(5, false, -1), change.body.clone(), header(-1, true, -1), vec![1, 2, 3]]
+                .concat(),
+        ),
     ];
     for (what, bytes) in cases {
         for code in [op::MULTI, op::MULTI_READ] {
@@ -258,7 +327,12 @@ fn reads(client: &mut Conversation) {
         for parts in [
             vec![data("/multi/n")],
             vec![children("/multi")],
-            vec![data("/multi/none"), children("/multi/none"), data("/multi/n"), children("/multi/full")],
+            vec![
+                data("/multi/none"),
+                children("/multi/none"),
+                data("/multi/n"),
+                children("/multi/full"),
+            ],
             vec![data("/multi/closed"), children("/multi/closed"), data("/multi/n")],
             vec![data(""), children("/"), data("nonsense"), data("/multi/n/")],
         ] {
@@ -317,7 +391,8 @@ fn many(client: &mut Conversation) {
     client.ask("a", &request::read(op::DATA, "/multi/m7", false));
     parts.push(request::check("/none", 0));
     write(client, &parts);
-    let deletes: Vec<_> = (0..300).map(|at| request::delete(&format!("/multi/m{at}"), -1)).collect();
+    let deletes: Vec<_> =
+        (0..300).map(|at| request::delete(&format!("/multi/m{at}"), -1)).collect();
     write(client, &deletes);
     client.ask("a", &request::read(op::CHILDREN2, "/multi", false));
     clean_up(client);

@@ -1,4 +1,5 @@
-//! Operations on nodes: delete, setData, reads, sync, ephemerals, counts, and the content of a new tree.
+//! Operations on nodes: delete, setData, reads, sync, ephemerals, counts, and the content of a new
+//! tree.
 
 use super::{Script, Setup};
 use crate::conversation::Conversation;
@@ -54,7 +55,10 @@ fn golden(client: &mut Conversation) {
         request::bare(op::WHO_AM_I),
         request::add_watch("/a", 1),
         request::multi(op::MULTI, &[]),
-        request::multi(op::MULTI, &[request::create("/m", ""), request::delete("/nope", -1), request::create("/m2", "")]),
+        request::multi(
+            op::MULTI,
+            &[request::create("/m", ""), request::delete("/nope", -1), request::create("/m2", "")],
+        ),
     ] {
         client.ask("a", &one);
     }
@@ -157,12 +161,14 @@ fn reads(client: &mut Conversation) {
 fn many_children(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::create("/many", ""));
-    let creates: Vec<_> = (0..500).map(|at| request::create(&format!("/many/child-{at}"), "x")).collect();
+    let creates: Vec<_> =
+        (0..500).map(|at| request::create(&format!("/many/child-{at}"), "x")).collect();
     client.pipeline("a", &creates);
     client.ask("a", &request::read(op::CHILDREN, "/many", false));
     client.ask("a", &request::read(op::CHILDREN2, "/many", false));
     client.ask("a", &request::path(op::ALL_CHILDREN_NUMBER, "/many"));
-    let deletes: Vec<_> = (0..500).step_by(2).map(|at| request::delete(&format!("/many/child-{at}"), -1)).collect();
+    let deletes: Vec<_> =
+        (0..500).step_by(2).map(|at| request::delete(&format!("/many/child-{at}"), -1)).collect();
     client.pipeline("a", &deletes);
     client.ask("a", &request::read(op::CHILDREN2, "/many", false));
     client.remove_tree("a", "/many");
@@ -177,7 +183,21 @@ fn ephemerals(client: &mut Conversation) {
         client.ask("a", &request::create_flags(path, 1));
     }
     client.ask("b", &request::create_flags("/eph/b1", 1));
-    for prefix in ["/", "", " ", "/eph", "/eph/", "/eph/a", "/eph/x", "/e", "eph", "/none", "/eph/b1", "/eph/a1/x", "\t"] {
+    for prefix in [
+        "/",
+        "",
+        " ",
+        "/eph",
+        "/eph/",
+        "/eph/a",
+        "/eph/x",
+        "/e",
+        "eph",
+        "/none",
+        "/eph/b1",
+        "/eph/a1/x",
+        "\t",
+    ] {
         client.ask("a", &request::path(op::EPHEMERALS, prefix));
         client.ask("b", &request::path(op::EPHEMERALS, prefix));
     }
@@ -192,7 +212,9 @@ fn all_children(client: &mut Conversation) {
     client.connect("a");
     for path in ["/n", "/n/a", "/n/a/b", "/n/ab", "/nn", "/nn/x"] {
         client.ask("a", &request::create(path, ""));
-        for path in ["/", "", "/n", "/n/", "/n/a", "/nn", "/none", "n", "/zookeeper", "/zookeeper/quota"] {
+        for path in
+            ["/", "", "/n", "/n/", "/n/a", "/nn", "/none", "n", "/zookeeper", "/zookeeper/quota"]
+        {
             client.ask("a", &request::path(op::ALL_CHILDREN_NUMBER, path));
         }
     }
@@ -236,7 +258,10 @@ fn pipelined(client: &mut Conversation) {
                 request::ping(),
                 request::delete("/pipe/c", 0),
                 request::read(op::CHILDREN2, "/pipe", false),
-                request::multi(op::MULTI, &[request::set_data("/pipe", Some(b"m"), -1), request::check("/none", 0)]),
+                request::multi(
+                    op::MULTI,
+                    &[request::set_data("/pipe", Some(b"m"), -1), request::check("/none", 0)],
+                ),
                 request::read(op::DATA, "/pipe", false),
                 request::path(op::SYNC, "/pipe"),
                 request::read(op::EXISTS, "/pipe/c", true),

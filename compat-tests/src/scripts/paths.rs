@@ -100,7 +100,16 @@ fn rules(client: &mut Conversation) {
         client.ask("a", &request::create("/p", ""));
         client.ask("a", &request::create_flags("/p/e", 1));
         for code in [op::CREATE, op::CREATE2, op::CREATE_CONTAINER] {
-            client.ask("a", &request::create_as(code, path, Some(b"d"), &open(), if code == 19 { 4 } else { 0 }));
+            client.ask(
+                "a",
+                &request::create_as(
+                    code,
+                    path,
+                    Some(b"d"),
+                    &open(),
+                    if code == 19 { 4 } else { 0 },
+                ),
+            );
             client.ask("a", &request::delete(path, -1));
         }
         for flags in [1, 2, 3] {
@@ -124,9 +133,13 @@ fn rules(client: &mut Conversation) {
         }
         client.ask("a", &request::watches(op::REMOVE_WATCHES, path, 3));
         client.ask("a", &request::multi(op::MULTI, &[request::check(path, -1)]));
-        client.ask("a", &request::multi(op::MULTI, &[request::create(path, "m"), request::delete(path, 0)]));
+        client.ask(
+            "a",
+            &request::multi(op::MULTI, &[request::create(path, "m"), request::delete(path, 0)]),
+        );
         client.ask("a", &request::multi(op::MULTI, &[request::set_data(path, None, 0)]));
-        let reads = [request::read(op::DATA, path, false), request::read(op::CHILDREN, path, false)];
+        let reads =
+            [request::read(op::DATA, path, false), request::read(op::CHILDREN, path, false)];
         client.ask("a", &request::multi(op::MULTI_READ, &reads));
         client.ask("a", &request::set_watches(0, &[&[path], &[path], &[path]]));
         client.ask("a", &request::delete(path, 7));
@@ -199,10 +212,17 @@ fn suffixes(client: &mut Conversation) {
         ),
     );
     client.note("a failed multi does not change the counter");
-    client.ask("a", &request::multi(op::MULTI, &[request::create_flags("/p/f-", 2), request::delete("/none", 0)]));
+    client.ask(
+        "a",
+        &request::multi(
+            op::MULTI,
+            &[request::create_flags("/p/f-", 2), request::delete("/none", 0)],
+        ),
+    );
     client.ask("a", &request::create_flags("/p/after-", 2));
     client.note("pipelined");
-    let many: Vec<_> = (0..16).map(|at| request::create_flags("/p/q-", if at % 2 == 0 { 2 } else { 3 })).collect();
+    let many: Vec<_> =
+        (0..16).map(|at| request::create_flags("/p/q-", if at % 2 == 0 { 2 } else { 3 })).collect();
     client.pipeline("a", &many);
     client.ask("a", &request::read(op::CHILDREN2, "/p", false));
     client.remove_tree("a", "/p");
@@ -215,7 +235,8 @@ fn special(client: &mut Conversation) {
         if super_user {
             client.become_super("a");
         }
-        for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/other"] {
+        for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config", "/zookeeper/other"]
+        {
             client.ask("a", &request::create(path, ""));
             client.ask("a", &request::read(op::EXISTS, path, false));
             client.ask("a", &request::path(op::ACL, path));

@@ -15,8 +15,14 @@ pub const SCRIPTS: &[Script] = &[
 ];
 
 fn stats(client: &mut Conversation, path: &str) {
-    client.ask("a", &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_stats"), false));
-    client.ask("a", &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_limits"), false));
+    client.ask(
+        "a",
+        &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_stats"), false),
+    );
+    client.ask(
+        "a",
+        &request::read(op::DATA, &format!("/zookeeper/quota{path}/zookeeper_limits"), false),
+    );
 }
 
 fn set_quota(client: &mut Conversation, path: &str, limits: &str) {
@@ -57,7 +63,10 @@ fn quota(client: &mut Conversation) {
             request::set_data("/q/1", None, -1),
             request::set_data("/q", Some(b"changed"), -1),
             request::set_data("/q/1", Some(b"wrong version"), 99),
-            request::multi(op::MULTI, &[request::create("/q/m1", "aaaa"), request::create("/q/m2", "bbbb")]),
+            request::multi(
+                op::MULTI,
+                &[request::create("/q/m1", "aaaa"), request::create("/q/m2", "bbbb")],
+            ),
             request::multi(op::MULTI, &[request::set_data("/q/1", Some(b"mmmmmmmmmmmm"), -1)]),
             request::delete("/q/2", -1),
             request::create("/q/3", "after"),
@@ -70,7 +79,14 @@ fn quota(client: &mut Conversation) {
         }
         client.drain("w");
         client.note("changed limits count at once");
-        client.ask("a", &request::set_data("/zookeeper/quota/q/zookeeper_limits", Some(b"count=100,bytes=100=;countHardLimit=100"), -1));
+        client.ask(
+            "a",
+            &request::set_data(
+                "/zookeeper/quota/q/zookeeper_limits",
+                Some(b"count=100,bytes=100=;countHardLimit=100"),
+                -1,
+            ),
+        );
         client.ask("a", &request::create("/q/later", "x"));
         stats(client, "/q");
         client.note("recreated statistics");
@@ -133,7 +149,10 @@ fn quota_texts(client: &mut Conversation) {
             stats(client, "/q");
         }
         client.note("the stats node as the client left it");
-        client.ask("a", &request::set_data("/zookeeper/quota/q/zookeeper_stats", Some(b"count=7,bytes=7"), -1));
+        client.ask(
+            "a",
+            &request::set_data("/zookeeper/quota/q/zookeeper_stats", Some(b"count=7,bytes=7"), -1),
+        );
         client.ask("a", &request::create("/q/4", "data"));
         stats(client, "/q");
         client.remove_tree("a", "/q");
@@ -194,7 +213,9 @@ fn who_am_i(client: &mut Conversation) {
     client.connect("a");
     client.ask("a", &request::bare(op::WHO_AM_I));
     client.ask("a", &Request::raw(op::WHO_AM_I, "junk", Writer::new().raw(b"junk")));
-    for (scheme, data) in [("digest", &b"u:p"[..]), ("digest", b"u:other"), ("digest", b"super:secret"), ("ip", b"")] {
+    for (scheme, data) in
+        [("digest", &b"u:p"[..]), ("digest", b"u:other"), ("digest", b"super:secret"), ("ip", b"")]
+    {
         client.ask_as("a", -4, &request::auth(scheme, data));
         client.ask("a", &request::bare(op::WHO_AM_I));
     }

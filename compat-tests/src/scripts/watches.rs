@@ -1,4 +1,5 @@
-//! Watches: requests that set and trigger them, the order of events, and how they are checked, removed and restored.
+//! Watches: requests that set and trigger them, the order of events, and how they are checked,
+//! removed and restored.
 
 use super::{Script, Setup};
 use crate::conversation::Conversation;
@@ -36,7 +37,11 @@ fn changes() -> Vec<Vec<Request>> {
         vec![request::set_data("/w/n", Some(b"x"), -1)],
         vec![request::set_data("/w/n", Some(b"x"), 77)],
         vec![request::set_acl("/w/n", &open(), -1)],
-        vec![request::create("/w/n/c", ""), request::set_data("/w/n/c", None, -1), request::delete("/w/n/c", -1)],
+        vec![
+            request::create("/w/n/c", ""),
+            request::set_data("/w/n/c", None, -1),
+            request::delete("/w/n/c", -1),
+        ],
         vec![
             request::create("/w/n/c", ""),
             request::create("/w/n/c/d", ""),
@@ -47,8 +52,18 @@ fn changes() -> Vec<Vec<Request>> {
         vec![request::set_data("/w/n", Some(b"1"), -1), request::set_data("/w/n", Some(b"2"), -1)],
         vec![request::create_flags("/w/n/e", 1), request::delete("/w/n/e", -1)],
         vec![request::create("/w/other", ""), request::delete("/w/other", -1)],
-        vec![request::multi(op::MULTI, &[request::set_data("/w/n", None, -1), request::delete("/w/n", -1), request::create("/w/n", "")])],
-        vec![request::multi(op::MULTI, &[request::set_data("/w/n", None, -1), request::check("/none", 0)])],
+        vec![request::multi(
+            op::MULTI,
+            &[
+                request::set_data("/w/n", None, -1),
+                request::delete("/w/n", -1),
+                request::create("/w/n", ""),
+            ],
+        )],
+        vec![request::multi(
+            op::MULTI,
+            &[request::set_data("/w/n", None, -1), request::check("/none", 0)],
+        )],
     ]
 }
 
@@ -100,7 +115,10 @@ fn order(client: &mut Conversation) {
         request::delete("/w/n", -1),
     ] {
         watch_all(client);
-        client.pipeline("a", &[request::ping(), one, request::read(op::EXISTS, "/w", false), request::ping()]);
+        client.pipeline(
+            "a",
+            &[request::ping(), one, request::read(op::EXISTS, "/w", false), request::ping()],
+        );
     }
     client.note("pipelined: set, watch, set");
     client.pipeline(
@@ -254,8 +272,17 @@ fn relative(client: &mut Conversation) {
     for offset in -1..9 {
         client.note(format!("relative zxid z{offset}"));
         let relative_zxid = first.header.zxid + offset;
-        let lists: [&[&str]; 5] = [&["/w", "/w/n", "/w/n/c"], &["/w/n", "/w/n/c"], &["/w", "/w/n", "/w/n/c"], &["/w"], &["/w"]];
-        for request in [request::set_watches(relative_zxid, &lists[..3]), request::set_watches(relative_zxid, &lists)] {
+        let lists: [&[&str]; 5] = [
+            &["/w", "/w/n", "/w/n/c"],
+            &["/w/n", "/w/n/c"],
+            &["/w", "/w/n", "/w/n/c"],
+            &["/w"],
+            &["/w"],
+        ];
+        for request in [
+            request::set_watches(relative_zxid, &lists[..3]),
+            request::set_watches(relative_zxid, &lists),
+        ] {
             client.ask_as("w", -8, &request);
             for path in ["/w", "/w/n", "/w/n/c"] {
                 for kind in [1, 2] {
@@ -392,7 +419,12 @@ fn many_watchers(client: &mut Conversation) {
     for name in ["w5", "w6"] {
         client.ask(name, &request::watches(op::REMOVE_WATCHES, "/w", 3));
     }
-    for one in [request::set_data("/w", None, -1), request::create("/w/c", ""), request::delete("/w/c", -1), request::delete("/w", -1)] {
+    for one in [
+        request::set_data("/w", None, -1),
+        request::create("/w/c", ""),
+        request::delete("/w/c", -1),
+        request::delete("/w", -1),
+    ] {
         client.ask("a", &one);
         for name in names.iter().filter(|name| *name != "w3") {
             client.drain(name);

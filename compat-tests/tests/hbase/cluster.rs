@@ -1,4 +1,5 @@
-//! The processes of a cluster of Hadoop and HBase, each with a configuration directory and a log of its own.
+//! The processes of a cluster of Hadoop and HBase, each with a configuration directory and a log of
+//! its own.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,7 +7,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use oxkeeper_compat_tests::subject::{TemporaryDirectory, copy_directory, target_directory, workspace};
+use oxkeeper_compat_tests::subject::{
+    TemporaryDirectory, copy_directory, target_directory, workspace,
+};
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
 const OPENED: &[&str] = &[
@@ -21,8 +24,10 @@ const OPENED: &[&str] = &[
     "java.base/sun.security.x509",
     "java.base/jdk.internal.ref",
 ];
-const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.log4j.ConsoleAppender\nlog4j.appender.err.target=System.err\n\
-    log4j.appender.err.layout=org.apache.log4j.PatternLayout\nlog4j.appender.err.layout.ConversionPattern=%d %p [%t] %c{2}: %m%n\n";
+const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.log4j.\
+                       ConsoleAppender\nlog4j.appender.err.target=System.err\nlog4j.appender.err.\
+                       layout=org.apache.log4j.PatternLayout\nlog4j.appender.err.layout.\
+                       ConversionPattern=%d %p [%t] %c{2}: %m%n\n";
 
 /// Properties of a configuration file.
 pub type Settings = Vec<(String, String)>;
@@ -58,8 +63,17 @@ impl Cluster {
     /// `jars` is the directory of the libraries among the clients, which `cargo xtask real` fills.
     pub fn new(jars: &str, options: fn(&Cluster, &str) -> Vec<String>) -> Cluster {
         let jars = target_directory().join("clients").join(jars);
-        assert!(jars.join("made-from").exists(), "{} is missing: run `cargo xtask real`", jars.display());
-        let cluster = Cluster { directory: TemporaryDirectory::new(), jars, options, processes: BTreeMap::new() };
+        assert!(
+            jars.join("made-from").exists(),
+            "{} is missing: run `cargo xtask real`",
+            jars.display()
+        );
+        let cluster = Cluster {
+            directory: TemporaryDirectory::new(),
+            jars,
+            options,
+            processes: BTreeMap::new(),
+        };
         fs::create_dir_all(cluster.path("log")).expect("a directory");
         cluster
     }
@@ -77,23 +91,44 @@ impl Cluster {
     pub fn configure(&self, process: &str, file: &str, settings: &Settings) {
         let directory = self.path(&format!("conf-{process}"));
         fs::create_dir_all(&directory).expect("a directory");
-        let properties: String =
-            settings.iter().map(|(name, value)| format!("<property><name>{name}</name><value>{value}</value></property>\n")).collect();
-        fs::write(directory.join(file), format!("<configuration>\n{properties}</configuration>\n")).expect("a configuration file");
+        let properties: String = settings
+            .iter()
+            .map(|(name, value)| {
+                format!("<property><name>{name}</name><value>{value}</value></property>\n")
+            })
+            .collect();
+        fs::write(directory.join(file), format!("<configuration>\n{properties}</configuration>\n"))
+            .expect("a configuration file");
         fs::write(directory.join("log4j.properties"), LOGGING).expect("the logger's configuration");
     }
 
     /// Returns the command that runs a Java class as a configured process, which writes to a log.
     fn java(&self, process: &str, class: &str, arguments: &[&str]) -> Command {
-        let log = File::options().create(true).append(true).open(self.path("log").join(format!("{process}.log"))).expect("a log");
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.path("log").join(format!("{process}.log")))
+            .expect("a log");
         let mut command = Command::new("java");
-        command.args(["-Xmx640m", "-Xms32m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]);
+        command.args([
+            "-Xmx640m",
+            "-Xms32m",
+            "-XX:+UseSerialGC",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:-UsePerfData",
+        ]);
         command.arg("-Djava.net.preferIPv4Stack=true").args((self.options)(self, process));
         for package in OPENED {
             command.arg("--add-opens").arg(format!("{package}=ALL-UNNAMED"));
         }
-        let (configuration, classes) = (self.path(&format!("conf-{process}")), self.path("classes"));
-        command.arg("-cp").arg(format!("{}:{}:{}/*", configuration.display(), classes.display(), self.jars.display()));
+        let (configuration, classes) =
+            (self.path(&format!("conf-{process}")), self.path("classes"));
+        command.arg("-cp").arg(format!(
+            "{}:{}:{}/*",
+            configuration.display(),
+            classes.display(),
+            self.jars.display()
+        ));
         command.arg(class).args(arguments).current_dir(&self.directory.path);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
         command
@@ -112,7 +147,8 @@ impl Cluster {
 
     /// Starts a server again if it has ended by itself, as a service manager does.
     pub fn keep(&mut self, process: &str, class: &str) {
-        let child = self.processes.get_mut(process).unwrap_or_else(|| panic!("{process} was not started"));
+        let child =
+            self.processes.get_mut(process).unwrap_or_else(|| panic!("{process} was not started"));
         if child.try_wait().expect("waitable").is_some() {
             self.processes.remove(process);
             self.start(process, class, &[]);
@@ -127,20 +163,35 @@ impl Cluster {
 
     /// Kills a server with SIGKILL.
     pub fn kill(&mut self, process: &str) {
-        let mut child = self.processes.remove(process).unwrap_or_else(|| panic!("{process} does not run"));
+        let mut child =
+            self.processes.remove(process).unwrap_or_else(|| panic!("{process} does not run"));
         let _ = child.kill();
         let _ = child.wait();
     }
 
-    /// Compiles the client programs, and runs one. Each of its lines that begins with `@` asks for something that `fulfil` does.
-    pub fn converse(&mut self, program: &str, arguments: &[&str], mut fulfil: impl FnMut(&mut Cluster, &str)) {
+    /// Compiles the client programs, and runs one. Each of its lines that begins with `@` asks for
+    /// something that `fulfil` does.
+    pub fn converse(
+        &mut self,
+        program: &str,
+        arguments: &[&str],
+        mut fulfil: impl FnMut(&mut Cluster, &str),
+    ) {
         let sources = workspace().join("compat-tests/clients/hbase/src");
         let mut compile = Command::new("javac");
-        compile.args(["-nowarn", "-d"]).arg(self.path("classes")).arg("-cp").arg(format!("{}/*", self.jars.display()));
+        compile
+            .args(["-nowarn", "-d"])
+            .arg(self.path("classes"))
+            .arg("-cp")
+            .arg(format!("{}/*", self.jars.display()));
         compile.args(fs::read_dir(sources).expect("sources").flatten().map(|entry| entry.path()));
-        assert!(compile.status().expect("javac runs").success(), "the client programs cannot be compiled");
+        assert!(
+            compile.status().expect("javac runs").success(),
+            "the client programs cannot be compiled"
+        );
         let mut command = self.java("client", program, arguments);
-        let mut client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java runs");
+        let mut client =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java runs");
         let mut answers = client.stdin.take().expect("input of the client");
         let output = BufReader::new(client.stdout.take().expect("output of the client"));
         // Killed with the others if something fails.

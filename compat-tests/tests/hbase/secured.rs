@@ -1,5 +1,6 @@
-//! HBase with Kerberos on HDFS with two name nodes, as such clusters are configured: ZooKeeper's clients log in with Kerberos over TLS,
-//! and its members do so among themselves. Certificates are renewed, and the leader and the active name node killed, while HBase works.
+//! HBase with Kerberos on HDFS with two name nodes, as such clusters are configured: ZooKeeper's
+//! clients log in with Kerberos over TLS, and its members do so among themselves. Certificates are
+//! renewed, and the leader and the active name node killed, while HBase works.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -18,7 +19,8 @@ use protection::{KEYTAB, Protection, Secrets, names_of};
 
 const REALM: &str = "TEST.LOCAL";
 const SECURE_PORT: u16 = 2281;
-/// A third of it is left for connecting to a member. Java's client may stop for good when its first TLS handshake takes longer.
+/// A third of it is left for connecting to a member. Java's client may stop for good when its first
+/// TLS handshake takes longer.
 const SESSION_TIMEOUT_MS: &str = "40000";
 /// Time limit for the election of a name node. Generous, because the machine may be busy.
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -26,8 +28,8 @@ const NAME_NODES: [&str; 2] = ["nn1", "nn2"];
 /// The znodes of the name nodes' election.
 const ELECTION: &str = "/hadoop-ha";
 
-/// Starts three members that take clients over TLS and Kerberos, and write all of each principal's name but the first part in ACLs, as
-/// guides for HBase say.
+/// Starts three members that take clients over TLS and Kerberos, and write all of each principal's
+/// name but the first part in ACLs, as guides for HBase say.
 fn start_ensemble() -> (Ensemble, Secrets) {
     let plan = Plan::new(&[ours(); 3], &[])
         .tick_ms(2000)
@@ -36,16 +38,21 @@ fn start_ensemble() -> (Ensemble, Secrets) {
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
         .line("kerberos.removeHostFromPrincipal", "true")
         .line("kerberos.removeRealmFromPrincipal", "true");
-    let (mut ensemble, secrets) = Secrets::prepare("under secure HBase", plan, Protection::Kerberos);
+    let (mut ensemble, secrets) =
+        Secrets::prepare("under secure HBase", plan, Protection::Kerberos);
     secrets.make_authority("ca");
     secrets.make_key_store("ca", "client", "DNS:localhost");
-    for principal in ["zookeeper/localhost", "hdfs/localhost", "HTTP/localhost", "hbase/localhost"] {
+    for principal in ["zookeeper/localhost", "hdfs/localhost", "HTTP/localhost", "hbase/localhost"]
+    {
         secrets.add_principal(principal);
     }
     secrets.protect(&mut ensemble, Protection::Kerberos);
     for index in ensemble.all_members() {
         renew_certificate(&ensemble, &secrets, index);
-        let (host, store) = (ensemble.address(index).ip().to_string(), secrets.path(&format!("member{}.pem", index + 1)));
+        let (host, store) = (
+            ensemble.address(index).ip().to_string(),
+            secrets.path(&format!("member{}.pem", index + 1)),
+        );
         for line in [
             ("sslQuorum", "true"),
             ("secureClientPortAddress", &host),
@@ -55,7 +62,8 @@ fn start_ensemble() -> (Ensemble, Secrets) {
             secrets.set(&mut ensemble, index, line);
         }
         let jaas = secrets.path(&format!("jaas{}.conf", index + 1));
-        let text = fs::read_to_string(&jaas).expect("a JAAS file") + &login(&secrets, "Server", "zookeeper");
+        let text = fs::read_to_string(&jaas).expect("a JAAS file")
+            + &login(&secrets, "Server", "zookeeper");
         fs::write(&jaas, text).expect("a JAAS file");
     }
     ensemble.start_all();
@@ -63,14 +71,19 @@ fn start_ensemble() -> (Ensemble, Secrets) {
 }
 
 fn renew_certificate(ensemble: &Ensemble, secrets: &Secrets, index: usize) {
-    secrets.make_key_store("ca", &format!("member{}", index + 1), &names_of(&ensemble.address(index).ip().to_string()));
+    secrets.make_key_store(
+        "ca",
+        &format!("member{}", index + 1),
+        &names_of(&ensemble.address(index).ip().to_string()),
+    );
 }
 
 /// A section of a JAAS file.
 fn login(secrets: &Secrets, section: &str, service: &str) -> String {
     format!(
-        "{section} {{\n  com.sun.security.auth.module.Krb5LoginModule required\n  useKeyTab=true storeKey=true useTicketCache=false\n  \
-         keyTab=\"{}\" principal=\"{service}/localhost@{REALM}\";\n}};\n",
+        "{section} {{\n  com.sun.security.auth.module.Krb5LoginModule required\n  useKeyTab=true \
+         storeKey=true useTicketCache=false\n  keyTab=\"{}\" \
+         principal=\"{service}/localhost@{REALM}\";\n}};\n",
         secrets.kdc_path(KEYTAB)
     )
 }
@@ -81,7 +94,10 @@ fn java_options(cluster: &Cluster, process: &str) -> Vec<String> {
     let secret = |name: &str| cluster.path("secrets").join(name).display().to_string();
     vec![
         format!("-Djava.security.krb5.conf={}", cluster.path("krb5.conf").display()),
-        format!("-Djava.security.auth.login.config={}", cluster.path(&format!("{service}.jaas")).display()),
+        format!(
+            "-Djava.security.auth.login.config={}",
+            cluster.path(&format!("{service}.jaas")).display()
+        ),
         format!("-Dzookeeper.server.principal=zookeeper/localhost@{REALM}"),
         "-Dzookeeper.client.secure=true".to_owned(),
         "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty".to_owned(),
@@ -102,33 +118,44 @@ impl Ports {
         let mut ports = Vec::new();
         for name in NAME_NODES {
             for option in ["namenode.rpc-address", "namenode.http-address"] {
-                ports.push((format!("dfs.{option}.cluster.{name}"), format!("localhost:{}", free_port())));
+                ports.push((
+                    format!("dfs.{option}.cluster.{name}"),
+                    format!("localhost:{}", free_port()),
+                ));
             }
             ports.push((format!("dfs.ha.zkfc.port.cluster.{name}"), free_port().to_string()));
         }
         for option in ["address", "ipc.address", "http.address"] {
             ports.push((format!("dfs.datanode.{option}"), format!("localhost:{}", free_port())));
         }
-        ports.extend(ROLES.map(|(role, _)| (format!("hbase.{role}.port"), free_port().to_string())));
+        ports
+            .extend(ROLES.map(|(role, _)| (format!("hbase.{role}.port"), free_port().to_string())));
         Ports(ports)
     }
 }
 
 /// Settings of the whole cluster.
 fn shared_settings(cluster: &Cluster, hosts: &str, keytab: &str, ports: &Ports) -> Settings {
-    let [hdfs, http, hbase] = ["hdfs", "HTTP", "hbase"].map(|service| format!("{service}/localhost@{REALM}"));
+    let [hdfs, http, hbase] =
+        ["hdfs", "HTTP", "hbase"].map(|service| format!("{service}/localhost@{REALM}"));
     let ha = settings([
         ("fs.defaultFS", "hdfs://cluster"),
         ("hadoop.security.authentication", "kerberos"),
         ("hadoop.tmp.dir", &cluster.path("tmp").display().to_string()),
-        ("ha.zookeeper.quorum", &format!("{}:{SECURE_PORT}", hosts.replace(',', &format!(":{SECURE_PORT},")))),
+        (
+            "ha.zookeeper.quorum",
+            &format!("{}:{SECURE_PORT}", hosts.replace(',', &format!(":{SECURE_PORT},"))),
+        ),
         ("ha.zookeeper.acl", "sasl:hdfs:rwcda"),
         ("ha.zookeeper.session-timeout.ms", SESSION_TIMEOUT_MS),
         ("dfs.nameservices", "cluster"),
         ("dfs.ha.namenodes.cluster", &NAME_NODES.join(",")),
         ("dfs.ha.automatic-failover.enabled", "true"),
         ("dfs.ha.fencing.methods", "shell(/bin/true)"),
-        ("dfs.client.failover.proxy.provider.cluster", "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider"),
+        (
+            "dfs.client.failover.proxy.provider.cluster",
+            "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
+        ),
         ("dfs.namenode.shared.edits.dir", &cluster.url("edits")),
         ("dfs.ha.standby.checkpoints", "false"),
         ("dfs.replication", "1"),
@@ -165,7 +192,9 @@ fn shared_settings(cluster: &Cluster, hosts: &str, keytab: &str, ports: &Ports) 
 
 /// Writes both files of Hadoop. Each overrides the defaults of its own part only.
 fn configure_hadoop(cluster: &Cluster, process: &str, settings: &Settings) {
-    ["core-site.xml", "hdfs-site.xml"].iter().for_each(|file| cluster.configure(process, file, settings));
+    ["core-site.xml", "hdfs-site.xml"]
+        .iter()
+        .for_each(|file| cluster.configure(process, file, settings));
 }
 
 /// Starts HDFS and HBase.
@@ -176,14 +205,19 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         fs::create_dir_all(cluster.path("classes/webapps").join(pages)).expect("a directory");
     }
     std::os::unix::fs::symlink(secrets.path(""), cluster.path("secrets")).expect("a link");
-    std::os::unix::fs::symlink(secrets.kdc_path("krb5.conf"), cluster.path("krb5.conf")).expect("a link");
+    std::os::unix::fs::symlink(secrets.kdc_path("krb5.conf"), cluster.path("krb5.conf"))
+        .expect("a link");
     for service in ["hdfs", "hbase"] {
-        fs::write(cluster.path(&format!("{service}.jaas")), login(secrets, "Client", service)).expect("a JAAS file");
+        fs::write(cluster.path(&format!("{service}.jaas")), login(secrets, "Client", service))
+            .expect("a JAAS file");
     }
-    let hosts: Vec<String> = ensemble.addresses().iter().map(|address| address.ip().to_string()).collect();
-    let shared = shared_settings(&cluster, &hosts.join(","), &secrets.kdc_path(KEYTAB), &Ports::choose());
+    let hosts: Vec<String> =
+        ensemble.addresses().iter().map(|address| address.ip().to_string()).collect();
+    let shared =
+        shared_settings(&cluster, &hosts.join(","), &secrets.kdc_path(KEYTAB), &Ports::choose());
     for name in NAME_NODES {
-        let own = settings([("dfs.ha.namenode.id", name), ("dfs.namenode.name.dir", &cluster.url(name))]);
+        let own =
+            settings([("dfs.ha.namenode.id", name), ("dfs.namenode.name.dir", &cluster.url(name))]);
         for process in [name.to_owned(), format!("{name}-controller")] {
             configure_hadoop(&cluster, &process, &[shared.clone(), own.clone()].concat());
         }
@@ -191,7 +225,11 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
     configure_hadoop(&cluster, "datanode", &shared);
     for process in ["master", "regionserver", "client"] {
         configure_hadoop(&cluster, process, &shared);
-        cluster.configure(process, "hbase-site.xml", &[common(&cluster, process, "localhost"), shared.clone()].concat());
+        cluster.configure(
+            process,
+            "hbase-site.xml",
+            &[common(&cluster, process, "localhost"), shared.clone()].concat(),
+        );
     }
 
     const NAME_NODE: &str = "org.apache.hadoop.hdfs.server.namenode.NameNode";
@@ -199,7 +237,11 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
     let [first, second] = NAME_NODES;
     cluster.run(first, NAME_NODE, &["-format", "-force", "-nonInteractive"]);
     copy_directory(&cluster.path(first), &cluster.path(second));
-    cluster.run(&format!("{first}-controller"), CONTROLLER, &["-formatZK", "-force", "-nonInteractive"]);
+    cluster.run(
+        &format!("{first}-controller"),
+        CONTROLLER,
+        &["-formatZK", "-force", "-nonInteractive"],
+    );
     let controllers = NAME_NODES.map(|name| format!("{name}-controller"));
     for (name, controller) in NAME_NODES.into_iter().zip(&controllers) {
         cluster.start(name, NAME_NODE, &[]);
@@ -220,20 +262,30 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
 /// Returns what the election has last made of a name node: `active` or `standby`.
 fn role_of(cluster: &Cluster, name: &str) -> Option<String> {
     let log = cluster.log(&format!("{name}-controller"));
-    let line = log.lines().rev().find(|line| line.contains("Successfully transitioned NameNode"))?;
+    let line =
+        log.lines().rev().find(|line| line.contains("Successfully transitioned NameNode"))?;
     line.strip_suffix(" state")?.rsplit(' ').next().map(str::to_owned)
 }
 
 /// Replaces the certificates of all members, and waits until they are in use.
 fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
     let mark = ensemble.log_positions();
-    ensemble.all_members().into_iter().for_each(|index| renew_certificate(ensemble, secrets, index));
+    ensemble
+        .all_members()
+        .into_iter()
+        .for_each(|index| renew_certificate(ensemble, secrets, index));
     let begun = Instant::now();
     for index in ensemble.all_members() {
         for ports in ["ssl.*", "ssl.quorum.*"] {
-            let expected = format!("{ports}: the files have changed, and new connections use the new certificates");
+            let expected = format!(
+                "{ports}: the files have changed, and new connections use the new certificates"
+            );
             while !ensemble.log_since(index, &mark).contains(&expected) {
-                assert!(begun.elapsed() < TIMEOUT, "server {} does not use its new certificate for {ports}", index + 1);
+                assert!(
+                    begun.elapsed() < TIMEOUT,
+                    "server {} does not use its new certificate for {ports}",
+                    index + 1
+                );
                 std::thread::sleep(Duration::from_millis(100));
             }
         }
@@ -256,15 +308,21 @@ fn secure_hbase_survives_new_certificates_and_lost_servers() {
             killed = Some(leader);
         }
         "kill-name-node" => {
-            let active = NAME_NODES.into_iter().find(|name| role_of(cluster, name).as_deref() == Some("active"));
+            let active = NAME_NODES
+                .into_iter()
+                .find(|name| role_of(cluster, name).as_deref() == Some("active"));
             cluster.kill(active.expect("a name node is active"));
         }
         other => panic!("the client asks for {other:?}"),
     });
     ensemble.start(killed.expect("the leader was killed"));
-    // Strangers read what HBase shows to its clients, with an ACL behind the data, and nothing of the election.
+    // Strangers read what HBase shows to its clients, with an ACL behind the data, and nothing of
+    // the election.
     let tree = tree_of(ensemble.address(0));
-    assert!(String::from_utf8_lossy(&tree["/hbase"]).contains("sasl\0\0\0\u{5}hbase"), "/hbase has no ACL for hbase");
+    assert!(
+        String::from_utf8_lossy(&tree["/hbase"]).contains("sasl\0\0\0\u{5}hbase"),
+        "/hbase has no ACL for hbase"
+    );
     assert!(tree[ELECTION].is_empty(), "{ELECTION} is open");
     ensemble.assert_same_everywhere();
 }

@@ -10,7 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::Connection;
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, class_path, free_port, target_directory, workspace};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, class_path, free_port, target_directory,
+    workspace,
+};
 use oxkeeper_compat_tests::wire::{Reader, Request, Writer, op, request};
 use oxkeeper_sasl::{DigestInitiator, Initiative, Initiator, Service};
 
@@ -23,10 +26,11 @@ pub fn store(name: &str) -> String {
 }
 
 /// The users of the servers' JAAS file.
-pub const JAAS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  user_super=\"adminsecret\"\n  \
-     user_bob=\"bobsecret\";\n};\n";
+pub const JAAS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginModule required\n  \
+     user_super=\"adminsecret\"\n  user_bob=\"bobsecret\";\n};\n";
 
-/// Whether some socket waits for connections on this port. To connect would count as a failed handshake.
+/// Whether some socket waits for connections on this port. To connect would count as a failed
+/// handshake.
 fn is_listening(port: u16) -> bool {
     const LISTEN: &str = "0A";
     let end = format!(":{port:04X}");
@@ -34,7 +38,8 @@ fn is_listening(port: u16) -> bool {
         let table = fs::read_to_string(table).unwrap_or_default();
         table.lines().any(|line| {
             let mut fields = line.split_whitespace().skip(1);
-            fields.next().is_some_and(|local| local.ends_with(&end)) && fields.nth(1) == Some(LISTEN)
+            fields.next().is_some_and(|local| local.ends_with(&end))
+                && fields.nth(1) == Some(LISTEN)
         })
     })
 }
@@ -45,10 +50,14 @@ pub fn with_tls(options: Options, port: u16) -> Options {
         .line("secureClientPort", &port.to_string())
         .line("ssl.keyStore.location", &store("server.pem"))
         .line("ssl.trustStore.location", &store("ca.pem"))
-        .property("zookeeper.serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
+        .property(
+            "zookeeper.serverCnxnFactory",
+            "org.apache.zookeeper.server.NettyServerCnxnFactory",
+        )
 }
 
-/// Options by which clients log in with DIGEST-MD5. The file must be written to the server's directory.
+/// Options by which clients log in with DIGEST-MD5. The file must be written to the server's
+/// directory.
 pub fn with_users(options: Options, jaas: &Path) -> Options {
     options
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
@@ -73,29 +82,48 @@ impl SecureServer {
         // Java opens it after the plain one, which may already answer.
         let begun = Instant::now();
         while !is_listening(tls_port) {
-            assert!(begun.elapsed() < TIMEOUT, "{subject} does not open its port for TLS:\n{}", server.log_tail());
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "{subject} does not open its port for TLS:\n{}",
+                server.log_tail()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
         Self { server, tls_port, files }
     }
 
-    /// A command of Java's zkCli over TLS with a client's certificate, as `user` if there is one. Returns what it prints.
+    /// A command of Java's zkCli over TLS with a client's certificate, as `user` if there is one.
+    /// Returns what it prints.
     pub fn zkcli(&self, user: Option<(&str, &str)>, command: &[&str]) -> String {
         let mut java = Command::new("java");
         java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-        java.args(["-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty"]);
+        java.args([
+            "-Dzookeeper.client.secure=true",
+            "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
+        ]);
         java.arg(format!("-Dzookeeper.ssl.keyStore.location={}", store("client.pem")));
         java.arg(format!("-Dzookeeper.ssl.trustStore.location={}", store("ca.pem")));
         if let Some((name, password)) = user {
             let jaas = self.files.path.join("client.jaas");
             let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-            fs::write(&jaas, format!("Client {{\n  {module} required username=\"{name}\" password=\"{password}\";\n}};\n"))
-                .expect("a file");
+            fs::write(
+                &jaas,
+                format!(
+                    "Client {{\n  {module} required username=\"{name}\" \
+                     password=\"{password}\";\n}};\n"
+                ),
+            )
+            .expect("a file");
             // Java's client has no DIGEST-MD5 in FIPS mode.
-            java.arg(format!("-Djava.security.auth.login.config={}", jaas.display())).arg("-Dzookeeper.fips-mode=false");
+            java.arg(format!("-Djava.security.auth.login.config={}", jaas.display()))
+                .arg("-Dzookeeper.fips-mode=false");
         }
         let server = format!("localhost:{}", self.tls_port);
-        java.arg("-cp").arg(class_path(Subject::Java39)).args(["org.apache.zookeeper.ZooKeeperMain", "-server", &server]);
+        java.arg("-cp").arg(class_path(Subject::Java39)).args([
+            "org.apache.zookeeper.ZooKeeperMain",
+            "-server",
+            &server,
+        ]);
         output(java.args(command))
     }
 
@@ -107,7 +135,11 @@ impl SecureServer {
     /// The command that runs kazoo.
     pub fn kazoo_command(&self, port: u16, node: &str, options: &[String]) -> Command {
         let python = target_directory().join("clients/venv/bin/python");
-        assert!(python.exists(), "{} is missing: run `cargo xtask prerequisites`", python.display());
+        assert!(
+            python.exists(),
+            "{} is missing: run `cargo xtask prerequisites`",
+            python.display()
+        );
         let script = workspace().join("compat-tests/clients/kazoo/secure.py");
         let mut command = Command::new(python);
         command.arg(script).arg(format!("localhost:{port}")).arg(node).args(options);
@@ -124,10 +156,13 @@ pub fn token(bytes: Option<&[u8]>) -> Request {
 pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
     let mut client = DigestInitiator::new(Service::Clients, user, password, None, [7; 30]);
     let mut received = Vec::new();
-    while let Initiative::Send(answer) = client.step(&received).expect("the server knows the password") {
+    while let Initiative::Send(answer) =
+        client.step(&received).expect("the server knows the password")
+    {
         connection.send(&token(Some(&answer)).frame(1));
         let frame = connection.receive(TIMEOUT).expect("a reply");
-        received = Reader::new(&frame[16..]).buffer().expect("a token").unwrap_or_default().to_vec();
+        received =
+            Reader::new(&frame[16..]).buffer().expect("a token").unwrap_or_default().to_vec();
     }
 }
 
@@ -137,7 +172,9 @@ pub fn identities(connection: &mut Connection) -> String {
     let frame = connection.receive(TIMEOUT).expect("a reply");
     let mut reader = Reader::new(&frame[16..]);
     let count = reader.int().expect("a count");
-    let mut text = || String::from_utf8_lossy(reader.buffer().expect("a text").unwrap_or_default()).into_owned();
+    let mut text = || {
+        String::from_utf8_lossy(reader.buffer().expect("a text").unwrap_or_default()).into_owned()
+    };
     let all: Vec<String> = (0..count).map(|_| format!("{}:{}", text(), text())).collect();
     all.join(" ")
 }
@@ -148,7 +185,12 @@ pub fn output(command: &mut Command) -> String {
     let path = files.path.join("output");
     let file = fs::File::create(&path).expect("a file");
     let errors = file.try_clone().expect("a second handle");
-    let mut child = command.stdin(Stdio::null()).stdout(file).stderr(errors).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(file)
+        .stderr(errors)
+        .spawn()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let begun = Instant::now();
     while child.try_wait().expect("waitable").is_none() {
         if begun.elapsed() > TIMEOUT {
@@ -161,7 +203,8 @@ pub fn output(command: &mut Command) -> String {
     String::from_utf8_lossy(&fs::read(&path).expect("output")).into_owned()
 }
 
-/// A plain port behind which `openssl s_client` speaks TLS to a server, so that tests can send their own frames.
+/// A plain port behind which `openssl s_client` speaks TLS to a server, so that tests can send
+/// their own frames.
 pub struct Tunnel {
     pub address: SocketAddr,
     programs: Arc<Mutex<Vec<Child>>>,
@@ -174,14 +217,29 @@ impl Tunnel {
         let address = listener.local_addr().expect("an address");
         let programs = Arc::new(Mutex::new(Vec::new()));
         let (kept, target) = (programs.clone(), format!("127.0.0.1:{port}"));
-        let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+        let arguments: Vec<String> =
+            arguments.iter().map(|&argument| argument.to_owned()).collect();
         // The thread ends with the test.
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let input = OwnedFd::from(stream.try_clone().expect("a second handle"));
                 let mut openssl = Command::new("openssl");
-                openssl.args(["s_client", "-quiet", "-verify_quiet", "-CAfile", &store("ca.pem"), "-connect", &target]).args(&arguments);
-                let child = openssl.stdin(input).stdout(OwnedFd::from(stream)).stderr(Stdio::null()).spawn();
+                openssl
+                    .args([
+                        "s_client",
+                        "-quiet",
+                        "-verify_quiet",
+                        "-CAfile",
+                        &store("ca.pem"),
+                        "-connect",
+                        &target,
+                    ])
+                    .args(&arguments);
+                let child = openssl
+                    .stdin(input)
+                    .stdout(OwnedFd::from(stream))
+                    .stderr(Stdio::null())
+                    .spawn();
                 kept.lock().expect("no panic").push(child.expect("openssl runs"));
             }
         });

@@ -41,7 +41,8 @@ impl Protection {
 }
 
 /// The options of logins between servers, in the order in which they are switched on.
-pub const LOGIN: [&str; 3] = ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
+pub const LOGIN: [&str; 3] =
+    ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
 
 /// The files and the KDC of one ensemble.
 pub struct Secrets {
@@ -55,11 +56,16 @@ fn run(command: &mut Command) {
 }
 
 impl Secrets {
-    /// Prepares an ensemble whose members have everything that the protection needs. Nothing is switched on.
+    /// Prepares an ensemble whose members have everything that the protection needs. Nothing is
+    /// switched on.
     pub fn prepare(name: &str, plan: Plan, protection: Protection) -> (Ensemble, Secrets) {
-        let secrets = Secrets { directory: TemporaryDirectory::new(), kdc: (protection == Protection::Kerberos).then(Kdc::start) };
+        let secrets = Secrets {
+            directory: TemporaryDirectory::new(),
+            kdc: (protection == Protection::Kerberos).then(Kdc::start),
+        };
         let members = plan.voters.len() + plan.observers.len();
-        // A JVM that has just started needs seconds for its first handshake, and more on a busy machine.
+        // A JVM that has just started needs seconds for its first handshake, and more on a busy
+        // machine.
         let mut plan = plan.line("fips-mode", "false").line("quorumCnxnTimeoutMs", "60000");
         for index in 0..members {
             let store = secrets.path(&format!("member{}.pem", index + 1));
@@ -67,7 +73,8 @@ impl Secrets {
         }
         plan = plan.line("ssl.quorum.trustStore.location", &secrets.path("ca.pem"));
         if secrets.kdc.is_some() {
-            plan.options = plan.options.property("java.security.krb5.conf", &secrets.kdc_path("krb5.conf"));
+            plan.options =
+                plan.options.property("java.security.krb5.conf", &secrets.kdc_path("krb5.conf"));
         }
         let ensemble = Ensemble::new(name, &plan);
         if protection.has_tls() {
@@ -93,7 +100,8 @@ impl Secrets {
         (ensemble, secrets)
     }
 
-    /// Sets a line of one member's zoo.cfg, from its next start on. Its JAAS file is named while logins are enabled.
+    /// Sets a line of one member's zoo.cfg, from its next start on. Its JAAS file is named while
+    /// logins are enabled.
     pub fn set(&self, ensemble: &mut Ensemble, index: usize, (key, value): (&str, &str)) {
         const FILE: &str = "java.security.auth.login.config";
         let server = &mut ensemble.members[index].server;
@@ -124,41 +132,54 @@ impl Secrets {
 
     /// Makes an authority with the file `<name>.pem`.
     pub fn make_authority(&self, name: &str) {
-        let (key, certificate) = (self.path(&format!("{name}.key")), self.path(&format!("{name}.pem")));
-        run(openssl().args(["req", "-x509", "-days", "30", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]).args([
-            "-subj",
-            &format!("/CN={name}"),
-            "-keyout",
-            &key,
-            "-out",
-            &certificate,
-        ]));
+        let (key, certificate) =
+            (self.path(&format!("{name}.key")), self.path(&format!("{name}.pem")));
+        run(openssl()
+            .args([
+                "req",
+                "-x509",
+                "-days",
+                "30",
+                "-nodes",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+            ])
+            .args(["-subj", &format!("/CN={name}"), "-keyout", &key, "-out", &certificate]));
     }
 
     /// Makes the key store `<name>.pem`, whose certificate has these alternative names.
     pub fn make_key_store(&self, authority: &str, name: &str, names: &str) {
         let path = |ending: &str| self.path(&format!("{name}.{ending}"));
-        run(openssl().args(["req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]).args([
-            "-subj",
-            &format!("/CN={name}"),
-            "-keyout",
-            &path("key"),
-            "-out",
-            &path("csr"),
-        ]));
+        run(openssl()
+            .args(["req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"])
+            .args([
+                "-subj",
+                &format!("/CN={name}"),
+                "-keyout",
+                &path("key"),
+                "-out",
+                &path("csr"),
+            ]));
         fs::write(path("ext"), format!("subjectAltName={names}\n")).expect("extensions");
-        let (ca, ca_key) = (self.path(&format!("{authority}.pem")), self.path(&format!("{authority}.key")));
-        run(openssl().args(["x509", "-req", "-days", "30", "-set_serial", &(1000 + name.len()).to_string(), "-in", &path("csr")]).args([
-            "-CA",
-            &ca,
-            "-CAkey",
-            &ca_key,
-            "-extfile",
-            &path("ext"),
-            "-out",
-            &path("crt"),
-        ]));
-        let store = [fs::read(path("key")).expect("a key"), fs::read(path("crt")).expect("a certificate")].concat();
+        let (ca, ca_key) =
+            (self.path(&format!("{authority}.pem")), self.path(&format!("{authority}.key")));
+        run(openssl()
+            .args([
+                "x509",
+                "-req",
+                "-days",
+                "30",
+                "-set_serial",
+                &(1000 + name.len()).to_string(),
+                "-in",
+                &path("csr"),
+            ])
+            .args(["-CA", &ca, "-CAkey", &ca_key, "-extfile", &path("ext"), "-out", &path("crt")]));
+        let store =
+            [fs::read(path("key")).expect("a key"), fs::read(path("crt")).expect("a certificate")]
+                .concat();
         fs::write(path("pem"), store).expect("a key store");
     }
 
@@ -168,7 +189,8 @@ impl Secrets {
     }
 }
 
-/// Returns the alternative names of a member's certificate: its address, and that from which connections on loopback come.
+/// Returns the alternative names of a member's certificate: its address, and that from which
+/// connections on loopback come.
 pub fn names_of(host: &str) -> String {
     format!("IP:{host},IP:127.0.0.1")
 }
@@ -177,7 +199,8 @@ pub fn names_of(host: &str) -> String {
 pub fn digest_login(password: &str) -> String {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     format!(
-        "QuorumServer {{ {module} user_test=\"{password}\"; }};\nQuorumLearner {{ {module} username=\"test\" password=\"{password}\"; }};\n"
+        "QuorumServer {{ {module} user_test=\"{password}\"; }};\nQuorumLearner {{ {module} \
+         username=\"test\" password=\"{password}\"; }};\n"
     )
 }
 

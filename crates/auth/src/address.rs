@@ -1,5 +1,5 @@
-//! Prints addresses as Java does, and parses and compares them by the rules of the `ip` scheme, which differ from those of Rust's
-//! parser.
+//! Prints addresses as Java does, and parses and compares them by the rules of the `ip` scheme,
+//! which differ from those of Rust's parser.
 
 use core::net::IpAddr;
 
@@ -9,20 +9,28 @@ pub fn java_text(address: IpAddr) -> String {
         IpAddr::V4(v4) => v4.to_string(),
         IpAddr::V6(v6) => {
             let s = v6.segments();
-            format!("{:x}:{:x}:{:x}:{:x}:{:x}:{:x}:{:x}:{:x}", s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7])
+            format!(
+                "{:x}:{:x}:{:x}:{:x}:{:x}:{:x}:{:x}:{:x}",
+                s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7]
+            )
         }
     }
 }
 
-/// Returns whether an ACL may contain this expression: an address, or an address, a slash and a number of bits.
+/// Returns whether an ACL may contain this expression: an address, or an address, a slash and a
+/// number of bits.
 pub fn is_valid(expression: &str) -> bool {
     Prefix::parse(expression).is_some()
 }
 
-/// Returns whether the address of a client matches the expression of an ACL. Both must be IPv4, or both IPv6.
+/// Returns whether the address of a client matches the expression of an ACL. Both must be IPv4, or
+/// both IPv6.
 pub fn matches(client: &str, expression: &str) -> bool {
-    let (Some(prefix), Some(address)) = (Prefix::parse(expression), Address::parse(client)) else { return false };
-    prefix.address.length == address.length && (address.bits ^ prefix.address.bits) & prefix.mask() == 0
+    let (Some(prefix), Some(address)) = (Prefix::parse(expression), Address::parse(client)) else {
+        return false;
+    };
+    prefix.address.length == address.length
+        && (address.bits ^ prefix.address.bits) & prefix.mask() == 0
 }
 
 /// An address, in the high bits of a 128-bit number.
@@ -47,7 +55,9 @@ impl Prefix {
         let address = Address::parse(text)?;
         let bits = match bits {
             None => address.length,
-            Some(bits) => u32::try_from(java_int(bits, 10)?).ok().filter(|bits| *bits <= address.length)?,
+            Some(bits) => {
+                u32::try_from(java_int(bits, 10)?).ok().filter(|bits| *bits <= address.length)?
+            }
         };
         Some(Self { address, bits })
     }
@@ -97,7 +107,8 @@ fn groups_or_none(text: &str) -> Option<(u128, u32)> {
     if text.is_empty() { Some((0, 0)) } else { groups(text) }
 }
 
-/// Parses groups between colons into the low bits of a number, and counts them. `None` for more than eight.
+/// Parses groups between colons into the low bits of a number, and counts them. `None` for more
+/// than eight.
 fn groups(text: &str) -> Option<(u128, u32)> {
     let (mut bits, mut count) = (0_u128, 0);
     for group in text.split(':') {

@@ -10,7 +10,8 @@ use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use std::fmt;
 use std::str::FromStr;
 
-/// The hash function of digest ids, with Java's names for `digestAlg` in any case. All servers of an ensemble must use the same.
+/// The hash function of digest ids, with Java's names for `digestAlg` in any case. All servers of
+/// an ensemble must use the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DigestAlgorithm {
     /// `MD5`
@@ -85,7 +86,8 @@ impl FromStr for DigestAlgorithm {
 }
 
 impl DigestAlgorithm {
-    /// Computes the id for the `user:password` of an auth packet: the user, a colon, and the hash of the whole text in base64.
+    /// Computes the id for the `user:password` of an auth packet: the user, a colon, and the hash
+    /// of the whole text in base64.
     pub fn id_of(self, user_and_password: &[u8]) -> String {
         let text = java_string::decode(user_and_password);
         let user = text.split(':').next().unwrap_or_default();
@@ -114,8 +116,8 @@ fn append<D: Digest>(text: &str, id: &mut String) {
     STANDARD.encode_string(D::digest(text.as_bytes()), id);
 }
 
-/// Returns whether an ACL may contain this id. As in Java, `split(":")` must give two parts, and ignores empty ones at the end:
-/// `:h` and `a:b::` are valid, `a:` and `a:b:c` are not.
+/// Returns whether an ACL may contain this id. As in Java, `split(":")` must give two parts, and
+/// ignores empty ones at the end: `:h` and `a:b::` are valid, `a:` and `a:b:c` are not.
 pub fn is_valid(id: &str) -> bool {
     let trimmed = id.trim_end_matches(':');
     // A text of colons has no parts at all, and an empty one has one.
@@ -126,10 +128,14 @@ pub fn is_valid(id: &str) -> bool {
 pub fn same_secret(left: &str, right: &str) -> bool {
     let (left, right) = (left.as_bytes(), right.as_bytes());
     // `black_box` keeps the compiler from ending the loop at the first difference.
-    left.len() == right.len() && std::hint::black_box(left.iter().zip(right).fold(0, |difference, (l, r)| difference | (l ^ r))) == 0
+    left.len() == right.len()
+        && std::hint::black_box(
+            left.iter().zip(right).fold(0, |difference, (l, r)| difference | (l ^ r)),
+        ) == 0
 }
 
-/// Masks the hash for clients without the ADMIN permission: everything from a colon to the end of its line becomes `:x`.
+/// Masks the hash for clients without the ADMIN permission: everything from a colon to the end of
+/// its line becomes `:x`.
 pub fn masked(id: &str) -> String {
     // Characters that "." does not match in Java's regular expressions.
     const LINE_ENDS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
@@ -171,7 +177,13 @@ mod tests {
 
     #[test]
     fn masks_keep_the_user() {
-        for (id, expected) in [("user:hash=", "user:x"), (":h", ":x"), ("a:b:c", "a:x"), ("a:b\nc:d\n", "a:x\nc:x\n"), ("plain", "plain")] {
+        for (id, expected) in [
+            ("user:hash=", "user:x"),
+            (":h", ":x"),
+            ("a:b:c", "a:x"),
+            ("a:b\nc:d\n", "a:x\nc:x\n"),
+            ("plain", "plain"),
+        ] {
             assert_eq!(masked(id), expected);
         }
     }
@@ -182,13 +194,18 @@ mod tests {
             assert_eq!(name.to_lowercase().parse(), Ok(*algorithm));
         }
         for unknown in ["", "SHA-2", "SHA-1 ", "CRC32"] {
-            assert_eq!(unknown.parse::<DigestAlgorithm>(), Err(UnknownAlgorithm(unknown.to_owned())));
+            assert_eq!(
+                unknown.parse::<DigestAlgorithm>(),
+                Err(UnknownAlgorithm(unknown.to_owned()))
+            );
         }
     }
 
     #[test]
     fn secrets_are_the_same_only_as_a_whole() {
         assert!(same_secret("", "") && same_secret("abc", "abc"));
-        assert!(!same_secret("abc", "abd") && !same_secret("abc", "ab") && !same_secret("xbc", "abc"));
+        assert!(
+            !same_secret("abc", "abd") && !same_secret("abc", "ab") && !same_secret("xbc", "abc")
+        );
     }
 }

@@ -3,7 +3,8 @@
 use crate::address;
 use core::net::IpAddr;
 
-/// Bound on the identities of a connection for `addauth`. Each forwarded write carries all of them, and a leader takes 10,000.
+/// Bound on the identities of a connection for `addauth`. Each forwarded write carries all of them,
+/// and a leader takes 10,000.
 pub const MOST_IDENTITIES: usize = 8192;
 /// Bound on the sum of their lengths.
 pub const MOST_IDENTITY_BYTES: usize = 1 << 20;
@@ -25,7 +26,8 @@ impl Identity {
         Self { scheme: scheme.into(), id: id.into() }
     }
 
-    /// Creates the identity that every connection has from the beginning: its address as Java prints it.
+    /// Creates the identity that every connection has from the beginning: its address as Java
+    /// prints it.
     pub fn ip(peer: IpAddr) -> Self {
         Self { scheme: "ip".into(), id: address::java_text(peer).into() }
     }
@@ -44,13 +46,16 @@ impl Identity {
 /// Returns whether a connection stays within its limits with this identity.
 pub(crate) fn has_room(ids: &[Identity], identity: &Identity) -> bool {
     let bytes = ids.iter().chain([identity]).map(Identity::length).sum::<usize>();
-    let fits = ids.len() < MOST_IDENTITIES && identity.length() <= LONGEST_IDENTITY_BYTES && bytes <= MOST_IDENTITY_BYTES;
+    let fits = ids.len() < MOST_IDENTITIES
+        && identity.length() <= LONGEST_IDENTITY_BYTES
+        && bytes <= MOST_IDENTITY_BYTES;
     fits || ids.contains(identity)
 }
 
 /// Adds an identity, unless it is there already.
 ///
-/// The order is that of Java's concurrent hash set, since clients see it in `whoAmI` and in ACLs with `auth`. `ids` must be in that order.
+/// The order is that of Java's concurrent hash set, since clients see it in `whoAmI` and in ACLs
+/// with `auth`. `ids` must be in that order.
 pub fn add_identity(ids: &mut Vec<Identity>, identity: Identity) {
     if ids.contains(&identity) {
         return;
@@ -64,7 +69,8 @@ pub fn add_identity(ids: &mut Vec<Identity>, identity: Identity) {
     ids.insert(ids.partition_point(|known| bin(known, bins) <= own), identity);
 }
 
-/// Returns the size of Java's table, which starts with 16 bins and doubles when it is three quarters full.
+/// Returns the size of Java's table, which starts with 16 bins and doubles when it is three
+/// quarters full.
 fn bins_for(count: usize) -> usize {
     let mut bins = 16;
     while count >= bins / 4 * 3 {
@@ -73,7 +79,8 @@ fn bins_for(count: usize) -> usize {
     bins
 }
 
-/// Returns the user name that `whoAmI` shows: the part of a digest before the colon, nothing for `super`, and otherwise the id.
+/// Returns the user name that `whoAmI` shows: the part of a digest before the colon, nothing for
+/// `super`, and otherwise the id.
 pub fn user_name(identity: &Identity) -> &str {
     match &*identity.scheme {
         "digest" => identity.id.split(':').next().unwrap_or_default(),

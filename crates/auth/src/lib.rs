@@ -1,5 +1,5 @@
-//! Authenticates clients by the schemes `ip`, `digest` and `ensemble`, and evaluates ACLs. The schemes `sasl` and `x509` come as
-//! [`ProvenScheme`]s from the crate `sasl`.
+//! Authenticates clients by the schemes `ip`, `digest` and `ensemble`, and evaluates ACLs. The
+//! schemes `sasl` and `x509` come as [`ProvenScheme`]s from the crate `sasl`.
 //!
 //! `replica` decides which permission a request needs, and answers the client.
 
@@ -14,8 +14,12 @@ mod schemes;
 mod session;
 
 pub use digest::{DigestAlgorithm, UnknownAlgorithm};
-pub use identity::{Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, add_identity, user_name};
+pub use identity::{
+    Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, add_identity, user_name,
+};
 pub use mechanism::{Logins, Mechanism, MechanismStep};
 pub use permissions::Permissions;
-pub use schemes::{AuthOutcome, Ensemble, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, Schemes};
+pub use schemes::{
+    AuthOutcome, Ensemble, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, Schemes,
+};
 pub use session::SessionSecret;

@@ -19,7 +19,8 @@ pub enum MechanismStep {
     Failed,
 }
 
-/// A SASL exchange on one connection. It ends with `Done` or `Failed`, and takes no further tokens then.
+/// A SASL exchange on one connection. It ends with `Done` or `Failed`, and takes no further tokens
+/// then.
 pub trait Mechanism: Send {
     /// Handles a token from the client.
     fn step(&mut self, token: &[u8]) -> MechanismStep;

@@ -1,4 +1,5 @@
-//! Checks of permissions whose cost is the sum of entries, identities and operations, and never their product.
+//! Checks of permissions whose cost is the sum of entries, identities and operations, and never
+//! their product.
 
 use crate::schemes::is_anyone;
 use crate::{Identity, Schemes};
@@ -15,7 +16,8 @@ const SHORT_ID_BYTES: usize = 256;
 #[derive(Default)]
 pub struct Permissions {
     index: Option<Index>,
-    /// By the address of an ACL and the permission. The value holds the ACL, so that no other one gets its address.
+    /// By the address of an ACL and the permission. The value holds the ACL, so that no other one
+    /// gets its address.
     verdicts: HashMap<(usize, i32), (AclList, bool)>,
 }
 
@@ -23,21 +25,33 @@ impl Permissions {
     /// Returns whether a check is not worth remembering.
     #[inline]
     pub fn is_cheap(acl: &[AclEntry], ids: &[Identity]) -> bool {
-        acl.len() <= FEW && ids.len() <= FEW && acl.iter().all(|entry| entry.id.len() <= SHORT_ID_BYTES)
+        acl.len() <= FEW
+            && ids.len() <= FEW
+            && acl.iter().all(|entry| entry.id.len() <= SHORT_ID_BYTES)
     }
 
     /// Works like [`Schemes::permits`]. `ids` must be the same in all calls.
     #[inline]
-    pub fn permits(&mut self, schemes: &Schemes, acl: &AclList, perm: i32, ids: &[Identity]) -> bool {
+    pub fn permits(
+        &mut self,
+        schemes: &Schemes,
+        acl: &AclList,
+        perm: i32,
+        ids: &[Identity],
+    ) -> bool {
         if Self::is_cheap(acl, ids) || schemes.checks_nothing(acl) {
             return schemes.permits(acl, perm, ids);
         }
         let index = self.index.get_or_insert_with(|| Index::new(ids));
-        self.verdicts.entry((acl.as_ptr().addr(), perm)).or_insert_with(|| (acl.clone(), index.permits(schemes, acl, perm, ids))).1
+        self.verdicts
+            .entry((acl.as_ptr().addr(), perm))
+            .or_insert_with(|| (acl.clone(), index.permits(schemes, acl, perm, ids)))
+            .1
     }
 }
 
-/// The positions in a list of identities. Only digests can be many: a connection has one address, one login and one certificate.
+/// The positions in a list of identities. Only digests can be many: a connection has one address,
+/// one login and one certificate.
 pub(crate) struct Index {
     is_super: bool,
     /// Sorted by a seeded hash, so that the time of a search tells nothing about a secret.
@@ -48,7 +62,12 @@ pub(crate) struct Index {
 
 impl Index {
     pub(crate) fn new(ids: &[Identity]) -> Self {
-        let mut index = Self { is_super: false, digests: Vec::new(), others: Vec::new(), hasher: Seeded::default() };
+        let mut index = Self {
+            is_super: false,
+            digests: Vec::new(),
+            others: Vec::new(),
+            hasher: Seeded::default(),
+        };
         for (at, identity) in ids.iter().enumerate() {
             match &*identity.scheme {
                 "super" => index.is_super = true,
@@ -60,14 +79,23 @@ impl Index {
         index
     }
 
-    pub(crate) fn permits(&self, schemes: &Schemes, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
+    pub(crate) fn permits(
+        &self,
+        schemes: &Schemes,
+        acl: &[AclEntry],
+        perm: i32,
+        ids: &[Identity],
+    ) -> bool {
         let applies = |entry: &AclEntry| {
             if &*entry.scheme != "digest" {
-                return is_anyone(entry) || self.others.iter().any(|at| schemes.matches(&ids[*at], entry));
+                return is_anyone(entry)
+                    || self.others.iter().any(|at| schemes.matches(&ids[*at], entry));
             }
             let wanted = self.hasher.hash_one(&entry.id);
             let from = &self.digests[self.digests.partition_point(|(hash, _)| *hash < wanted)..];
-            from.iter().take_while(|(hash, _)| *hash == wanted).any(|(_, at)| schemes.matches(&ids[*at], entry))
+            from.iter()
+                .take_while(|(hash, _)| *hash == wanted)
+                .any(|(_, at)| schemes.matches(&ids[*at], entry))
         };
         self.is_super || acl.iter().filter(|entry| entry.perms & perm != 0).any(applies)
     }

@@ -1,4 +1,5 @@
-//! The authentication schemes of a server: they authenticate clients, validate ACLs and evaluate them.
+//! The authentication schemes of a server: they authenticate clients, validate ACLs and evaluate
+//! them.
 
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
 use crate::identity::has_room;
@@ -29,7 +30,8 @@ pub struct SchemeOptions {
     pub proven: Vec<(&'static str, Arc<dyn ProvenScheme>)>,
     /// Set if clients can authenticate by SASL.
     pub sasl: Option<Sasl>,
-    /// Schemes of which every client has to have an identity before its first request (`enforce.auth.schemes`). `None`: all are served.
+    /// Schemes of which every client has to have an identity before its first request
+    /// (`enforce.auth.schemes`). `None`: all are served.
     pub enforced: Option<Vec<Box<str>>>,
     /// Makes passwords of sessions that nobody can compute. All members must have the same.
     pub session_secret: Option<SessionSecret>,
@@ -37,7 +39,8 @@ pub struct SchemeOptions {
     pub max_length_bytes: usize,
 }
 
-/// A scheme whose identities a client proves elsewhere: `sasl` in an exchange of tokens, `x509` in a TLS handshake.
+/// A scheme whose identities a client proves elsewhere: `sasl` in an exchange of tokens, `x509` in
+/// a TLS handshake.
 pub trait ProvenScheme: fmt::Debug + Send + Sync {
     /// Whether an ACL may have this id.
     fn is_valid(&self, id: &str) -> bool;
@@ -102,14 +105,23 @@ impl Ensemble {
     /// Parses the value of `ensembleAuthName`: names separated by commas.
     pub fn from_option(names: Option<&str>) -> Self {
         let is_blank = |c: char| c <= ' ';
-        Self { names: names.map(|text| text.split(',').map(|name| name.trim_matches(is_blank).into()).collect()), observer: None }
+        Self {
+            names: names.map(|text| {
+                text.split(',').map(|name| name.trim_matches(is_blank).into()).collect()
+            }),
+            observer: None,
+        }
     }
 
     fn check(&self, name: Option<&[u8]>) -> NameCheck {
         let check = match (name.filter(|name| !name.is_empty()), &self.names) {
             (Some(name), Some(names)) => {
                 let name = java_string::decode(name);
-                if names.iter().any(|known| **known == *name) { NameCheck::Same } else { NameCheck::Other }
+                if names.iter().any(|known| **known == *name) {
+                    NameCheck::Same
+                } else {
+                    NameCheck::Other
+                }
             }
             _ => NameCheck::Skipped,
         };
@@ -131,7 +143,8 @@ pub enum AuthOutcome {
     UnknownScheme,
     /// The connection would exceed a limit on its identities. Reply as for `Failed`.
     TooMany,
-    /// The client looks for another ensemble. Close the connection without a reply, so that it tries another server.
+    /// The client looks for another ensemble. Close the connection without a reply, so that it
+    /// tries another server.
     Close,
 }
 
@@ -172,7 +185,9 @@ impl Schemes {
 
     /// Returns the password with which a client resumes a session.
     pub fn session_password(&self, session: SessionId) -> [u8; 16] {
-        self.session_secret.as_ref().map_or_else(|| session.password(), |secret| secret.password(session))
+        self.session_secret
+            .as_ref()
+            .map_or_else(|| session.password(), |secret| secret.password(session))
     }
 
     /// Returns the length of the longest transaction.
@@ -188,21 +203,31 @@ impl Schemes {
     /// Returns whether a client with these identities may send requests.
     #[inline]
     pub fn admits(&self, ids: &[Identity]) -> bool {
-        self.enforced.as_ref().is_none_or(|schemes| ids.iter().any(|identity| schemes.contains(&identity.scheme)))
+        self.enforced
+            .as_ref()
+            .is_none_or(|schemes| ids.iter().any(|identity| schemes.contains(&identity.scheme)))
     }
 
     /// Returns whether clients without an identity of this scheme are not served.
     pub fn enforces(&self, scheme: &str) -> bool {
-        self.enforced.as_ref().is_some_and(|schemes| schemes.iter().any(|enforced| **enforced == *scheme))
+        self.enforced
+            .as_ref()
+            .is_some_and(|schemes| schemes.iter().any(|enforced| **enforced == *scheme))
     }
 
     fn proven(&self, scheme: &str) -> Option<&dyn ProvenScheme> {
         self.proven.iter().find(|(name, _)| *name == scheme).map(|(_, scheme)| &**scheme)
     }
 
-    /// Handles an auth packet, and adds the identities that it proves to `ids`. Schemes that need no proof, or another one (`world`,
-    /// `auth`, `super`, `sasl`, `x509`), are unknown here.
-    pub fn authenticate(&self, scheme: &str, data: Option<&[u8]>, peer: IpAddr, ids: &mut Vec<Identity>) -> AuthOutcome {
+    /// Handles an auth packet, and adds the identities that it proves to `ids`. Schemes that need
+    /// no proof, or another one (`world`, `auth`, `super`, `sasl`, `x509`), are unknown here.
+    pub fn authenticate(
+        &self,
+        scheme: &str,
+        data: Option<&[u8]>,
+        peer: IpAddr,
+        ids: &mut Vec<Identity>,
+    ) -> AuthOutcome {
         match scheme {
             "ip" => {
                 add_identity(ids, Identity::ip(peer));
@@ -215,7 +240,11 @@ impl Schemes {
                 if !has_room(ids, &identity) {
                     return AuthOutcome::TooMany;
                 }
-                if self.super_digest.as_deref().is_some_and(|wanted| digest::same_secret(wanted, &identity.id)) {
+                if self
+                    .super_digest
+                    .as_deref()
+                    .is_some_and(|wanted| digest::same_secret(wanted, &identity.id))
+                {
                     add_identity(ids, Identity::super_user());
                 }
                 add_identity(ids, identity);
@@ -223,19 +252,24 @@ impl Schemes {
             }
             "ensemble" => {
                 let Some(ensemble) = &self.ensemble else { return AuthOutcome::UnknownScheme };
-                if ensemble.check(data) == NameCheck::Other { AuthOutcome::Close } else { AuthOutcome::Ok }
+                if ensemble.check(data) == NameCheck::Other {
+                    AuthOutcome::Close
+                } else {
+                    AuthOutcome::Ok
+                }
             }
             _ => AuthOutcome::UnknownScheme,
         }
     }
 
-    /// Validates the ACL of a request and returns it as it is stored: without repeated entries, and with what the client has proven
-    /// in place of `auth`.
+    /// Validates the ACL of a request and returns it as it is stored: without repeated entries, and
+    /// with what the client has proven in place of `auth`.
     ///
     /// # Errors
-    /// `INVALID_ACL` if the ACL is null or empty, a scheme is unknown, an id is invalid, or `auth` has nothing to stand for.
-    /// `MARSHALLING_ERROR` for a null id, which raises an exception in Java. `BAD_ARGUMENTS` if the result would not fit into a
-    /// transaction, which is found before it is built.
+    /// `INVALID_ACL` if the ACL is null or empty, a scheme is unknown, an id is invalid, or `auth`
+    /// has nothing to stand for. `MARSHALLING_ERROR` for a null id, which raises an exception in
+    /// Java. `BAD_ARGUMENTS` if the result would not fit into a transaction, which is found before
+    /// it is built.
     pub fn fix_acl(&self, acl: Option<&[Acl<'_>]>, ids: &[Identity]) -> Result<AclList, ErrorCode> {
         let acl = acl.unwrap_or_default();
         // Nearly all clients send this one, which is valid.
@@ -254,8 +288,10 @@ impl Schemes {
         }
         let is_auth = |entry: &Acl<'_>| entry.id.scheme.as_deref() == Some("auth");
         let ids = if acl.iter().any(is_auth) { ids } else { &[] };
-        let proven: Vec<&Identity> = ids.iter().filter(|identity| self.is_proof(&identity.scheme)).collect();
-        let proven_bytes: usize = proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
+        let proven: Vec<&Identity> =
+            ids.iter().filter(|identity| self.is_proof(&identity.scheme)).collect();
+        let proven_bytes: usize =
+            proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
         let mut bytes = 0_usize;
         for entry in &kept {
             let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::INVALID_ACL)?;
@@ -294,16 +330,24 @@ impl Schemes {
         for entry in kept {
             let (perms, scheme, id) = key(entry);
             if is_auth(entry) {
-                fixed.extend(proven.iter().map(|identity| AclEntry { perms, scheme: identity.scheme.clone(), id: identity.id.clone() }));
+                fixed.extend(proven.iter().map(|identity| AclEntry {
+                    perms,
+                    scheme: identity.scheme.clone(),
+                    id: identity.id.clone(),
+                }));
             } else {
-                fixed.push(AclEntry { perms, scheme: scheme.unwrap_or_default().into(), id: id.unwrap_or_default().into() });
+                fixed.push(AclEntry {
+                    perms,
+                    scheme: scheme.unwrap_or_default().into(),
+                    id: id.unwrap_or_default().into(),
+                });
             }
         }
         Ok(fixed.into())
     }
 
-    /// Returns whether an ACL gives one of these identities at least one of the permissions in `perm`. An empty ACL allows
-    /// everything, and a superuser may do everything.
+    /// Returns whether an ACL gives one of these identities at least one of the permissions in
+    /// `perm`. An empty ACL allows everything, and a superuser may do everything.
     #[inline]
     pub fn permits(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
         // Fast path for the usual ACL.
@@ -323,20 +367,25 @@ impl Schemes {
             return Index::new(ids).permits(self, acl, perm, ids);
         }
         ids.iter().any(|identity| &*identity.scheme == "super")
-            || acl
-                .iter()
-                .filter(|entry| entry.perms & perm != 0)
-                .any(|entry| is_anyone(entry) || ids.iter().any(|identity| self.matches(identity, entry)))
+            || acl.iter().filter(|entry| entry.perms & perm != 0).any(|entry| {
+                is_anyone(entry) || ids.iter().any(|identity| self.matches(identity, entry))
+            })
     }
 
-    /// Returns whether an entry of an ACL gives a permission to one of these identities in particular, and not to everybody.
+    /// Returns whether an entry of an ACL gives a permission to one of these identities in
+    /// particular, and not to everybody.
     pub fn names(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
-        acl.iter().any(|entry| entry.perms & perm != 0 && ids.iter().any(|identity| self.matches(identity, entry)))
+        acl.iter().any(|entry| {
+            entry.perms & perm != 0 && ids.iter().any(|identity| self.matches(identity, entry))
+        })
     }
 
-    /// Returns an ACL as getACL shows it: without the ADMIN permission, digests contain only the user.
+    /// Returns an ACL as getACL shows it: without the ADMIN permission, digests contain only the
+    /// user.
     pub fn mask_digests(&self, acl: &AclList, ids: &[Identity]) -> AclList {
-        if !acl.iter().any(|entry| &*entry.scheme == "digest") || self.permits(acl, perms::ADMIN, ids) {
+        if !acl.iter().any(|entry| &*entry.scheme == "digest")
+            || self.permits(acl, perms::ADMIN, ids)
+        {
             return Arc::clone(acl);
         }
         let mask = |entry: &AclEntry| match &*entry.scheme {
@@ -356,7 +405,9 @@ impl Schemes {
             && match &*entry.scheme {
                 "ip" => address::matches(&identity.id, &entry.id),
                 "digest" => self.digest.is_some() && digest::same_secret(&identity.id, &entry.id),
-                scheme => self.proven(scheme).is_some_and(|scheme| scheme.matches(&identity.id, &entry.id)),
+                scheme => self
+                    .proven(scheme)
+                    .is_some_and(|scheme| scheme.matches(&identity.id, &entry.id)),
             }
     }
 }
@@ -373,13 +424,17 @@ fn key<'a>(entry: &'a Acl<'_>) -> Key<'a> {
     (entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())
 }
 
-/// Adds an entry to the set, and returns whether it was missing. Java compares it with the earlier ones field by field, and raises an
-/// exception if it gets as far as a null field of the new entry.
+/// Adds an entry to the set, and returns whether it was missing. Java compares it with the earlier
+/// ones field by field, and raises an exception if it gets as far as a null field of the new entry.
 fn is_new<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Key<'a>>) -> Result<bool, ErrorCode> {
     let key = key(entry);
     let raises = match key {
-        (perms, None, _) => seen.range((perms, None, None)..).next().is_some_and(|other| other.0 == perms),
-        (perms, scheme, None) => seen.range(key..).next().is_some_and(|other| (other.0, other.1) == (perms, scheme)),
+        (perms, None, _) => {
+            seen.range((perms, None, None)..).next().is_some_and(|other| other.0 == perms)
+        }
+        (perms, scheme, None) => {
+            seen.range(key..).next().is_some_and(|other| (other.0, other.1) == (perms, scheme))
+        }
         _ => false,
     };
     if raises { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(seen.insert(key)) }

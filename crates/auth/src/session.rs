@@ -5,8 +5,8 @@ use hmac::{Hmac, Mac};
 use oxkeeper_proto::SessionId;
 use sha2::Sha256;
 
-/// Derives passwords from a secret that all members of an ensemble have. Without it whoever knows a session's id can compute its
-/// password, as in ZooKeeper.
+/// Derives passwords from a secret that all members of an ensemble have. Without it whoever knows a
+/// session's id can compute its password, as in ZooKeeper.
 #[derive(Clone)]
 pub struct SessionSecret(Hmac<Sha256>);
 
@@ -42,7 +42,10 @@ mod tests {
         let password = SessionSecret::new(b"key").password(SessionId(0x0100_0012_6cb8_0000));
         let text: String = password.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(text, "5e3cf12c6373ded9d2c0732b40a40108");
-        assert_ne!(SessionSecret::new(b"other").password(SessionId(0x0100_0012_6cb8_0000)), password);
+        assert_ne!(
+            SessionSecret::new(b"other").password(SessionId(0x0100_0012_6cb8_0000)),
+            password
+        );
         assert_ne!(SessionSecret::new(b"key").password(SessionId(0x0100_0012_6cb8_0001)), password);
     }
 }

@@ -1,7 +1,8 @@
 //! Auth packets, the superuser and the options of the schemes.
 
 use oxkeeper_auth::{
-    AuthOutcome, Ensemble, Identity, MOST_IDENTITIES, NameCheck, NameObserver, Permissions, ProvenScheme, SchemeOptions, Schemes, user_name,
+    AuthOutcome, Ensemble, Identity, MOST_IDENTITIES, NameCheck, NameObserver, Permissions,
+    ProvenScheme, SchemeOptions, Schemes, user_name,
 };
 use oxkeeper_proto::acl::{self, AclEntry, AclList};
 use oxkeeper_proto::records::{Acl, Id};
@@ -21,7 +22,14 @@ fn with(change: impl FnOnce(&mut SchemeOptions)) -> Schemes {
 }
 
 fn list(entries: &[(i32, &str, &str)]) -> AclList {
-    entries.iter().map(|(perms, scheme, id)| AclEntry { perms: *perms, scheme: (*scheme).into(), id: (*id).into() }).collect()
+    entries
+        .iter()
+        .map(|(perms, scheme, id)| AclEntry {
+            perms: *perms,
+            scheme: (*scheme).into(),
+            id: (*id).into(),
+        })
+        .collect()
 }
 
 #[test]
@@ -53,7 +61,11 @@ fn outcomes_of_auth_packets() {
     ];
     for (schemes, scheme, data, expected) in cases {
         let mut ids = vec![Identity::ip(peer())];
-        assert_eq!(schemes.authenticate(scheme, *data, peer(), &mut ids), *expected, "{scheme} {data:?}");
+        assert_eq!(
+            schemes.authenticate(scheme, *data, peer(), &mut ids),
+            *expected,
+            "{scheme} {data:?}"
+        );
         let gains = usize::from(*scheme == "digest" && *expected == AuthOutcome::Ok);
         assert_eq!(ids.len(), 1 + gains, "{scheme} {data:?}");
     }
@@ -69,11 +81,17 @@ fn checks_of_an_ensembles_name_are_reported() {
         }
     }
     let seen = Arc::new(Seen::default());
-    let schemes = with(|o| o.ensemble = Some(Ensemble { observer: Some(seen.clone()), ..Ensemble::from_option(Some("one")) }));
+    let schemes = with(|o| {
+        o.ensemble =
+            Some(Ensemble { observer: Some(seen.clone()), ..Ensemble::from_option(Some("one")) })
+    });
     for name in [Some(&b"one"[..]), Some(b"two"), Some(b""), None] {
         schemes.authenticate("ensemble", name, peer(), &mut Vec::new());
     }
-    assert_eq!(*seen.0.lock().unwrap(), [NameCheck::Same, NameCheck::Other, NameCheck::Skipped, NameCheck::Skipped]);
+    assert_eq!(
+        *seen.0.lock().unwrap(),
+        [NameCheck::Same, NameCheck::Other, NameCheck::Skipped, NameCheck::Skipped]
+    );
 }
 
 #[test]
@@ -127,12 +145,21 @@ fn options_change_what_an_acl_means() {
     assert!(with(|o| o.skip_acl = true).permits(&none, perms::READ, &ids));
     assert!(with(|_| ()).permits(&list(&[]), perms::ADMIN, &[]), "no ACL, no limits");
 
-    let id = |scheme: &'static str, id: &'static str| Id { scheme: Some(scheme.into()), id: Some(id.into()) };
+    let id = |scheme: &'static str, id: &'static str| Id {
+        scheme: Some(scheme.into()),
+        id: Some(id.into()),
+    };
     let auth = [Acl { perms: perms::ALL, id: id("auth", "") }];
     assert_eq!(with(|_| ()).fix_acl(Some(&auth), &ids), Ok(acl));
-    assert_eq!(with(|o| o.digest_enabled = false).fix_acl(Some(&auth), &ids), Err(ErrorCode::INVALID_ACL));
+    assert_eq!(
+        with(|o| o.digest_enabled = false).fix_acl(Some(&auth), &ids),
+        Err(ErrorCode::INVALID_ACL)
+    );
     let ensemble = [Acl { perms: perms::ALL, id: id("ensemble", "one") }];
-    assert_eq!(with(|o| o.ensemble = Some(Ensemble::default())).fix_acl(Some(&ensemble), &ids), Err(ErrorCode::INVALID_ACL));
+    assert_eq!(
+        with(|o| o.ensemble = Some(Ensemble::default())).fix_acl(Some(&ensemble), &ids),
+        Err(ErrorCode::INVALID_ACL)
+    );
 }
 
 #[test]
@@ -142,22 +169,28 @@ fn an_acl_without_digests_is_not_copied() {
     assert!(Arc::ptr_eq(&open, &schemes.mask_digests(&open, &[])));
     let owned = list(&[(perms::ALL, "digest", "u:h"), (perms::READ, "world", "anyone")]);
     assert!(Arc::ptr_eq(&owned, &schemes.mask_digests(&owned, &[Identity::new("digest", "u:h")])));
-    assert_eq!(schemes.mask_digests(&owned, &[]), list(&[(perms::ALL, "digest", "u:x"), (perms::READ, "world", "anyone")]));
+    assert_eq!(
+        schemes.mask_digests(&owned, &[]),
+        list(&[(perms::ALL, "digest", "u:x"), (perms::READ, "world", "anyone")])
+    );
 }
 
 #[test]
 fn an_unknown_algorithm_is_an_error() {
-    let options = SchemeOptions { digest_algorithm: "ROT13".to_owned(), ..SchemeOptions::default() };
+    let options =
+        SchemeOptions { digest_algorithm: "ROT13".to_owned(), ..SchemeOptions::default() };
     assert!(Schemes::new(&options).unwrap_err().to_string().contains("ROT13"));
 }
 
 #[test]
 fn identities_have_the_order_of_a_java_server() {
-    // The reply to whoAmI of ZooKeeper 3.9.5 after addauth("digest", "super:admin") from the loopback address.
+    // The reply to whoAmI of ZooKeeper 3.9.5 after addauth("digest", "super:admin") from the
+    // loopback address.
     let schemes = with(|o| o.super_digest = Some("super:xQJmxLMiHGwaqBvst5y6rkB6HQs=".to_owned()));
     let mut ids = vec![Identity::ip("127.0.0.1".parse().unwrap())];
     schemes.authenticate("digest", Some(b"super:admin"), peer(), &mut ids);
-    let shown: Vec<_> = ids.iter().map(|identity| (&*identity.scheme, user_name(identity))).collect();
+    let shown: Vec<_> =
+        ids.iter().map(|identity| (&*identity.scheme, user_name(identity))).collect();
     assert_eq!(shown, [("digest", "super"), ("super", ""), ("ip", "127.0.0.1")]);
 }
 
@@ -179,10 +212,13 @@ fn the_identities_of_a_connection_are_limited() {
 
 #[test]
 fn an_acl_that_outgrows_a_transaction_is_refused() {
-    let ids: Vec<Identity> = (0..100).map(|number| Identity::new("digest", &format!("{number:030}:h"))).collect();
-    let auth: Vec<AclEntry> = (0..101).map(|perms| AclEntry { perms, scheme: "auth".into(), id: "".into() }).collect();
+    let ids: Vec<Identity> =
+        (0..100).map(|number| Identity::new("digest", &format!("{number:030}:h"))).collect();
+    let auth: Vec<AclEntry> =
+        (0..101).map(|perms| AclEntry { perms, scheme: "auth".into(), id: "".into() }).collect();
     let schemes = with(|o| o.max_length_bytes = 100 * 100 * 50);
-    let fix = |entries| schemes.fix_acl(Some(&acl::to_records(entries)), &ids).map(|fixed| fixed.len());
+    let fix =
+        |entries| schemes.fix_acl(Some(&acl::to_records(entries)), &ids).map(|fixed| fixed.len());
     assert_eq!((fix(&auth[..100]), fix(&auth)), (Ok(10_000), Err(ErrorCode::BAD_ARGUMENTS)));
 }
 
@@ -190,8 +226,15 @@ fn an_acl_that_outgrows_a_transaction_is_refused() {
 fn long_acls_and_many_identities_give_the_same_verdicts() {
     let schemes = with(|_| ());
     let digest = |number: usize| format!("u{number}:h");
-    let ids: Vec<Identity> = (0..100).map(|number| Identity::new("digest", &digest(number))).chain([Identity::ip(peer())]).collect();
-    let others = (100..200).map(|number| AclEntry { perms: perms::ALL, scheme: "digest".into(), id: digest(number).into() });
+    let ids: Vec<Identity> = (0..100)
+        .map(|number| Identity::new("digest", &digest(number)))
+        .chain([Identity::ip(peer())])
+        .collect();
+    let others = (100..200).map(|number| AclEntry {
+        perms: perms::ALL,
+        scheme: "digest".into(),
+        id: digest(number).into(),
+    });
     let mut permissions = Permissions::default();
     for (scheme, id, applies) in [
         ("digest", "u57:h", true),
@@ -201,12 +244,20 @@ fn long_acls_and_many_identities_give_the_same_verdicts() {
         ("ip", "11.0.0.0/8", false),
         ("world", "anyone", true),
     ] {
-        let acl: AclList = others.clone().chain(list(&[(perms::READ, scheme, id)]).iter().cloned()).collect();
+        let acl: AclList =
+            others.clone().chain(list(&[(perms::READ, scheme, id)]).iter().cloned()).collect();
         for (perm, expected) in [(perms::READ, applies), (perms::WRITE, false)] {
-            let verdicts = [schemes.permits(&acl, perm, &ids), permissions.permits(&schemes, &acl, perm, &ids)];
+            let verdicts = [
+                schemes.permits(&acl, perm, &ids),
+                permissions.permits(&schemes, &acl, perm, &ids),
+            ];
             assert_eq!(verdicts, [expected; 2], "{scheme}:{id}");
         }
-        assert!(schemes.permits(&acl, perms::WRITE, &[&ids[..], &[Identity::super_user()]].concat()));
+        assert!(schemes.permits(
+            &acl,
+            perms::WRITE,
+            &[&ids[..], &[Identity::super_user()]].concat()
+        ));
     }
 }
 
@@ -226,8 +277,13 @@ fn a_long_acl_is_evaluated_once_for_many_operations() {
     }
     let counted = Arc::new(Counted::default());
     let schemes = with(|o| o.proven = vec![("sasl", counted.clone())]);
-    let acl: AclList =
-        (0..100).map(|number| AclEntry { perms: perms::ALL, scheme: "sasl".into(), id: number.to_string().into() }).collect();
+    let acl: AclList = (0..100)
+        .map(|number| AclEntry {
+            perms: perms::ALL,
+            scheme: "sasl".into(),
+            id: number.to_string().into(),
+        })
+        .collect();
     let (ids, mut permissions) = ([Identity::new("sasl", "99")], Permissions::default());
     assert!((0..50).all(|_| permissions.permits(&schemes, &acl, perms::READ, &ids)));
     assert_eq!(counted.0.load(Ordering::Relaxed), 100);

@@ -61,7 +61,10 @@ fn identities(field: &str) -> Vec<Identity> {
 fn records(field: &str) -> Vec<Acl<'static>> {
     let record = |item: &str| {
         let parts: Vec<&str> = item.split('|').collect();
-        let id = Id { scheme: nullable(parts[1]).map(Into::into), id: nullable(parts[2]).map(Into::into) };
+        let id = Id {
+            scheme: nullable(parts[1]).map(Into::into),
+            id: nullable(parts[2]).map(Into::into),
+        };
         Acl { perms: parts[0].parse().unwrap(), id }
     };
     items(field).map(record).collect()
@@ -72,17 +75,27 @@ fn list(field: &str) -> AclList {
 }
 
 fn one(scheme: &str, id: &str) -> Vec<Acl<'static>> {
-    vec![Acl { perms: perms::ALL, id: Id { scheme: Some(scheme.to_owned().into()), id: Some(id.to_owned().into()) } }]
+    vec![Acl {
+        perms: perms::ALL,
+        id: Id { scheme: Some(scheme.to_owned().into()), id: Some(id.to_owned().into()) },
+    }]
 }
 
 #[test]
 fn passwords_give_the_same_ids() {
     each("digest", 13 * 20, |fields| {
         let hex = fields[1];
-        let password: Vec<u8> = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-        let options = SchemeOptions { digest_algorithm: fields[0].to_owned(), ..SchemeOptions::default() };
+        let password: Vec<u8> = (0..hex.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+            .collect();
+        let options =
+            SchemeOptions { digest_algorithm: fields[0].to_owned(), ..SchemeOptions::default() };
         let mut ids = Vec::new();
-        assert_eq!(Schemes::new(&options).unwrap().authenticate("digest", Some(&password), PEER, &mut ids), AuthOutcome::Ok);
+        assert_eq!(
+            Schemes::new(&options).unwrap().authenticate("digest", Some(&password), PEER, &mut ids),
+            AuthOutcome::Ok
+        );
         assert_eq!(ids, [Identity::new("digest", &text(fields[2]))]);
         assert_eq!(user_name(&ids[0]), text(fields[3]));
     });
@@ -93,7 +106,11 @@ fn the_same_ids_are_valid() {
     for scheme in ["digest", "ip"] {
         each(&format!("{scheme}-valid"), 50, |fields| {
             let id = text(fields[0]);
-            assert_eq!(schemes().fix_acl(Some(&one(scheme, &id)), &[]).is_ok(), fields[1] == "true", "{scheme} {id:?}");
+            assert_eq!(
+                schemes().fix_acl(Some(&one(scheme, &id)), &[]).is_ok(),
+                fields[1] == "true",
+                "{scheme} {id:?}"
+            );
         });
     }
 }
@@ -136,7 +153,11 @@ fn acls_are_normalised_alike() {
 fn permissions_are_granted_alike() {
     each("check", 4000, |fields| {
         let (ids, acl) = (identities(fields[0]), list(fields[1]));
-        assert_eq!(schemes().permits(&acl, fields[2].parse().unwrap(), &ids), fields[3] == "true", "{fields:?}");
+        assert_eq!(
+            schemes().permits(&acl, fields[2].parse().unwrap(), &ids),
+            fields[3] == "true",
+            "{fields:?}"
+        );
     });
 }
 

@@ -1,4 +1,5 @@
-//! Asks a server about itself without a session: with four-letter words, and with requests to its AdminServer.
+//! Asks a server about itself without a session: with four-letter words, and with requests to its
+//! AdminServer.
 
 use crate::failure::system_text;
 use crate::health::Health;
@@ -21,7 +22,8 @@ fn host_of(server: &str) -> &str {
     server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-/// Sends a four-letter word to `host:port`, and returns the answer. It goes over TLS if this process connects so.
+/// Sends a four-letter word to `host:port`, and returns the answer. It goes over TLS if this
+/// process connects so.
 ///
 /// # Errors
 /// The server cannot be reached, or does not answer in time.
@@ -47,8 +49,13 @@ fn exchange(security: &Security, server: &str, request: &str) -> io::Result<Stri
                 stream.flush()?;
                 let mut answer = Vec::new();
                 match stream.take(LONGEST_ANSWER_BYTES).read_to_end(&mut answer) {
-                    // Input that a server has not read makes it reset the connection behind its answer.
-                    Err(error) if answer.is_empty() || error.kind() != io::ErrorKind::ConnectionReset => return Err(error),
+                    // Input that a server has not read makes it reset the connection behind its
+                    // answer.
+                    Err(error)
+                        if answer.is_empty() || error.kind() != io::ErrorKind::ConnectionReset =>
+                    {
+                        return Err(error);
+                    }
                     _ => return Ok(String::from_utf8_lossy(&answer).into_owned()),
                 }
             }
@@ -75,14 +82,15 @@ pub struct AdminServer {
 }
 
 impl AdminServer {
-    /// Finds the AdminServer of the server `host:port`. Several servers on one machine have one each, so the port for clients in its
-    /// configuration must be that of the server.
+    /// Finds the AdminServer of the server `host:port`. Several servers on one machine have one
+    /// each, so the port for clients in its configuration must be that of the server.
     ///
     /// # Errors
     /// Nothing answers on its port, or the AdminServer of another server.
     pub fn of(server: &str, admin: &AdminPort) -> io::Result<Self> {
         let (host, client_port) = server.rsplit_once(':').unwrap_or((server, "2181"));
-        let mut found = Self { address: format!("{host}:{}", admin.port), security: Security::default() };
+        let mut found =
+            Self { address: format!("{host}:{}", admin.port), security: Security::default() };
         let configuration = match found.command("configuration") {
             Err(_) if admin.security.has_tls() => {
                 found.security = admin.security.clone();
@@ -90,13 +98,21 @@ impl AdminServer {
             }
             answer => answer?,
         };
-        let ports: Vec<i64> = ["client_port", "secure_client_port"].iter().filter_map(|key| configuration[key].as_i64()).collect();
+        let ports: Vec<i64> = ["client_port", "secure_client_port"]
+            .iter()
+            .filter_map(|key| configuration[key].as_i64())
+            .collect();
         match ports[..] {
-            [] => Err(io::Error::other(format!("port {} is not that of an AdminServer", admin.port))),
+            [] => {
+                Err(io::Error::other(format!("port {} is not that of an AdminServer", admin.port)))
+            }
             // Java's servers do not tell the port that takes TLS.
             [-1] if Security::of_process().has_tls() => Ok(found),
             _ if ports.iter().any(|port| port.to_string() == client_port) => Ok(found),
-            [port, ..] => Err(io::Error::other(format!("port {} belongs to the server on port {port}", admin.port))),
+            [port, ..] => Err(io::Error::other(format!(
+                "port {} belongs to the server on port {port}",
+                admin.port
+            ))),
         }
     }
 
@@ -113,7 +129,8 @@ impl AdminServer {
     /// # Errors
     /// There is no answer in JSON.
     pub fn json(&self, path: &str) -> io::Result<Value> {
-        serde_json::from_str(&self.get(path)?).map_err(|_| io::Error::other(format!("{} does not answer in JSON", self.address)))
+        serde_json::from_str(&self.get(path)?)
+            .map_err(|_| io::Error::other(format!("{} does not answer in JSON", self.address)))
     }
 
     /// Returns the body of an answer with any status.
@@ -122,40 +139,65 @@ impl AdminServer {
     /// The AdminServer does not answer.
     pub fn get(&self, path: &str) -> io::Result<String> {
         // Version 1.0 has neither chunks nor further requests on the connection.
-        let answer = exchange(&self.security, &self.address, &format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address))?;
-        let (_, body) = answer.split_once("\r\n\r\n").ok_or_else(|| io::Error::other(format!("{} does not speak HTTP", self.address)))?;
+        let answer = exchange(
+            &self.security,
+            &self.address,
+            &format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address),
+        )?;
+        let (_, body) = answer
+            .split_once("\r\n\r\n")
+            .ok_or_else(|| io::Error::other(format!("{} does not speak HTTP", self.address)))?;
         Ok(body.to_owned())
     }
 }
 
-/// Returns what an Oxkeeper server says about its health. Other servers do not know the word, and close the connection.
+/// Returns what an Oxkeeper server says about its health. Other servers do not know the word, and
+/// close the connection.
 pub fn health(server: &str) -> Option<Health> {
     Health::read(&word(server, "hlth").ok()?)
 }
 
-/// Finds out why a server that accepts connections opens no session. The client protocol has no words for it.
+/// Finds out why a server that accepts connections opens no session. The client protocol has no
+/// words for it.
 pub fn why_no_session(server: &str) -> String {
     let answer = match word(server, "srvr") {
         Ok(answer) => answer,
         // A web server waits for the rest of its request.
-        Err(_) if exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n").is_ok_and(|answer| answer.starts_with("HTTP/")) => {
+        Err(_)
+            if exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n")
+                .is_ok_and(|answer| answer.starts_with("HTTP/")) =>
+        {
             String::new()
         }
-        Err(error) => return format!("{server} accepts connections, but opens no session ({})", system_text(&error)),
+        Err(error) => {
+            return format!(
+                "{server} accepts connections, but opens no session ({})",
+                system_text(&error)
+            );
+        }
     };
     let is_serving = answer.contains("Mode: ");
     if !is_serving && !answer.contains(NOT_SERVING) && !answer.contains("is not executed because") {
         return format!(
-            "{server} does not speak ZooKeeper: is this the port for clients? (secureClientPort needs -Dzookeeper.client.secure=true)"
+            "{server} does not speak ZooKeeper: is this the port for clients? (secureClientPort \
+             needs -Dzookeeper.client.secure=true)"
         );
     }
     match health(server) {
         Some(health) if !health.is_well => {
-            let remedy = health.findings.first().map_or(String::new(), |finding| format!("; {}", finding.remedy));
+            let remedy = health
+                .findings
+                .first()
+                .map_or(String::new(), |finding| format!("; {}", finding.remedy));
             format!("{server} is up, but {}{remedy}", health.summary)
         }
-        _ if is_serving => format!("{server} is up, but opens no session now: its log has the reason"),
-        _ => format!("{server} is up, has no leader: less than half of its ensemble can be reached, or an election is under way"),
+        _ if is_serving => {
+            format!("{server} is up, but opens no session now: its log has the reason")
+        }
+        _ => format!(
+            "{server} is up, has no leader: less than half of its ensemble can be reached, or an \
+             election is under way"
+        ),
     }
 }
 
@@ -181,7 +223,8 @@ mod tests {
             for mut stream in listener.incoming().flatten() {
                 let mut request = [0; 512];
                 let length = stream.read(&mut request).unwrap_or(0);
-                let _ = stream.write_all(answer(&String::from_utf8_lossy(&request[..length])).as_bytes());
+                let _ = stream
+                    .write_all(answer(&String::from_utf8_lossy(&request[..length])).as_bytes());
             }
         });
         address.to_string()
@@ -190,7 +233,8 @@ mod tests {
     #[test]
     fn the_cause_is_named() {
         let no_quorum = r#"{"verdict":"critical","summary":"not serving: no quorum","findings":[{"remedy":"start them"}]}"#;
-        let full = r#"{"verdict":"critical","summary":"the disk is full: reads only","findings":[]}"#;
+        let full =
+            r#"{"verdict":"critical","summary":"the disk is full: reads only","findings":[]}"#;
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         let mode = "Zookeeper version: 3.9.5\nMode: standalone\n";
         for (srvr, health, cause) in [
@@ -216,7 +260,9 @@ mod tests {
                 thread::spawn(move || {
                     let mut request = Vec::new();
                     let mut byte = [0];
-                    while !request.ends_with(b"\r\n\r\n") && stream.read(&mut byte).is_ok_and(|length| length == 1) {
+                    while !request.ends_with(b"\r\n\r\n")
+                        && stream.read(&mut byte).is_ok_and(|length| length == 1)
+                    {
                         request.push(byte[0]);
                     }
                     let _ = stream.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n");
@@ -231,12 +277,18 @@ mod tests {
     fn an_admin_server_belongs_to_one_server() {
         let admin = port_of(&serve(|request| {
             assert!(request.starts_with("GET /commands/configuration HTTP/1.0\r\n"), "{request}");
-            format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{}", configuration(2181))
+            format!(
+                "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{}",
+                configuration(2181)
+            )
         }));
         let at = |port| AdminPort { port, security: Security::default() };
         assert!(AdminServer::of("127.0.0.1:2181", &at(admin)).is_ok());
-        let other = AdminServer::of("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
+        let other =
+            AdminServer::of("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
         assert_eq!(other, Some(format!("port {admin} belongs to the server on port 2181")));
-        assert!(AdminServer::of("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned())))).is_err());
+        assert!(
+            AdminServer::of("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned())))).is_err()
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Writes to standard output and standard error from all threads, in order. If an event comes while the user edits a line, that line
-//! is drawn again below it.
+//! Writes to standard output and standard error from all threads, in order. If an event comes while
+//! the user edits a line, that line is drawn again below it.
 
 use crate::failure::system_text;
 use crate::text;
@@ -31,7 +31,8 @@ struct Streams {
 impl Console {
     /// Creates the output of this process.
     pub fn new(is_json: bool) -> Self {
-        let streams = Streams { out: BufWriter::new(std::io::stdout()), editing: None, events: None };
+        let streams =
+            Streams { out: BufWriter::new(std::io::stdout()), editing: None, events: None };
         Self { streams: Mutex::new(streams), prints_watches: AtomicBool::new(true), is_json }
     }
 
@@ -94,12 +95,18 @@ impl Console {
                 return;
             }
             // In JSON output, only changes of watched znodes appear.
-            if !self.prints_watches.load(Ordering::Relaxed) || (self.is_json && event.kind == text::SESSION_EVENT) {
+            if !self.prints_watches.load(Ordering::Relaxed)
+                || (self.is_json && event.kind == text::SESSION_EVENT)
+            {
                 return;
             }
-            let text =
-                if self.is_json { format!("{}\n", event_value(&event)) } else { format!("\nWATCHER::\n\n{}\n", text::event(&event)) };
-            let (before, after) = streams.editing.as_ref().map_or_else(Default::default, Editing::around);
+            let text = if self.is_json {
+                format!("{}\n", event_value(&event))
+            } else {
+                format!("\nWATCHER::\n\n{}\n", text::event(&event))
+            };
+            let (before, after) =
+                streams.editing.as_ref().map_or_else(Default::default, Editing::around);
             ok_or_end(streams.out.write_all(format!("{before}{text}{after}").as_bytes()));
             ok_or_end(streams.out.flush());
         });
@@ -120,8 +127,8 @@ pub struct Editing {
 }
 
 impl Editing {
-    /// Returns what to print before and after other output: the line is erased and drawn again below. One that is wider than the
-    /// terminal is not erased.
+    /// Returns what to print before and after other output: the line is erased and drawn again
+    /// below. One that is wider than the terminal is not erased.
     fn around(&self) -> (String, String) {
         let width = |text: &str| text.chars().count();
         let is_short = width(&self.prompt) + width(&self.line) < self.columns;
@@ -134,13 +141,15 @@ impl Editing {
 
 /// Formats an event as JSON.
 pub fn event_value(event: &Event) -> Value {
-    let path = if event.kind == text::SESSION_EVENT { Value::Null } else { event.path.clone().into() };
+    let path =
+        if event.kind == text::SESSION_EVENT { Value::Null } else { event.path.clone().into() };
     let zxid = if event.zxid < 0 { Value::Null } else { format!("{:#x}", event.zxid).into() };
     json!({"event": text::event_type(event.kind), "state": text::event_state(event.state), "path": path, "zxid": zxid})
 }
 
-/// Ends the process if the output cannot be written. The exit code is 0 if its reader has finished (`oxkeeper cli ls -R / | head`), as
-/// with Java's client, and 1 for other errors such as a full disk.
+/// Ends the process if the output cannot be written. The exit code is 0 if its reader has finished
+/// (`oxkeeper cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full
+/// disk.
 fn ok_or_end(written: std::io::Result<()>) {
     match written {
         Ok(()) => {}
@@ -158,7 +167,8 @@ mod tests {
 
     #[test]
     fn a_line_that_is_typed_stands_there_again() {
-        let mut editing = Editing { prompt: "> ".to_owned(), line: "get /ü".to_owned(), cursor: 4, columns: 80 };
+        let mut editing =
+            Editing { prompt: "> ".to_owned(), line: "get /ü".to_owned(), cursor: 4, columns: 80 };
         assert_eq!(editing.around(), ("\r\x1b[J".to_owned(), "> get /ü\x1b[2D".to_owned()));
         editing.columns = 8;
         editing.cursor = editing.line.len();

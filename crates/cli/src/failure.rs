@@ -14,7 +14,8 @@ pub enum Failure {
         /// Code and path of a failed request.
         error: Option<(ErrorCode, Option<String>)>,
     },
-    /// An exception that Java's client does not catch, with its name and message. The process ends with 1, except on a terminal.
+    /// An exception that Java's client does not catch, with its name and message. The process ends
+    /// with 1, except on a terminal.
     Uncaught(String),
 }
 
@@ -26,7 +27,11 @@ impl Failure {
 
     /// Creates the failure for an unknown command, with exit code 127 as in shells.
     pub fn unknown_command(command: &str) -> Self {
-        Self::Refused { message: format!("Command not found: Command not found {command}"), exit_code: 127, error: None }
+        Self::Refused {
+            message: format!("Command not found: Command not found {command}"),
+            exit_code: 127,
+            error: None,
+        }
     }
 
     /// Creates the failure for an uncaught exception of the package `java.lang`.
@@ -56,7 +61,8 @@ impl Failure {
 pub enum CallError {
     /// The path is invalid, and nothing was sent.
     Path(String),
-    /// The server has refused the request, or the connection was lost. With the path that Java's exception names.
+    /// The server has refused the request, or the connection was lost. With the path that Java's
+    /// exception names.
     Keeper(ErrorCode, Option<String>),
 }
 
@@ -72,7 +78,11 @@ impl CallError {
             Self::Path(text) => text.clone(),
             Self::Keeper(code, path) => {
                 let path = path.as_deref().filter(|path| !path.is_empty());
-                format!("KeeperErrorCode = {}{}", code_text(*code), path.map(|path| format!(" for {path}")).unwrap_or_default())
+                format!(
+                    "KeeperErrorCode = {}{}",
+                    code_text(*code),
+                    path.map(|path| format!(" for {path}")).unwrap_or_default()
+                )
             }
         }
     }
@@ -85,7 +95,9 @@ impl From<CallError> for Failure {
             CallError::Path(_) => Self::refused(text),
             CallError::Keeper(code, path) => {
                 let message = match (friendly(code), &path) {
-                    (Some(Friendly::WithPath(words)), path) => format!("{words}: {}", path.as_deref().unwrap_or("null")),
+                    (Some(Friendly::WithPath(words)), path) => {
+                        format!("{words}: {}", path.as_deref().unwrap_or("null"))
+                    }
                     (Some(Friendly::Alone(words)), _) => words.to_owned(),
                     (None, _) => text,
                 };
@@ -105,7 +117,9 @@ enum Friendly {
 fn friendly(code: ErrorCode) -> Option<Friendly> {
     Some(match code {
         ErrorCode::NO_NODE => Friendly::WithPath("Node does not exist"),
-        ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => Friendly::WithPath("Ephemerals cannot have children"),
+        ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => {
+            Friendly::WithPath("Ephemerals cannot have children")
+        }
         ErrorCode::NODE_EXISTS => Friendly::WithPath("Node already exists"),
         ErrorCode::NOT_EMPTY => Friendly::WithPath("Node not empty"),
         ErrorCode::NOT_READ_ONLY => Friendly::WithPath("Not a read-only call"),
@@ -114,12 +128,13 @@ fn friendly(code: ErrorCode) -> Option<Friendly> {
         ErrorCode::BAD_ARGUMENTS => Friendly::WithPath("Arguments are not valid "),
         ErrorCode::BAD_VERSION => Friendly::WithPath("version No is not valid "),
         ErrorCode::QUOTA_EXCEEDED => Friendly::WithPath("Quota has exceeded "),
-        ErrorCode::RECONFIG_IN_PROGRESS => {
-            Friendly::Alone("Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)")
-        }
+        ErrorCode::RECONFIG_IN_PROGRESS => Friendly::Alone(
+            "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)",
+        ),
         ErrorCode::NEW_CONFIG_NO_QUORUM => Friendly::Alone(
-            "No quorum of new config is connected and up-to-date with the leader of last commmitted config - \
-             try invoking reconfiguration after new servers are connected and synced",
+            "No quorum of new config is connected and up-to-date with the leader of last \
+             commmitted config - try invoking reconfiguration after new servers are connected and \
+             synced",
         ),
         _ => return None,
     })
@@ -137,13 +152,19 @@ fn code_text(code: ErrorCode) -> String {
         ErrorCode::EPHEMERAL_ON_LOCAL_SESSION => "Ephemeral node on local session",
         ErrorCode::NO_WATCHER => "No such watcher",
         ErrorCode::RECONFIG_DISABLED => "Reconfig is disabled",
-        ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => "Session closed because client failed to authenticate",
+        ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => {
+            "Session closed because client failed to authenticate"
+        }
         ErrorCode::QUOTA_EXCEEDED => "Quota has exceeded",
         ErrorCode::THROTTLED_OP => "Op throttled due to high load",
         // Java has no text for these two, and prints the name of its constant.
         ErrorCode::REQUEST_TIMEOUT => "Unknown error REQUESTTIMEOUT",
         ErrorCode::UNKNOWN_SESSION => "Unknown error UNKNOWNSESSION",
-        other => return other.name().map_or_else(|| format!("Unknown error {}", other.0), str::to_owned),
+        other => {
+            return other
+                .name()
+                .map_or_else(|| format!("Unknown error {}", other.0), str::to_owned);
+        }
     };
     text.to_owned()
 }
@@ -179,7 +200,10 @@ mod tests {
     fn exit_codes_are_zkclis() {
         assert_eq!(Failure::unknown_command("x").exit_code(), 127);
         let uncaught = Failure::uncaught("NumberFormatException", "For input string: \"x\"");
-        assert_eq!(uncaught.message(), "Exception in thread \"main\" java.lang.NumberFormatException: For input string: \"x\"");
+        assert_eq!(
+            uncaught.message(),
+            "Exception in thread \"main\" java.lang.NumberFormatException: For input string: \"x\""
+        );
         assert_eq!(uncaught.exit_code(), 1);
     }
 }

@@ -39,7 +39,9 @@ impl Health {
             severity: text(&finding["severity"]),
             what: text(&finding["what"]),
             remedy: text(&finding["remedy"]),
-            age: Duration::from_millis(now_ms.saturating_sub(finding["since_ms"].as_u64().unwrap_or(now_ms))),
+            age: Duration::from_millis(
+                now_ms.saturating_sub(finding["since_ms"].as_u64().unwrap_or(now_ms)),
+            ),
         };
         Some(Self {
             is_well: told["verdict"].as_str()? == "well",
@@ -55,9 +57,11 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().chars().filter(|letter| !letter.is_control()).collect()
 }
 
-/// Returns a line for each finding, with the servers that report it: what is wrong, for how long, and what to do. Servers that say the
-/// same of their ensemble are quoted once.
-pub fn lines<'a>(reported: impl Iterator<Item = (&'a str, &'a Finding)>) -> Vec<(&'a Finding, String)> {
+/// Returns a line for each finding, with the servers that report it: what is wrong, for how long,
+/// and what to do. Servers that say the same of their ensemble are quoted once.
+pub fn lines<'a>(
+    reported: impl Iterator<Item = (&'a str, &'a Finding)>,
+) -> Vec<(&'a Finding, String)> {
     let mut quoted: Vec<(&Finding, Vec<&str>)> = Vec::new();
     for (server, finding) in reported {
         match quoted.iter_mut().find(|(known, _)| known.what == finding.what) {
@@ -66,7 +70,16 @@ pub fn lines<'a>(reported: impl Iterator<Item = (&'a str, &'a Finding)>) -> Vec<
         }
     }
     let line = |(finding, servers): (&'a Finding, Vec<&str>)| {
-        (finding, format!("{}, for {} ({}): {}", finding.what, shown(finding.age), servers.join(", "), finding.remedy))
+        (
+            finding,
+            format!(
+                "{}, for {} ({}): {}",
+                finding.what,
+                shown(finding.age),
+                servers.join(", "),
+                finding.remedy
+            ),
+        )
     };
     quoted.into_iter().map(line).collect()
 }
@@ -92,9 +105,17 @@ mod tests {
                 {"severity":"critical","what":"the disk\u001b is full","remedy":"make room","since_ms":10000}]}"#,
         )
         .expect("an answer");
-        assert_eq!((health.is_well, health.serves_all, health.summary.as_str()), (false, false, "reads only"));
-        assert_eq!((health.findings[0].what.as_str(), health.findings[0].age), ("the disk is full", Duration::from_secs(240)));
-        for answer in ["", "hlth is not executed because it is not in the whitelist.\n", "{}", "[1]"] {
+        assert_eq!(
+            (health.is_well, health.serves_all, health.summary.as_str()),
+            (false, false, "reads only")
+        );
+        assert_eq!(
+            (health.findings[0].what.as_str(), health.findings[0].age),
+            ("the disk is full", Duration::from_secs(240))
+        );
+        for answer in
+            ["", "hlth is not executed because it is not in the whitelist.\n", "{}", "[1]"]
+        {
             assert_eq!(Health::read(answer), None, "{answer}");
         }
     }
@@ -110,6 +131,12 @@ mod tests {
         let (one, other) = (finding("server 2 is missing", 240), finding("the disk is full", 7200));
         let lines = lines([("a:1", &one), ("b:2", &other), ("b:2", &one)].into_iter());
         let texts: Vec<&str> = lines.iter().map(|(_, text)| text.as_str()).collect();
-        assert_eq!(texts, ["server 2 is missing, for 4 min (a:1, b:2): start it", "the disk is full, for 2 h (b:2): start it"]);
+        assert_eq!(
+            texts,
+            [
+                "server 2 is missing, for 4 min (a:1, b:2): start it",
+                "the disk is full, for 2 h (b:2): start it"
+            ]
+        );
     }
 }

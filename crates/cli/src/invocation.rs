@@ -1,5 +1,5 @@
-//! Parses the options before the command, which say how to connect. As in zkCli, unknown options are ignored, and the first word
-//! without a hyphen is the command.
+//! Parses the options before the command, which say how to connect. As in zkCli, unknown options
+//! are ignored, and the first word without a hyphen is the command.
 
 use crate::failure::Failure;
 use crate::session::Target;
@@ -64,7 +64,8 @@ impl Invocation {
             match word.as_str() {
                 "-server" | "-timeout" | "-client-configuration" => {
                     let Some(value) = attached.or_else(|| words.next()) else {
-                        invocation.complaint = Some(format!("Error: no argument found for option {word}"));
+                        invocation.complaint =
+                            Some(format!("Error: no argument found for option {word}"));
                         break;
                     };
                     match word.as_str() {
@@ -89,8 +90,8 @@ impl Invocation {
         invocation
     }
 
-    /// Adds the `-D` options in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where scripts have them. Those of the command line take precedence,
-    /// and other flags are ignored.
+    /// Adds the `-D` options in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where scripts have them. Those of
+    /// the command line take precedence, and other flags are ignored.
     #[must_use]
     pub fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         self.properties = self.properties.after(Properties::of_environment(variable));
@@ -103,7 +104,8 @@ impl Invocation {
     /// The timeout is no number, or the client's properties are unreadable or unsupported.
     pub fn target(&self) -> Result<Target, Failure> {
         let security = self.security()?;
-        let timeout_ms = text::java_number(&self.timeout, 10).map_err(|message| Failure::uncaught("NumberFormatException", &message))?;
+        let timeout_ms = text::java_number(&self.timeout, 10)
+            .map_err(|message| Failure::uncaught("NumberFormatException", &message))?;
         Ok(Target {
             servers: self.servers.clone(),
             timeout_ms,
@@ -114,12 +116,14 @@ impl Invocation {
         })
     }
 
-    /// Returns TLS and SASL for all connections. As in Java, the file counts more than the command line.
+    /// Returns TLS and SASL for all connections. As in Java, the file counts more than the command
+    /// line.
     ///
     /// # Errors
     /// A file cannot be read, or something that is asked for cannot be honoured.
     pub fn security(&self) -> Result<Security, Failure> {
-        Security::from_properties(&self.all_properties()?).map_err(|error| invalid(error.to_string()))
+        Security::from_properties(&self.all_properties()?)
+            .map_err(|error| invalid(error.to_string()))
     }
 
     /// Returns the properties of the command line and of the file.
@@ -135,8 +139,8 @@ impl Invocation {
     }
 }
 
-/// Returns how AdminServers are reached over TLS, which they may take alone while clients connect without: it has TLS if the properties
-/// name a trust store.
+/// Returns how AdminServers are reached over TLS, which they may take alone while clients connect
+/// without: it has TLS if the properties name a trust store.
 ///
 /// # Errors
 /// As [`Invocation::security`].
@@ -148,12 +152,16 @@ pub fn security_of_admin_servers(mut properties: Properties) -> Result<Security,
     Security::from_properties(&properties).map_err(|error| invalid(error.to_string()))
 }
 
-/// Turns `--server` and `--server=value`, which people know from other programs, into Java's `-server` with or without its value.
+/// Turns `--server` and `--server=value`, which people know from other programs, into Java's
+/// `-server` with or without its value.
 fn with_one_hyphen(word: String) -> (String, Option<String>) {
     let Some(long) = word.strip_prefix("--") else { return (word, None) };
-    let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value.to_owned())));
+    let (name, value) =
+        long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value.to_owned())));
     match name {
-        "server" | "timeout" | "client-configuration" | "waitforconnection" => (format!("-{name}"), value),
+        "server" | "timeout" | "client-configuration" | "waitforconnection" => {
+            (format!("-{name}"), value)
+        }
         _ => (word, None),
     }
 }
@@ -177,13 +185,21 @@ mod tests {
     fn words_before_the_command() {
         let invocation = parse("-server h:1 -r -unknown --json -timeout 5 ls -s -server /");
         assert_eq!((invocation.servers.as_str(), invocation.timeout.as_str()), ("h:1", "5"));
-        assert!(invocation.can_be_read_only && invocation.is_json && !invocation.waits_for_connection);
+        assert!(
+            invocation.can_be_read_only && invocation.is_json && !invocation.waits_for_connection
+        );
         assert_eq!(invocation.command, ["ls", "-s", "-server", "/"]);
         let hyphens = parse("--server h:1 --timeout=5 --waitforconnection --json get --server /");
-        assert_eq!((hyphens.servers.as_str(), hyphens.timeout.as_str(), hyphens.waits_for_connection), ("h:1", "5", true));
+        assert_eq!(
+            (hyphens.servers.as_str(), hyphens.timeout.as_str(), hyphens.waits_for_connection),
+            ("h:1", "5", true)
+        );
         assert_eq!(hyphens.command, ["get", "--server", "/"]);
         let nothing = parse("");
-        assert_eq!((nothing.servers.as_str(), nothing.timeout.as_str(), nothing.command.len()), ("localhost:2181", "30000", 0));
+        assert_eq!(
+            (nothing.servers.as_str(), nothing.timeout.as_str(), nothing.command.len()),
+            ("localhost:2181", "30000", 0)
+        );
         let cut = parse("-waitforconnection -server");
         assert_eq!(cut.complaint.as_deref(), Some("Error: no argument found for option -server"));
         assert!(cut.waits_for_connection);
@@ -196,12 +212,21 @@ mod tests {
                 "-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=/x",
                 "zookeeper.ssl.trustStore.location=/x: there is no such file",
             ),
-            ("-Djava.security.auth.login.config=/x", "java.security.auth.login.config=/x: No such file or directory"),
+            (
+                "-Djava.security.auth.login.config=/x",
+                "java.security.auth.login.config=/x: No such file or directory",
+            ),
             ("-Dzookeeper.sasl.clientconfig=Client", "no JAAS file is named"),
-            ("-Dzookeeper.client.secure=yes", "zookeeper.client.secure=yes: it is neither true nor false"),
+            (
+                "-Dzookeeper.client.secure=yes",
+                "zookeeper.client.secure=yes: it is neither true nor false",
+            ),
             ("-Dzookeeper.client.secure=1", "zookeeper.client.secure=1: "),
             ("-Dzookeeper.sasl.client=on", "zookeeper.sasl.client=on: "),
-            ("-Dzookeeper.ssl.hostnameVerification=yes", "zookeeper.ssl.hostnameVerification=yes: "),
+            (
+                "-Dzookeeper.ssl.hostnameVerification=yes",
+                "zookeeper.ssl.hostnameVerification=yes: ",
+            ),
         ] {
             let failure = parse(refused).target().expect_err(refused);
             assert_eq!(failure.exit_code(), 2, "{refused}");
@@ -215,7 +240,11 @@ mod tests {
             ("-Djute.maxbuffer=1000", false),
             ("-Dzookeeper.client.secure=TRUE -Dzookeeper.sasl.client=False", true),
         ] {
-            assert_eq!(parse(accepted).target().expect(accepted).security.has_tls(), is_secure, "{accepted}");
+            assert_eq!(
+                parse(accepted).target().expect(accepted).security.has_tls(),
+                is_secure,
+                "{accepted}"
+            );
         }
         let blanks = Invocation::parse(["-Dzookeeper.client.secure= true ".to_owned()]);
         assert!(blanks.target().expect("blanks do not matter").security.has_tls());
@@ -224,7 +253,10 @@ mod tests {
     #[test]
     fn flags_of_the_environment_count() {
         let with_flags = |line: &str| {
-            let flags = |name: &str| (name == "CLIENT_JVMFLAGS").then(|| "-Xmx1g -Dzookeeper.client.secure=true".to_owned());
+            let flags = |name: &str| {
+                (name == "CLIENT_JVMFLAGS")
+                    .then(|| "-Xmx1g -Dzookeeper.client.secure=true".to_owned())
+            };
             parse(line).with_environment(flags).target().expect(line).security.has_tls()
         };
         assert!(with_flags("ls /"));
@@ -233,10 +265,18 @@ mod tests {
 
     #[test]
     fn bad_targets() {
-        let missing = parse("-client-configuration /nonexistent/file").target().expect_err("missing");
-        assert_eq!(missing.message(), "Error while processing /nonexistent/file: No such file or directory");
+        let missing =
+            parse("-client-configuration /nonexistent/file").target().expect_err("missing");
+        assert_eq!(
+            missing.message(),
+            "Error while processing /nonexistent/file: No such file or directory"
+        );
         assert_eq!(missing.exit_code(), 2);
         let timeout = parse("-timeout soon").target().expect_err("no number");
-        assert_eq!(timeout.message(), "Exception in thread \"main\" java.lang.NumberFormatException: For input string: \"soon\"");
+        assert_eq!(
+            timeout.message(),
+            "Exception in thread \"main\" java.lang.NumberFormatException: For input string: \
+             \"soon\""
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! The command line client. It has the commands, messages and exit codes of ZooKeeper's zkCli 3.9, and in addition JSON output, export
-//! and import of subtrees, a watch that stays, and a live view of the ensemble (`top`).
+//! The command line client. It has the commands, messages and exit codes of ZooKeeper's zkCli 3.9,
+//! and in addition JSON output, export and import of subtrees, a watch that stays, and a live view
+//! of the ensemble (`top`).
 //!
 //! Scripts parse the output, so it must equal Java's. docs/compatibility.md lists the differences.
 
@@ -30,9 +31,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command `version` prints `version`.
+/// Runs the client with the arguments of `oxkeeper cli`, which are those of `zkCli.sh`. The command
+/// `version` prints `version`.
 ///
-/// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid client configuration.
+/// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid
+/// client configuration.
 pub fn main(words: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
     ExitCode::from(run(words, version))
 }
@@ -73,7 +76,11 @@ fn run(words: impl IntoIterator<Item = String>, version: &str) -> u8 {
         console.flush();
     }
     let opened = invocation.target().and_then(|target| {
-        target.security.remarks().iter().for_each(|remark| console.error(&format!("oxkeeper cli: {remark}")));
+        target
+            .security
+            .remarks()
+            .iter()
+            .for_each(|remark| console.error(&format!("oxkeeper cli: {remark}")));
         // The shell has commands that ask servers without this session.
         target.security.clone().set_for_process();
         Ok((Session::open(&target, &console)?, target))

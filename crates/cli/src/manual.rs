@@ -1,4 +1,5 @@
-//! The client's options and commands as data, from which the program makes its manual page and the completions of shells.
+//! The client's options and commands as data, from which the program makes its manual page and the
+//! completions of shells.
 
 use crate::commands::{BUILT_IN, JAVA, OURS};
 use crate::invocation;
@@ -20,19 +21,27 @@ pub struct Entry {
 
 impl Entry {
     fn new(name: &str, arguments: &str, about: &str) -> Self {
-        Self { name: name.to_owned(), arguments: arguments.to_owned(), about: about.to_owned(), options: Vec::new() }
+        Self {
+            name: name.to_owned(),
+            arguments: arguments.to_owned(),
+            about: about.to_owned(),
+            options: Vec::new(),
+        }
     }
 }
 
 /// Returns the options before the command.
 pub fn options() -> Vec<Entry> {
-    // The text of `--help` has a line for each: a tab, the option with its value, at least two blanks, the description.
-    let lines = invocation::OPTIONS.lines().filter_map(|line| line.strip_prefix('\t')?.split_once("  "));
+    // The text of `--help` has a line for each: a tab, the option with its value, at least two
+    // blanks, the description.
+    let lines =
+        invocation::OPTIONS.lines().filter_map(|line| line.strip_prefix('\t')?.split_once("  "));
     lines
         .map(|(option, about)| {
-            option
-                .split_once(' ')
-                .map_or_else(|| Entry::new(option, "", about.trim()), |(name, value)| Entry::new(name, value, about.trim()))
+            option.split_once(' ').map_or_else(
+                || Entry::new(option, "", about.trim()),
+                |(name, value)| Entry::new(name, value, about.trim()),
+            )
         })
         .collect()
 }
@@ -40,17 +49,38 @@ pub fn options() -> Vec<Entry> {
 /// Returns all commands, sorted by name.
 pub fn commands() -> Vec<Entry> {
     let option = |hyphens: &str, row: &OptionRow| {
-        Entry::new(&format!("{hyphens}{}", row.name), if row.has_value { "value" } else { "" }, row.description)
+        Entry::new(
+            &format!("{hyphens}{}", row.name),
+            if row.has_value { "value" } else { "" },
+            row.description,
+        )
     };
-    let mut entries: Vec<Entry> = BUILT_IN.iter().map(|(name, arguments, about)| Entry::new(name, arguments, about)).collect();
-    entries.extend(JAVA.iter().chain(OURS).map(|command| Entry {
-        options:
-            command.options.rows.iter().map(|row| option("-", row)).chain(command.switches.iter().map(|row| option("--", row))).collect(),
-        ..Entry::new(command.name, command.arguments, command.about)
+    let mut entries: Vec<Entry> = BUILT_IN
+        .iter()
+        .map(|(name, arguments, about)| Entry::new(name, arguments, about))
+        .collect();
+    entries.extend(JAVA.iter().chain(OURS).map(|command| {
+        Entry {
+            options: command
+                .options
+                .rows
+                .iter()
+                .map(|row| option("-", row))
+                .chain(command.switches.iter().map(|row| option("--", row)))
+                .collect(),
+            ..Entry::new(command.name, command.arguments, command.about)
+        }
     }));
     entries.push(Entry::new("help", "", "Print all commands"));
-    let top = Entry::new("top", top::ARGUMENTS, "Show roles, latency, the busiest clients and paths of all servers");
-    entries.push(Entry { options: top::OPTIONS.rows.iter().map(|row| option("-", row)).collect(), ..top });
+    let top = Entry::new(
+        "top",
+        top::ARGUMENTS,
+        "Show roles, latency, the busiest clients and paths of all servers",
+    );
+    entries.push(Entry {
+        options: top::OPTIONS.rows.iter().map(|row| option("-", row)).collect(),
+        ..top
+    });
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     entries
 }
@@ -63,13 +93,22 @@ mod tests {
     fn everything_is_described() {
         let options = options();
         let server = options.iter().find(|option| option.name == "-server").expect("-server");
-        assert!(server.arguments.starts_with("host:port") && server.about.starts_with("default"), "{server:?}");
+        assert!(
+            server.arguments.starts_with("host:port") && server.about.starts_with("default"),
+            "{server:?}"
+        );
         let commands = commands();
-        assert_eq!(commands.iter().map(|command| command.name.as_str()).collect::<Vec<_>>(), crate::commands::names());
+        assert_eq!(
+            commands.iter().map(|command| command.name.as_str()).collect::<Vec<_>>(),
+            crate::commands::names()
+        );
         for entry in options.iter().chain(&commands) {
             assert!(!entry.name.is_empty() && !entry.about.is_empty(), "{entry:?}");
         }
         let get = commands.iter().find(|command| command.name == "get").expect("get");
-        assert_eq!(get.options.iter().map(|option| option.name.as_str()).collect::<Vec<_>>(), ["-s", "-w", "-b", "-x", "--value"]);
+        assert_eq!(
+            get.options.iter().map(|option| option.name.as_str()).collect::<Vec<_>>(),
+            ["-s", "-w", "-b", "-x", "--value"]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Converts configurations of the ensemble for `config -c` and `reconfig -file`, by Java's rules and with its messages.
+//! Converts configurations of the ensemble for `config -c` and `reconfig -file`, by Java's rules
+//! and with its messages.
 
 use crate::text;
 use oxkeeper_java_text::properties::{self, trim};
@@ -18,8 +19,9 @@ impl Member {
     fn parse(number: i64, value: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "{value} does not have the form server_config or server_config;client_config where server_config is the pipe \
-                 separated list of host:port:port or host:port:port:type and client_config is port or host:port"
+                "{value} does not have the form server_config or server_config;client_config \
+                 where server_config is the pipe separated list of host:port:port or \
+                 host:port:port:type and client_config is port or host:port"
             )
         };
         let parts = text::java_split(value, ';');
@@ -29,16 +31,25 @@ impl Member {
             _ => None,
         };
         if server.contains('|') {
-            return Err(format!("Multiple address feature is disabled, but multiple addresses were specified for sid {number}"));
+            return Err(format!(
+                "Multiple address feature is disabled, but multiple addresses were specified for \
+                 sid {number}"
+            ));
         }
         let fields = host_and_rest(server)?;
         if parts.len() > 2 || !(3..=4).contains(&fields.len()) {
             return Err(wrong());
         }
-        let port = |text: &str| text::java_number(text, 10).map_err(|_| format!("Address unresolved: {}:{text}", fields[0]));
+        let port = |text: &str| {
+            text::java_number(text, 10)
+                .map_err(|_| format!("Address unresolved: {}:{text}", fields[0]))
+        };
         let (quorum_port, election_port) = (port(&fields[1])?, port(&fields[2])?);
         if quorum_port == election_port {
-            return Err(format!("Client and election port must be different! Please update the configuration file on server.{number}"));
+            return Err(format!(
+                "Client and election port must be different! Please update the configuration file \
+                 on server.{number}"
+            ));
         }
         let is_observer = match fields.get(3).map(|role| trim(role).to_lowercase()).as_deref() {
             None | Some("participant") => false,
@@ -51,8 +62,17 @@ impl Member {
     /// Formats the value as servers do.
     fn text(&self) -> String {
         let role = if self.is_observer { "observer" } else { "participant" };
-        let client = self.client.as_ref().map(|(host, port)| format!(";{}:{port}", delimited(host))).unwrap_or_default();
-        format!("{}:{}:{}:{role}{client}", delimited(&self.host), self.quorum_port, self.election_port)
+        let client = self
+            .client
+            .as_ref()
+            .map(|(host, port)| format!(";{}:{port}", delimited(host)))
+            .unwrap_or_default();
+        format!(
+            "{}:{}:{}:{role}{client}",
+            delimited(&self.host),
+            self.quorum_port,
+            self.election_port
+        )
     }
 }
 
@@ -64,7 +84,8 @@ fn parse_client(text: &str, wrong: impl Fn() -> String) -> Result<(String, i32),
         _ => return Err(wrong()),
     };
     // Java prints another variable here, which is still null.
-    let port = text::java_number(port, 10).map_err(|_| format!("Address unresolved: null:{port}"))?;
+    let port =
+        text::java_number(port, 10).map_err(|_| format!("Address unresolved: null:{port}"))?;
     Ok((shown_host(host), port))
 }
 
@@ -78,7 +99,9 @@ fn host_and_rest(text: &str) -> Result<Vec<String>, String> {
     };
     let mut fields = vec![host.to_owned()];
     match rest.char_indices().nth(1) {
-        Some((at, _)) => fields.extend(text::java_split(&rest[at..], ':').into_iter().map(str::to_owned)),
+        Some((at, _)) => {
+            fields.extend(text::java_split(&rest[at..], ':').into_iter().map(str::to_owned))
+        }
         None if rest.is_empty() => {}
         None => return Err(format!("{text} doesn't have a port after colon")),
     }
@@ -97,12 +120,14 @@ fn delimited(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
-/// Returns the version and the client addresses of a configuration: `<version> host:port,host:port`.
+/// Returns the version and the client addresses of a configuration:
+/// `<version> host:port,host:port`.
 pub fn client_addresses(configuration: &str) -> String {
     let mut version = String::new();
     let mut servers = Vec::new();
     let entries = entries(configuration.as_bytes()).unwrap_or_default();
-    // The order is that of Java's hash table: 16 buckets, which double when three quarters are used.
+    // The order is that of Java's hash table: 16 buckets, which double when three quarters are
+    // used.
     let mut buckets = 16;
     while entries.len() * 4 >= buckets * 3 {
         buckets *= 2;
@@ -113,7 +138,10 @@ pub fn client_addresses(configuration: &str) -> String {
         } else if key.starts_with("server.")
             && let Ok(member) = Member::parse(-1, &value)
         {
-            servers.push((key, member.client.map(|(host, port)| format!("{host}:{port}")).unwrap_or_default()));
+            servers.push((
+                key,
+                member.client.map(|(host, port)| format!("{host}:{port}")).unwrap_or_default(),
+            ));
         }
     }
     servers.sort_by_key(|(key, _)| java_hash(key) & (buckets - 1));
@@ -123,11 +151,14 @@ pub fn client_addresses(configuration: &str) -> String {
 
 /// Computes the hash of a string in Java's hash table.
 fn java_hash(key: &str) -> usize {
-    let hash = key.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)));
+    let hash = key
+        .encode_utf16()
+        .fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)));
     (hash ^ (hash >> 16)) as usize
 }
 
-/// Converts the file of `reconfig -file` into the text that is sent: members and version as servers write them.
+/// Converts the file of `reconfig -file` into the text that is sent: members and version as servers
+/// write them.
 ///
 /// # Errors
 /// Java's message.
@@ -135,7 +166,9 @@ pub fn from_file(file: &[u8]) -> Result<String, String> {
     let entries = entries(file).map_err(|()| "Malformed \\uxxxx encoding.".to_owned())?;
     let mut version = 0;
     let (mut members, mut groups, mut weights) = (Vec::new(), Vec::new(), Vec::new());
-    let number = |key: &str| text::java_number::<i64>(key.split_once('.').map_or("", |(_, number)| number), 10);
+    let number = |key: &str| {
+        text::java_number::<i64>(key.split_once('.').map_or("", |(_, number)| number), 10)
+    };
     for (key, value) in entries {
         if key.starts_with("server.") {
             let sid = number(&key)?;
@@ -152,14 +185,19 @@ pub fn from_file(file: &[u8]) -> Result<String, String> {
     }
     let observers = members.iter().filter(|(_, member)| member.is_observer).count();
     match members.len() - observers {
-        0 if observers > 0 => return Err("Observers w/o participants is an invalid configuration".to_owned()),
-        1 if observers > 0 => return Err("Observers w/o quorum is an invalid configuration".to_owned()),
+        0 if observers > 0 => {
+            return Err("Observers w/o participants is an invalid configuration".to_owned());
+        }
+        1 if observers > 0 => {
+            return Err("Observers w/o quorum is an invalid configuration".to_owned());
+        }
         _ => {}
     }
     members.sort_by_key(|(sid, _)| *sid);
     groups.sort();
     weights.sort_unstable();
-    let mut lines: Vec<String> = members.iter().map(|(sid, member)| format!("server.{sid}={}", member.text())).collect();
+    let mut lines: Vec<String> =
+        members.iter().map(|(sid, member)| format!("server.{sid}={}", member.text())).collect();
     lines.extend(groups.iter().map(|(group, value)| format!("group.{group}={value}")));
     lines.extend(weights.iter().map(|(sid, weight)| format!("weight.{sid}={weight}")));
     lines.push(format!("version={version:x}"));
@@ -185,12 +223,15 @@ mod tests {
 
     #[test]
     fn where_clients_go() {
-        let text = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:observer;[::1]:2182\nserver.3=c:1:2\nversion=1f\n";
+        let text = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888:observer;\
+                    [::1]:2182\nserver.3=c:1:2\nversion=1f\n";
         assert_eq!(client_addresses(text), "1f 0:0:0:0:0:0:0:1:2182,0.0.0.0:2181,");
         assert_eq!(client_addresses(""), " ");
         // The order in which Java 17 lists fourteen servers.
-        let fourteen: String = (1..=14).map(|n| format!("server.{n}=a:2888:3888:participant;b:{n}\n")).collect();
-        let order = [10, 11, 2, 14, 1, 12, 13, 6, 5, 4, 3, 9, 8, 7].map(|n| format!("b:{n}")).join(",");
+        let fourteen: String =
+            (1..=14).map(|n| format!("server.{n}=a:2888:3888:participant;b:{n}\n")).collect();
+        let order =
+            [10, 11, 2, 14, 1, 12, 13, 6, 5, 4, 3, 9, 8, 7].map(|n| format!("b:{n}")).join(",");
         assert_eq!(client_addresses(&(fourteen + "version=0")), format!("0 {order}"));
     }
 
@@ -205,7 +246,11 @@ mod tests {
         for (file, message) in [
             ("tickTime=1", "Unrecognised parameter: tickTime"),
             ("server.x=a:1:2", "For input string: \"x\""),
-            ("server.1=a:1:1", "Client and election port must be different! Please update the configuration file on server.1"),
+            (
+                "server.1=a:1:1",
+                "Client and election port must be different! Please update the configuration file \
+                 on server.1",
+            ),
             ("server.1=a:1:2:king", "Unrecognised peertype: king"),
             ("server.1=a:1:2:observer", "Observers w/o participants is an invalid configuration"),
             ("server.1=a:x:2", "Address unresolved: a:x"),
@@ -214,6 +259,10 @@ mod tests {
         ] {
             assert_eq!(from_file(file.as_bytes()), Err(message.to_owned()), "{file}");
         }
-        assert!(from_file(b"server.1=a:1").unwrap_err().starts_with("a:1 does not have the form server_config"));
+        assert!(
+            from_file(b"server.1=a:1")
+                .unwrap_err()
+                .starts_with("a:1 does not have the form server_config")
+        );
     }
 }

@@ -1,6 +1,7 @@
-//! Parses the options of commands as Apache Commons CLI 1.5 (`DefaultParser`) does, on which users and scripts of zkCli rely: options
-//! may stand anywhere after the command, `-sw` equals `-s -w`, `-v3` and `-v=3` equal `-v 3`, `--` ends the options, and a negative
-//! number may be a value. There are no long options.
+//! Parses the options of commands as Apache Commons CLI 1.5 (`DefaultParser`) does, on which users
+//! and scripts of zkCli rely: options may stand anywhere after the command, `-sw` equals `-s -w`,
+//! `-v3` and `-v=3` equal `-v 3`, `--` ends the options, and a negative number may be a value.
+//! There are no long options.
 
 /// An option of a command.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +48,9 @@ impl OptionTable {
 
     /// Returns the help text: a line for each option, sorted by name.
     pub fn help(&self) -> String {
-        let label = |row: &OptionRow| format!(" -{}{}", row.name, if row.has_value { " <arg>" } else { "" });
+        let label = |row: &OptionRow| {
+            format!(" -{}{}", row.name, if row.has_value { " <arg>" } else { "" })
+        };
         let width = self.rows.iter().map(|row| label(row).len()).max().unwrap_or(0) + 3;
         let mut rows: Vec<&OptionRow> = self.rows.iter().collect();
         rows.sort_by_key(|row| row.name.to_lowercase());
@@ -93,8 +96,12 @@ pub fn parse(table: &OptionTable, words: &[String]) -> Result<Given, String> {
     }
     parser.check_value()?;
     if table.choice == Choice::ExactlyOne && parser.given.options.is_empty() {
-        let all: Vec<String> = table.rows.iter().map(|row| format!("-{} {}", row.name, row.description)).collect();
-        return Err(exception("MissingOption", &format!("Missing required option: [{}]", all.join(", "))));
+        let all: Vec<String> =
+            table.rows.iter().map(|row| format!("-{} {}", row.name, row.description)).collect();
+        return Err(exception(
+            "MissingOption",
+            &format!("Missing required option: [{}]", all.join(", ")),
+        ));
     }
     Ok(parser.given)
 }
@@ -143,7 +150,10 @@ impl Parser<'_> {
     fn several(&mut self, word: &str, letters: &str) -> Result<(), String> {
         let mut buffer = [0; 4];
         for (at, letter) in letters.char_indices() {
-            let row = self.table.row(letter.encode_utf8(&mut buffer)).ok_or_else(|| unrecognized(word))?;
+            let row = self
+                .table
+                .row(letter.encode_utf8(&mut buffer))
+                .ok_or_else(|| unrecognized(word))?;
             self.option(row)?;
             let rest = &letters[at + letter.len_utf8()..];
             if row.has_value && !rest.is_empty() {
@@ -158,8 +168,11 @@ impl Parser<'_> {
         self.check_value()?;
         let other = self.given.options.iter().map(|(name, _)| *name).find(|name| *name != row.name);
         if let (true, Some(other)) = (self.table.choice != Choice::Free, other) {
-            let text =
-                format!("The option '{}' was specified but an option from this group has already been selected: '{other}'", row.name);
+            let text = format!(
+                "The option '{}' was specified but an option from this group has already been \
+                 selected: '{other}'",
+                row.name
+            );
             return Err(exception("AlreadySelected", &text));
         }
         self.given.options.push((row.name, None));
@@ -169,23 +182,30 @@ impl Parser<'_> {
 
     fn value(&mut self, value: &str) {
         self.waiting = None;
-        self.given.options.last_mut().expect("an option waits for this value").1 = Some(value.to_owned());
+        self.given.options.last_mut().expect("an option waits for this value").1 =
+            Some(value.to_owned());
     }
 
     fn check_value(&self) -> Result<(), String> {
         match self.waiting {
-            Some(name) => Err(exception("MissingArgument", &format!("Missing argument for option: {name}"))),
+            Some(name) => {
+                Err(exception("MissingArgument", &format!("Missing argument for option: {name}")))
+            }
             None => Ok(()),
         }
     }
 
     /// Returns whether a word is an option, or begins with a known letter.
     fn looks_like_option(&self, word: &str) -> bool {
-        let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else { return false };
+        let Some(name) = word.strip_prefix('-').filter(|name| !name.is_empty()) else {
+            return false;
+        };
         let name = name.split_once('=').map_or(name, |(name, _)| name);
         let mut buffer = [0; 4];
         self.table.row(name).is_some()
-            || name.chars().next().is_some_and(|letter| letter != '-' && self.table.row(letter.encode_utf8(&mut buffer)).is_some())
+            || name.chars().next().is_some_and(|letter| {
+                letter != '-' && self.table.row(letter.encode_utf8(&mut buffer)).is_some()
+            })
     }
 }
 
@@ -201,7 +221,8 @@ fn without_quotes(text: &str) -> &str {
     }
 }
 
-/// Returns whether Java's `Double.parseDouble` accepts a word. It is then a value, even if it looks like an option.
+/// Returns whether Java's `Double.parseDouble` accepts a word. It is then a value, even if it looks
+/// like an option.
 fn is_java_number(word: &str) -> bool {
     let word = word.trim_matches(|c| c <= ' ');
     let digits = word.strip_prefix(['-', '+']).unwrap_or(word);
@@ -230,7 +251,8 @@ mod tests {
         OptionRow { name, has_value, description: "text" }
     }
 
-    const TABLE: OptionTable = OptionTable::free(&[row("s", false), row("w", false), row("v", true), row("add", true)]);
+    const TABLE: OptionTable =
+        OptionTable::free(&[row("s", false), row("w", false), row("v", true), row("add", true)]);
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
@@ -255,12 +277,24 @@ mod tests {
             ("get -v - /a", "v=-", "get /a"),
         ] {
             let given = parse(&TABLE, &words(line)).unwrap_or_else(|e| panic!("{line:?}: {e}"));
-            let shown: Vec<String> =
-                given.options.iter().map(|(name, value)| value.as_ref().map_or((*name).to_owned(), |v| format!("{name}={v}"))).collect();
-            assert_eq!((shown.join(" "), given.words.join(" ")), (options.to_owned(), rest.to_owned()), "{line:?}");
+            let shown: Vec<String> = given
+                .options
+                .iter()
+                .map(|(name, value)| {
+                    value.as_ref().map_or((*name).to_owned(), |v| format!("{name}={v}"))
+                })
+                .collect();
+            assert_eq!(
+                (shown.join(" "), given.words.join(" ")),
+                (options.to_owned(), rest.to_owned()),
+                "{line:?}"
+            );
         }
         let given = parse(&TABLE, &words("get -v 3 -v 4")).expect("good");
-        assert_eq!((given.value("v"), given.value("s"), given.has("v"), given.has("s")), (Some("3"), None, true, false));
+        assert_eq!(
+            (given.value("v"), given.value("s"), given.has("v"), given.has("s")),
+            (Some("3"), None, true, false)
+        );
     }
 
     #[test]
@@ -275,7 +309,11 @@ mod tests {
             ("get -v -s /a", "MissingArgumentException: Missing argument for option: v"),
             ("get -v --v /a", "UnrecognizedOptionException: Unrecognized option: --v"),
         ] {
-            assert_eq!(parse(&TABLE, &words(line)), Err(format!("org.apache.commons.cli.{text}")), "{line:?}");
+            assert_eq!(
+                parse(&TABLE, &words(line)),
+                Err(format!("org.apache.commons.cli.{text}")),
+                "{line:?}"
+            );
         }
     }
 
@@ -287,16 +325,24 @@ mod tests {
         for (line, text) in [
             (
                 "setquota -n 3 -B 4 /a",
-                "AlreadySelectedException: The option 'B' was specified but an option from this group has already been selected: 'n'",
+                "AlreadySelectedException: The option 'B' was specified but an option from this \
+                 group has already been selected: 'n'",
             ),
             ("setquota /a", "MissingOptionException: Missing required option: [-n text, -B text]"),
         ] {
-            assert_eq!(parse(&table, &words(line)), Err(format!("org.apache.commons.cli.{text}")), "{line:?}");
+            assert_eq!(
+                parse(&table, &words(line)),
+                Err(format!("org.apache.commons.cli.{text}")),
+                "{line:?}"
+            );
         }
     }
 
     #[test]
     fn help_is_a_column() {
-        assert_eq!(TABLE.help(), " -add <arg>   text\n -s           text\n -v <arg>     text\n -w           text\n");
+        assert_eq!(
+            TABLE.help(),
+            " -add <arg>   text\n -s           text\n -v <arg>     text\n -w           text\n"
+        );
     }
 }

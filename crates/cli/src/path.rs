@@ -25,7 +25,9 @@ pub fn validate(path: &str, is_sequential: bool) -> Result<(), String> {
         return Err("Path must not end with / character".to_owned());
     }
     match fault(path) {
-        Some((at, reason)) => Err(format!("Invalid path string \"{path}\" caused by {reason} @{at}")),
+        Some((at, reason)) => {
+            Err(format!("Invalid path string \"{path}\" caused by {reason} @{at}"))
+        }
         None => Ok(()),
     }
 }
@@ -41,7 +43,9 @@ fn fault(path: &str) -> Option<(usize, &'static str)> {
             0 => "null character not allowed",
             unit if unit == slash && units[at - 1] == slash => "empty node name specified",
             unit if unit == dot && ends && units[at - 1] == slash => "relative paths not allowed",
-            unit if unit == dot && ends && units[at - 1] == dot && units[at - 2] == slash => "relative paths not allowed",
+            unit if unit == dot && ends && units[at - 1] == dot && units[at - 2] == slash => {
+                "relative paths not allowed"
+            }
             0x01..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0.. => "invalid character",
             _ => continue,
         };

@@ -1,13 +1,16 @@
-//! A session with the calls of Java's class `ZooKeeper`. It validates paths, and its errors contain the path that Java's exceptions
-//! name.
+//! A session with the calls of Java's class `ZooKeeper`. It validates paths, and its errors contain
+//! the path that Java's exceptions name.
 
 use crate::console::Console;
 use crate::failure::{CallError, Failure};
 use crate::{ask, path, text};
 use oxkeeper_driver::client::{
-    AddWatchMode, CreateMode, Level, Operation, State, SubmitError, TableKind, WatchesToRemove, reply, wire_text,
+    AddWatchMode, CreateMode, Level, Operation, State, SubmitError, TableKind, WatchesToRemove,
+    reply, wire_text,
 };
-use oxkeeper_driver::{Acl, Builder, Error, Event, Identity, Pending, Properties, Security, ZooKeeper};
+use oxkeeper_driver::{
+    Acl, Builder, Error, Event, Identity, Pending, Properties, Security, ZooKeeper,
+};
 use oxkeeper_proto::records::{DeleteRequest, GetEphemeralsRequest, Stat};
 use oxkeeper_proto::{ErrorCode, OpCode, Record};
 use std::collections::BTreeSet;
@@ -71,7 +74,8 @@ impl Session {
                 }
             })
             .on_log(move |level, line| {
-                // Explains why there is no connection. After the first one, the log would disturb the user's output.
+                // Explains why there is no connection. After the first one, the log would disturb
+                // the user's output.
                 if level <= Level::Warn
                     && !reporting.load(Ordering::Relaxed)
                     && let Some(reason) = reason(line)
@@ -82,10 +86,12 @@ impl Session {
             })
             .start()
             .map_err(|error| Failure::refused(format!("no connection can be made: {error}")))?;
-        let session = Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), has_connected };
+        let session =
+            Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), has_connected };
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
         // The event is printed before this returns.
-        if target.waits_for_connection && !opening.recv_timeout(wait).is_ok_and(State::is_connected) {
+        if target.waits_for_connection && !opening.recv_timeout(wait).is_ok_and(State::is_connected)
+        {
             session.close();
             let loss = CallError::Keeper(ErrorCode::CONNECTION_LOSS, None).text();
             let exception = "org.apache.zookeeper.KeeperException$ConnectionLossException";
@@ -108,7 +114,12 @@ impl Session {
     pub fn close(&self) {
         if self.is_alive() && !self.is_closed.swap(true, Ordering::Relaxed) {
             self.zk.close();
-            self.console.event(Event { kind: text::SESSION_EVENT, state: State::Closed, path: String::new(), zxid: -1 });
+            self.console.event(Event {
+                kind: text::SESSION_EVENT,
+                state: State::Closed,
+                path: String::new(),
+                zxid: -1,
+            });
         }
     }
 
@@ -116,7 +127,14 @@ impl Session {
     ///
     /// # Errors
     /// All calls fail with a [`CallError`].
-    pub fn create(&self, path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode, ttl_ms: i64) -> Answer<String> {
+    pub fn create(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Answer<String> {
         path::validate(path, mode.is_sequential()).map_err(CallError::Path)?;
         check_acl(acl)?;
         self.zk.create(path, data, acl, mode, ttl_ms).map_err(self.at(path))
@@ -126,10 +144,15 @@ impl Session {
     pub fn delete(&self, path: &str, version: i32) -> Answer<()> {
         check(path)?;
         if path == "/" {
-            // As in Java this means the server's root, without the chroot. The server refuses to delete it.
+            // As in Java this means the server's root, without the chroot. The server refuses to
+            // delete it.
             let mut body = Vec::new();
             DeleteRequest { path: Some(path.into()), version }.write(&mut body);
-            return self.zk.call(&Operation::Raw { op: OpCode::DELETE, body: &body, watch: None }).map(drop).map_err(self.at(path));
+            return self
+                .zk
+                .call(&Operation::Raw { op: OpCode::DELETE, body: &body, watch: None })
+                .map(drop)
+                .map_err(self.at(path));
         }
         self.zk.delete(path, version).map_err(self.at(path))
     }
@@ -179,7 +202,9 @@ impl Session {
     /// Requests the names of children without waiting. [`Self::names`] decodes the reply.
     pub fn send_children(&self, path: &str, watch: bool) -> Answer<Pending> {
         let watch = watch.then_some(Default::default());
-        self.zk.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }).map_err(self.at(path))
+        self.zk
+            .send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false })
+            .map_err(self.at(path))
     }
 
     /// Submits a request without waiting. Errors contain `path`.
@@ -202,9 +227,11 @@ impl Session {
         from_config: i64,
     ) -> Answer<(Option<Vec<u8>>, Stat)> {
         // Java's exception has an empty path here, not a null one.
-        self.zk.reconfig(joining, leaving, members, from_config).map_err(|error| match self.at("")(error) {
-            CallError::Keeper(code, None) => CallError::Keeper(code, Some(String::new())),
-            other => other,
+        self.zk.reconfig(joining, leaving, members, from_config).map_err(|error| {
+            match self.at("")(error) {
+                CallError::Keeper(code, None) => CallError::Keeper(code, Some(String::new())),
+                other => other,
+            }
         })
     }
 
@@ -213,12 +240,14 @@ impl Session {
         self.zk.who_am_i().map_err(self.at(""))
     }
 
-    /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client, prefix and paths include the chroot.
+    /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client,
+    /// prefix and paths include the chroot.
     pub fn ephemerals(&self, prefix: &str) -> Answer<Vec<String>> {
         check(prefix)?;
         let mut body = Vec::new();
         GetEphemeralsRequest { prefix_path: Some(prefix.into()) }.write(&mut body);
-        let pending = self.send(&Operation::Raw { op: OpCode::GET_EPHEMERALS, body: &body, watch: None }, "")?;
+        let pending = self
+            .send(&Operation::Raw { op: OpCode::GET_EPHEMERALS, body: &body, watch: None }, "")?;
         self.names(pending, "")
     }
 
@@ -234,8 +263,8 @@ impl Session {
         self.zk.add_watch(path, mode).map_err(self.at(path))
     }
 
-    /// Removes watches, and reports the events that Java's client creates for them. With `is_local` the client removes them even if the
-    /// server does not answer.
+    /// Removes watches, and reports the events that Java's client creates for them. With `is_local`
+    /// the client removes them even if the server does not answer.
     pub fn remove_watches(&self, path: &str, which: WatchesToRemove, is_local: bool) -> Answer<()> {
         check(path)?;
         let tables = self.zk.remove_watches(path, which, is_local).map_err(self.at(path))?;
@@ -247,7 +276,9 @@ impl Session {
             .map(|table| match table {
                 TableKind::Child => text::CHILD_WATCH_REMOVED,
                 TableKind::Data | TableKind::Exist => text::DATA_WATCH_REMOVED,
-                TableKind::Persistent | TableKind::PersistentRecursive => text::PERSISTENT_WATCH_REMOVED,
+                TableKind::Persistent | TableKind::PersistentRecursive => {
+                    text::PERSISTENT_WATCH_REMOVED
+                }
             })
             .collect();
         kinds.dedup();
@@ -258,7 +289,8 @@ impl Session {
         Ok(())
     }
 
-    /// Sends credentials without waiting for the answer. If the server refuses them, an event follows.
+    /// Sends credentials without waiting for the answer. If the server refuses them, an event
+    /// follows.
     pub fn add_auth(&self, scheme: &str, credentials: &[u8]) {
         // This fails only if the session is over, of which there was an event.
         let _ = self.zk.send_auth(scheme, credentials);
@@ -270,13 +302,19 @@ impl Session {
     /// The request has failed.
     pub fn names(&self, pending: Pending, path: &str) -> Answer<Vec<String>> {
         let body = pending.wait().map_err(self.at(path))?;
-        let (strings, _) = reply::strings(&body).map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned())))?;
+        let (strings, _) = reply::strings(&body)
+            .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned())))?;
         Ok(strings.map(|name| text::data(name).into_owned()).collect())
     }
 
     /// Converts errors of calls with this path.
     pub fn at<'a>(&'a self, path: &'a str) -> impl Fn(Error) -> CallError + 'a {
-        move |error| CallError::Keeper(self.java_code(error.code()), (!path.is_empty()).then(|| path.to_owned()))
+        move |error| {
+            CallError::Keeper(
+                self.java_code(error.code()),
+                (!path.is_empty()).then(|| path.to_owned()),
+            )
+        }
     }
 
     /// Returns what Java's client reports where the driver has a code of the C client.
@@ -290,7 +328,9 @@ fn java_code(code: ErrorCode, has_connected: bool, state: State) -> ErrorCode {
         SubmitError::TLS | ErrorCode::OPERATION_TIMEOUT => ErrorCode::CONNECTION_LOSS,
         // No server's name can be resolved.
         ErrorCode::SYSTEM_ERROR if !has_connected => ErrorCode::CONNECTION_LOSS,
-        SubmitError::INVALID_STATE | SubmitError::CLOSING if state == State::AuthFailed => ErrorCode::AUTH_FAILED,
+        SubmitError::INVALID_STATE | SubmitError::CLOSING if state == State::AuthFailed => {
+            ErrorCode::AUTH_FAILED
+        }
         SubmitError::INVALID_STATE | SubmitError::CLOSING => ErrorCode::SESSION_EXPIRED,
         code => code,
     }
@@ -322,7 +362,8 @@ fn reason(line: &str) -> Option<String> {
     }
     // `Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): ...`
     let socket = line.strip_prefix("Socket ").and_then(|rest| rest.split_once(" zk retcode="));
-    let system = socket.and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
+    let system = socket
+        .and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
     Some(match system {
         // The connection was made, and ended without a session.
         Some((server, "Success" | "Host is down")) => ask::why_no_session(server),
@@ -375,7 +416,11 @@ mod tests {
             ("h:x", "NumberFormatException: For input string: \"x\""),
             ("h:70000", "IllegalArgumentException: port out of range:70000"),
         ] {
-            assert_eq!(check_servers(bad), Err(Failure::Uncaught(format!("java.lang.{exception}"))), "{bad}");
+            assert_eq!(
+                check_servers(bad),
+                Err(Failure::Uncaught(format!("java.lang.{exception}"))),
+                "{bad}"
+            );
         }
     }
 
@@ -397,7 +442,10 @@ mod tests {
     #[test]
     fn reasons_are_short() {
         for (line, short) in [
-            ("Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused", Some("127.0.0.1:1: Connection refused")),
+            (
+                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused",
+                Some("127.0.0.1:1: Connection refused"),
+            ),
             ("could not resolve nobody.invalid:1", Some("could not resolve nobody.invalid:1")),
             ("Delaying connection after exhaustively trying all servers [127.0.0.1:1]", None),
         ] {

@@ -1,5 +1,5 @@
-//! Reads and runs commands until `quit` or the end of the input. On a terminal there is a line editor that completes commands and
-//! paths. A single command from the command line runs here, too.
+//! Reads and runs commands until `quit` or the end of the input. On a terminal there is a line
+//! editor that completes commands and paths. A single command from the command line runs here, too.
 
 use crate::commands::{self, Context};
 use crate::console::{Console, Editing};
@@ -46,7 +46,13 @@ const HISTORY_SHOWN: i32 = 10;
 
 impl Shell {
     /// Creates a shell for a session.
-    pub fn new(target: Target, session: Session, console: Arc<Console>, version: String, is_terminal: bool) -> Self {
+    pub fn new(
+        target: Target,
+        session: Session,
+        console: Arc<Console>,
+        version: String,
+        is_terminal: bool,
+    ) -> Self {
         Self {
             target,
             session: Arc::new(Mutex::new(Arc::new(session))),
@@ -73,7 +79,11 @@ impl Shell {
         if !self.console.is_json {
             self.console.line("Welcome to ZooKeeper!");
             // Scripts look for this line of Java's client, which tells whether there is a prompt.
-            self.console.line(if self.is_terminal { "JLine support is enabled" } else { "JLine support is disabled" });
+            self.console.line(if self.is_terminal {
+                "JLine support is enabled"
+            } else {
+                "JLine support is disabled"
+            });
             self.console.flush();
         }
         if self.is_terminal {
@@ -94,7 +104,10 @@ impl Shell {
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
-            let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |last| last + 1);
+            let end = line
+                .iter()
+                .rposition(|byte| !matches!(byte, b'\n' | b'\r'))
+                .map_or(0, |last| last + 1);
             let text = text::data(&line[..end]).into_owned();
             if self.line(&text).is_break() {
                 return;
@@ -103,19 +116,30 @@ impl Shell {
     }
 
     fn edit_lines(&mut self) {
-        let config = Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
+        let config =
+            Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
         let Ok(mut editor) = Editor::<PathHelper, _>::with_config(config) else {
             return self.read_lines();
         };
         let console = self.console.clone();
-        editor.set_helper(Some(PathHelper { session: self.session.clone(), console, prompt: String::new(), columns: 0 }));
+        editor.set_helper(Some(PathHelper {
+            session: self.session.clone(),
+            console,
+            prompt: String::new(),
+            columns: 0,
+        }));
         loop {
-            let prompt =
-                format!("[zk: {}({}) {}] ", self.target.servers, text::prompt_state(current(&self.session).state()), self.command_count);
+            let prompt = format!(
+                "[zk: {}({}) {}] ",
+                self.target.servers,
+                text::prompt_state(current(&self.session).state()),
+                self.command_count
+            );
             self.console.flush();
             if let Some(helper) = editor.helper_mut() {
                 helper.prompt.clone_from(&prompt);
-                helper.columns = tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col));
+                helper.columns =
+                    tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col));
                 helper.line_changed("", 0);
             }
             let read = editor.readline(&prompt);
@@ -142,13 +166,16 @@ impl Shell {
         flow
     }
 
-    /// Splits a line into words. As in zkCli, a line without words (a lone quote) repeats the previous command.
+    /// Splits a line into words. As in zkCli, a line without words (a lone quote) repeats the
+    /// previous command.
     fn words_of(&mut self, line: &str) -> Result<Vec<String>, Failure> {
         let words = words::split(line);
         if !words.is_empty() {
             self.last_words = Some(words);
         }
-        self.last_words.clone().ok_or_else(|| Failure::uncaught("NullPointerException", "no command"))
+        self.last_words
+            .clone()
+            .ok_or_else(|| Failure::uncaught("NullPointerException", "no command"))
     }
 
     /// Runs a command, sets the exit code, and returns whether to continue.
@@ -166,11 +193,15 @@ impl Shell {
 
     fn report(&mut self, failure: &Failure) -> ControlFlow<()> {
         self.exit_code = failure.exit_code();
-        if let (true, Failure::Refused { error: Some((code, path)), .. }) = (self.console.is_json, failure) {
+        if let (true, Failure::Refused { error: Some((code, path)), .. }) =
+            (self.console.is_json, failure)
+        {
             let value = serde_json::json!({"error": code.name(), "code": code.0, "path": path, "message": failure.message()});
             self.console.error(&value.to_string());
         } else if self.console.is_json {
-            self.console.error(&serde_json::json!({"error": null, "message": failure.message()}).to_string());
+            self.console.error(
+                &serde_json::json!({"error": null, "message": failure.message()}).to_string(),
+            );
         } else {
             self.console.error(&failure.message());
         }
@@ -189,7 +220,12 @@ impl Shell {
                 return Ok(ControlFlow::Continue(()));
             }
             "top" => {
-                top::run(&self.target.servers, &words[1..], &self.target.properties, self.is_terminal)?;
+                top::run(
+                    &self.target.servers,
+                    &words[1..],
+                    &self.target.properties,
+                    self.is_terminal,
+                )?;
                 return Ok(ControlFlow::Continue(()));
             }
             _ if !commands::is_known(name) => {
@@ -227,7 +263,11 @@ impl Shell {
     }
 
     /// Runs a built-in command. `None` if it is another one.
-    fn built_in(&mut self, name: &str, words: &[String]) -> Result<Option<ControlFlow<()>>, Failure> {
+    fn built_in(
+        &mut self,
+        name: &str,
+        words: &[String],
+    ) -> Result<Option<ControlFlow<()>>, Failure> {
         let argument = words.get(1);
         match (name, argument) {
             ("redo", Some(number)) => return self.redo(number).map(Some),
@@ -241,7 +281,9 @@ impl Shell {
                 let is_on = self.console.prints_watches.load(Ordering::Relaxed);
                 self.console.line(&format!("printwatches is {}", if is_on { "on" } else { "off" }));
             }
-            ("printwatches", Some(wish)) => self.console.prints_watches.store(wish == "on", Ordering::Relaxed),
+            ("printwatches", Some(wish)) => {
+                self.console.prints_watches.store(wish == "on", Ordering::Relaxed)
+            }
             ("connect", _) => {
                 current(&self.session).close();
                 if let Some(servers) = argument {
@@ -290,13 +332,24 @@ impl Hinter for PathHelper {
 impl Completer for PathHelper {
     type Candidate = Pair;
 
-    fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
+    fn complete(
+        &self,
+        line: &str,
+        position: usize,
+        _: &rustyline::Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let typed = &line[..position];
         let start = typed.rfind([' ', '\t']).map_or(0, |at| at + 1);
         let word = &typed[start..];
         if !word.starts_with('/') {
-            let names = commands::names().into_iter().filter(|name| start == 0 && name.starts_with(word));
-            return Ok((start, names.map(|name| Pair { display: name.to_owned(), replacement: format!("{name} ") }).collect()));
+            let names =
+                commands::names().into_iter().filter(|name| start == 0 && name.starts_with(word));
+            return Ok((
+                start,
+                names
+                    .map(|name| Pair { display: name.to_owned(), replacement: format!("{name} ") })
+                    .collect(),
+            ));
         }
         let (parent, prefix) = word.rsplit_once('/').unwrap_or(("", word));
         let parent = if parent.is_empty() { "/" } else { parent };
@@ -306,10 +359,16 @@ impl Completer for PathHelper {
 
 impl PathHelper {
     fn line_changed(&self, line: &str, cursor: usize) {
-        self.console.edit(Some(Editing { prompt: self.prompt.clone(), line: line.to_owned(), cursor, columns: self.columns }));
+        self.console.edit(Some(Editing {
+            prompt: self.prompt.clone(),
+            line: line.to_owned(),
+            cursor,
+            columns: self.columns,
+        }));
     }
 
-    /// Returns the children whose names begin with `prefix`. None without a connection, since the completion must not wait.
+    /// Returns the children whose names begin with `prefix`. None without a connection, since the
+    /// completion must not wait.
     fn children(&self, parent: &str, prefix: &str) -> Vec<Pair> {
         let session = current(&self.session);
         if !session.state().is_connected() {
@@ -318,6 +377,9 @@ impl PathHelper {
         let Ok((mut names, _)) = session.children(parent, false) else { return Vec::new() };
         names.retain(|name| name.starts_with(prefix));
         sort(&mut names);
-        names.into_iter().map(|name| Pair { replacement: path::child(parent, &name), display: name }).collect()
+        names
+            .into_iter()
+            .map(|name| Pair { replacement: path::child(parent, &name), display: name })
+            .collect()
     }
 }

@@ -10,8 +10,9 @@ use std::fmt::Write as _;
 /// Formats a Stat as eleven lines, without the last newline.
 pub fn stat(stat: &Stat, zone: &Zone) -> String {
     format!(
-        "cZxid = {:#x}\nctime = {}\nmZxid = {:#x}\nmtime = {}\npZxid = {:#x}\ncversion = {}\ndataVersion = {}\naclVersion = {}\n\
-         ephemeralOwner = {:#x}\ndataLength = {}\nnumChildren = {}",
+        "cZxid = {:#x}\nctime = {}\nmZxid = {:#x}\nmtime = {}\npZxid = {:#x}\ncversion = \
+         {}\ndataVersion = {}\naclVersion = {}\nephemeralOwner = {:#x}\ndataLength = \
+         {}\nnumChildren = {}",
         stat.czxid,
         JavaDate { epoch_ms: stat.ctime, zone },
         stat.mzxid,
@@ -31,20 +32,26 @@ pub fn permissions(bits: i32) -> String {
     PERMISSIONS.iter().filter(|(_, bit)| bits & bit != 0).map(|(letter, _)| *letter).collect()
 }
 
-const PERMISSIONS: [(char, i32); 5] =
-    [('c', perms::CREATE), ('d', perms::DELETE), ('r', perms::READ), ('w', perms::WRITE), ('a', perms::ADMIN)];
+const PERMISSIONS: [(char, i32); 5] = [
+    ('c', perms::CREATE),
+    ('d', perms::DELETE),
+    ('r', perms::READ),
+    ('w', perms::WRITE),
+    ('a', perms::ADMIN),
+];
 
 /// Formats an entry of an ACL as two lines.
 pub fn acl_entry(entry: &Acl) -> String {
     format!("'{},'{}\n: {}", entry.scheme, entry.id, permissions(entry.perms))
 }
 
-/// Parses `scheme:id:permissions,...`, where the id may contain colons. Invalid entries and unknown letters are left out, and reported
-/// in `complaints`.
+/// Parses `scheme:id:permissions,...`, where the id may contain colons. Invalid entries and unknown
+/// letters are left out, and reported in `complaints`.
 pub fn parse_acl(text: &str, complaints: &mut Vec<String>) -> Vec<Acl> {
     let mut acl = Vec::new();
     for entry in java_split(text, ',') {
-        let parts = entry.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
+        let parts =
+            entry.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
         let Some((scheme, (id, letters))) = parts else {
             complaints.push(format!("{entry} does not have the form scheme:id:perm"));
             continue;
@@ -61,7 +68,8 @@ pub fn parse_acl(text: &str, complaints: &mut Vec<String>) -> Vec<Acl> {
     acl
 }
 
-/// Splits a text as Java's `String.split` does: without empty pieces at the end, except for an empty text.
+/// Splits a text as Java's `String.split` does: without empty pieces at the end, except for an
+/// empty text.
 pub fn java_split(text: &str, separator: char) -> Vec<&str> {
     let mut pieces: Vec<&str> = text.split(separator).collect();
     while pieces.len() > 1 && pieces.last() == Some(&"") {
@@ -94,10 +102,14 @@ fn number_complaint(text: &str, radix: u32) -> String {
 /// # Errors
 /// Java's exception, which zkCli does not catch.
 pub fn version(text: Option<&str>) -> Result<i32, Failure> {
-    text.map_or(Ok(-1), |text| java_number(text, 10).map_err(|message| Failure::uncaught("NumberFormatException", &message)))
+    text.map_or(Ok(-1), |text| {
+        java_number(text, 10)
+            .map_err(|message| Failure::uncaught("NumberFormatException", &message))
+    })
 }
 
-/// Parses a number as Java's `Integer.decode` does: decimal, hexadecimal after `0x` or `#`, octal after `0`.
+/// Parses a number as Java's `Integer.decode` does: decimal, hexadecimal after `0x` or `#`, octal
+/// after `0`.
 ///
 /// # Errors
 /// Java's exception, which zkCli does not catch.
@@ -106,7 +118,11 @@ pub fn decode_number(text: &str) -> Result<i32, Failure> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, radix) = match unsigned {
         "" if text.is_empty() => return Err(complain("Zero length string")),
-        _ => match unsigned.strip_prefix("0x").or_else(|| unsigned.strip_prefix("0X")).or_else(|| unsigned.strip_prefix('#')) {
+        _ => match unsigned
+            .strip_prefix("0x")
+            .or_else(|| unsigned.strip_prefix("0X"))
+            .or_else(|| unsigned.strip_prefix('#'))
+        {
             Some(digits) => (digits, 16),
             None if unsigned.len() > 1 && unsigned.starts_with('0') => (&unsigned[1..], 8),
             None => (unsigned, 10),
@@ -124,7 +140,8 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     oxkeeper_proto::java_string::decode(bytes)
 }
 
-/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line feeds and tabs stay, and JSON keeps its meaning.
+/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line feeds and
+/// tabs stay, and JSON keeps its meaning.
 pub fn harmless(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
@@ -137,7 +154,8 @@ pub fn harmless(text: &str) -> String {
     shown
 }
 
-/// Formats bytes as Netty's hex dump, with sixteen bytes in a row. Returns an empty text for no bytes.
+/// Formats bytes as Netty's hex dump, with sixteen bytes in a row. Returns an empty text for no
+/// bytes.
 pub fn hex_dump(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return String::new();
@@ -150,8 +168,13 @@ pub fn hex_dump(bytes: &[u8]) -> String {
         for byte in chunk {
             write!(out, " {byte:02x}").expect("writing to a string cannot fail");
         }
-        write!(out, "{} |", "   ".repeat(16 - chunk.len())).expect("writing to a string cannot fail");
-        out.extend(chunk.iter().map(|byte| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' }));
+        write!(out, "{} |", "   ".repeat(16 - chunk.len()))
+            .expect("writing to a string cannot fail");
+        out.extend(
+            chunk
+                .iter()
+                .map(|byte| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' }),
+        );
         write!(out, "{}|", " ".repeat(16 - chunk.len())).expect("writing to a string cannot fail");
     }
     write!(out, "\n{rule}").expect("writing to a string cannot fail");
@@ -166,7 +189,12 @@ pub fn list(items: &[String]) -> String {
 /// Formats an event as Java does.
 pub fn event(event: &Event) -> String {
     let path = if event.kind == SESSION_EVENT { "null" } else { &event.path };
-    format!("WatchedEvent state:{} type:{} path:{path} zxid: {}", event_state(event.state), event_type(event.kind), event.zxid)
+    format!(
+        "WatchedEvent state:{} type:{} path:{path} zxid: {}",
+        event_state(event.state),
+        event_type(event.kind),
+        event.zxid
+    )
 }
 
 /// Kind of events that concern the session.
@@ -224,7 +252,14 @@ mod tests {
     #[test]
     fn a_stat_has_eleven_lines() {
         let shown = stat(
-            &Stat { czxid: 0x1_0000_0002, mzxid: 3, ephemeral_owner: i64::MIN, cversion: -1, data_length: 5, ..Stat::default() },
+            &Stat {
+                czxid: 0x1_0000_0002,
+                mzxid: 3,
+                ephemeral_owner: i64::MIN,
+                cversion: -1,
+                data_length: 5,
+                ..Stat::default()
+            },
             &Zone::utc(),
         );
         assert_eq!(
@@ -248,7 +283,10 @@ mod tests {
     #[test]
     fn acls_are_read_and_printed() {
         let mut complaints = Vec::new();
-        let acl = parse_acl("world:anyone:r,digest:a:b=:cdrwa,nonsense,ip:1.2.3.4:rx,,a:b", &mut complaints);
+        let acl = parse_acl(
+            "world:anyone:r,digest:a:b=:cdrwa,nonsense,ip:1.2.3.4:rx,,a:b",
+            &mut complaints,
+        );
         let shown: Vec<String> = acl.iter().map(acl_entry).collect();
         assert_eq!(shown, ["'world,'anyone\n: r", "'digest,'a:b=\n: cdrwa", "'ip,'1.2.3.4\n: r"]);
         assert_eq!(
@@ -264,7 +302,13 @@ mod tests {
 
     #[test]
     fn texts_are_split_as_java_splits() {
-        for (text, pieces) in [("", &[""] as &[&str]), (",", &[]), ("a,,", &["a"]), (",a", &["", "a"]), ("a,b", &["a", "b"])] {
+        for (text, pieces) in [
+            ("", &[""] as &[&str]),
+            (",", &[]),
+            ("a,,", &["a"]),
+            (",a", &["", "a"]),
+            ("a,b", &["a", "b"]),
+        ] {
             assert_eq!(java_split(text, ','), pieces, "{text:?}");
         }
     }
@@ -283,7 +327,9 @@ mod tests {
         ] {
             assert_eq!(java_number::<i32>(text, radix), Err(complaint.to_owned()));
         }
-        for (text, number) in [("10", 10), ("0x10", 16), ("#a", 10), ("010", 8), ("-0x1", -1), ("0", 0)] {
+        for (text, number) in
+            [("10", 10), ("0x10", 16), ("#a", 10), ("010", 8), ("-0x1", -1), ("0", 0)]
+        {
             assert_eq!(decode_number(text), Ok(number), "{text}");
         }
         for text in ["", "x", "0x", "08", "--1"] {

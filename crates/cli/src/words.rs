@@ -1,28 +1,32 @@
-//! Splits a line into words as zkCli does: at blanks, except within quotes around a whole word. There are no escapes.
+//! Splits a line into words as zkCli does: at blanks, except within quotes around a whole word.
+//! There are no escapes.
 
 /// Returns whether a character is a blank in Java's regular expressions.
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\u{b}' | '\u{c}' | '\r')
 }
 
-/// Splits a line. As in zkCli, a line of blanks is one word (the last blank), and a quote without its partner is skipped, or part of a
-/// word together with the blank before it.
+/// Splits a line. As in zkCli, a line of blanks is one word (the last blank), and a quote without
+/// its partner is skipped, or part of a word together with the blank before it.
 pub fn split(line: &str) -> Vec<String> {
     let characters: Vec<char> = line.chars().collect();
     let mut words = Vec::new();
     let mut at = 0;
     while at < characters.len() {
         let first = at + characters[at..].iter().take_while(|c| is_blank(**c)).count();
-        let bare_end = |from: usize| from + characters[from..].iter().take_while(|c| !is_blank(**c)).count();
+        let bare_end =
+            |from: usize| from + characters[from..].iter().take_while(|c| !is_blank(**c)).count();
         let (word, end) = match characters.get(first) {
-            Some(&quote @ ('"' | '\'')) => match characters[first + 1..].iter().position(|c| *c == quote) {
-                Some(length) => (first + 1..first + 1 + length, first + length + 2),
-                None if first > at => (first - 1..bare_end(first), bare_end(first)),
-                None => {
-                    at += 1;
-                    continue;
+            Some(&quote @ ('"' | '\'')) => {
+                match characters[first + 1..].iter().position(|c| *c == quote) {
+                    Some(length) => (first + 1..first + 1 + length, first + length + 2),
+                    None if first > at => (first - 1..bare_end(first), bare_end(first)),
+                    None => {
+                        at += 1;
+                        continue;
+                    }
                 }
-            },
+            }
             Some(_) => (first..bare_end(first), bare_end(first)),
             None => (first - 1..first, first),
         };

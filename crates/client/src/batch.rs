@@ -4,7 +4,8 @@ use crate::{Completion, Output, Password, SessionEvent, State, WatchEvent, Watch
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::ops::Range;
 
-/// Deliveries in order. To keep them, take the batch with `std::mem::take`; to save allocations, [`Batch::clear`] and reuse it.
+/// Deliveries in order. To keep them, take the batch with `std::mem::take`; to save allocations,
+/// [`Batch::clear`] and reuse it.
 #[derive(Debug, Default)]
 pub struct Batch {
     entries: Vec<Entry>,
@@ -37,14 +38,16 @@ impl Batch {
     /// Returns the deliveries in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Delivery<'_>> {
         self.entries.iter().map(|entry| match entry {
-            Entry::Completed { tag, op, xid, error, zxid, body } => Delivery::Completed(Completion {
-                tag: *tag,
-                op: *op,
-                xid: *xid,
-                error: *error,
-                zxid: *zxid,
-                body: &self.bytes[body.clone()],
-            }),
+            Entry::Completed { tag, op, xid, error, zxid, body } => {
+                Delivery::Completed(Completion {
+                    tag: *tag,
+                    op: *op,
+                    xid: *xid,
+                    error: *error,
+                    zxid: *zxid,
+                    body: &self.bytes[body.clone()],
+                })
+            }
             Entry::Watch { kind, state, path, zxid, watchers } => Delivery::Watch(WatchEvent {
                 kind: *kind,
                 state: *state,
@@ -53,7 +56,12 @@ impl Batch {
                 watchers: &self.watchers[watchers.clone()],
             }),
             Entry::Session { state, watchers, session, password } => {
-                Delivery::Session(SessionEvent { state: *state, watchers: &self.watchers[watchers.clone()], session: *session, password })
+                Delivery::Session(SessionEvent {
+                    state: *state,
+                    watchers: &self.watchers[watchers.clone()],
+                    session: *session,
+                    password,
+                })
             }
             Entry::Closed => Delivery::Closed,
         })
@@ -95,7 +103,12 @@ impl Batch {
             }
             Delivery::Session(SessionEvent { state, watchers, session, password }) => {
                 let watchers = append(&mut self.watchers, watchers);
-                self.entries.push(Entry::Session { state, watchers, session, password: Box::new(*password) });
+                self.entries.push(Entry::Session {
+                    state,
+                    watchers,
+                    session,
+                    password: Box::new(*password),
+                });
             }
             Delivery::Closed => self.entries.push(Entry::Closed),
         }

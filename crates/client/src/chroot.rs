@@ -7,8 +7,8 @@ use crate::path;
 pub struct Chroot(Box<[u8]>);
 
 impl Chroot {
-    /// Creates a chroot from a path such as `/a/b`. `/` and the empty string stand for none. Returns `None` if the path is
-    /// invalid.
+    /// Creates a chroot from a path such as `/a/b`. `/` and the empty string stand for none.
+    /// Returns `None` if the path is invalid.
     pub fn new(chroot: &[u8]) -> Option<Self> {
         match chroot {
             b"" | b"/" => Some(Self::default()),
@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn prefixes_are_added_and_removed() {
-        for (chroot, client, server) in [("", "/", "/"), ("/", "/a", "/a"), ("/x/y", "/", "/x/y"), ("/x/y", "/a/b", "/x/y/a/b")] {
+        for (chroot, client, server) in
+            [("", "/", "/"), ("/", "/a", "/a"), ("/x/y", "/", "/x/y"), ("/x/y", "/a/b", "/x/y/a/b")]
+        {
             let chroot = Chroot::new(chroot.as_bytes()).unwrap();
             let mut out = Vec::new();
             chroot.push(client.as_bytes(), &mut out);

@@ -1,4 +1,5 @@
-//! Parses connect strings (`host:port,host:port/chroot`) as C and Java do. Names are resolved elsewhere.
+//! Parses connect strings (`host:port,host:port/chroot`) as C and Java do. Names are resolved
+//! elsewhere.
 
 use crate::Chroot;
 use std::fmt;
@@ -57,8 +58,8 @@ pub struct ConnectString {
 }
 
 impl ConnectString {
-    /// Parses as the C client does: each entry needs a port, which may be octal or hexadecimal. Leading blanks and empty entries
-    /// are skipped, and IPv6 addresses need no brackets.
+    /// Parses as the C client does: each entry needs a port, which may be octal or hexadecimal.
+    /// Leading blanks and empty entries are skipped, and IPv6 addresses need no brackets.
     ///
     /// # Errors
     /// The cases in which `zookeeper_init` fails with EINVAL.
@@ -68,7 +69,8 @@ impl ConnectString {
         Ok(Self { hosts: Self::hosts_like_c(hosts)?, chroot })
     }
 
-    /// Parses a list of servers without a chroot, as `zoo_set_servers` does. A slash makes the port invalid.
+    /// Parses a list of servers without a chroot, as `zoo_set_servers` does. A slash makes the port
+    /// invalid.
     ///
     /// # Errors
     /// An entry has no valid port.
@@ -76,8 +78,10 @@ impl ConnectString {
         let mut hosts = Vec::new();
         for entry in text.split(|byte| *byte == b',').filter(|entry| !entry.is_empty()) {
             let entry = oxkeeper_proto::java_string::decode(entry);
-            let (host, port) = entry.rsplit_once(':').ok_or_else(|| HostError::NoPort(entry.to_string()))?;
-            let port = port_like_strtol(port).ok_or_else(|| HostError::BadPort(entry.to_string()))?;
+            let (host, port) =
+                entry.rsplit_once(':').ok_or_else(|| HostError::NoPort(entry.to_string()))?;
+            let port =
+                port_like_strtol(port).ok_or_else(|| HostError::BadPort(entry.to_string()))?;
             let host = host.trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']);
             hosts.push(HostPort { host: without_brackets(host).to_string(), port });
         }
@@ -94,14 +98,24 @@ impl ConnectString {
         let chroot = Chroot::new(chroot).ok_or(HostError::BadChroot)?;
         let mut parsed = Vec::new();
         // Java trims control characters, too.
-        for entry in hosts.split(',').map(|entry| entry.trim_matches(|c| c <= ' ')).filter(|entry| !entry.is_empty()) {
+        for entry in hosts
+            .split(',')
+            .map(|entry| entry.trim_matches(|c| c <= ' '))
+            .filter(|entry| !entry.is_empty())
+        {
             let (host, port) = match entry.strip_prefix('[') {
                 Some(rest) => {
-                    let (host, rest) = rest.rsplit_once(']').ok_or_else(|| HostError::BadHost(entry.to_string()))?;
+                    let (host, rest) = rest
+                        .rsplit_once(']')
+                        .ok_or_else(|| HostError::BadHost(entry.to_string()))?;
                     if host.is_empty() {
                         return Err(HostError::BadHost(entry.to_string()));
                     }
-                    let port = if rest.is_empty() { None } else { Some(rest.strip_prefix(':').unwrap_or("")) };
+                    let port = if rest.is_empty() {
+                        None
+                    } else {
+                        Some(rest.strip_prefix(':').unwrap_or(""))
+                    };
                     (host, port)
                 }
                 None => match entry.rsplit_once(':') {
@@ -109,7 +123,9 @@ impl ConnectString {
                     None => (entry, None),
                 },
             };
-            let port = port.map_or(Ok(2181), str::parse).map_err(|_| HostError::BadPort(entry.to_string()))?;
+            let port = port
+                .map_or(Ok(2181), str::parse)
+                .map_err(|_| HostError::BadPort(entry.to_string()))?;
             parsed.push(HostPort { host: host.to_string(), port });
         }
         Ok(Self { hosts: parsed, chroot })
@@ -124,8 +140,8 @@ fn without_brackets(host: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-/// Parses a port as `strtol` does with base 0. Numbers beyond 65535 are an error here, while the C client takes their low 16
-/// bits.
+/// Parses a port as `strtol` does with base 0. Numbers beyond 65535 are an error here, while the C
+/// client takes their low 16 bits.
 fn port_like_strtol(text: &str) -> Option<u16> {
     let text = text.trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']);
     let text = text.strip_prefix('+').unwrap_or(text);
@@ -150,12 +166,28 @@ mod tests {
 
     #[test]
     fn lists_as_c_reads_them() {
-        let parsed = ConnectString::parse_like_c(b"a:2181, b:0x56a5,,c:010,::1:5,[::2]:6,/x/y").unwrap();
-        assert_eq!(parsed.hosts, [host("a", 2181), host("b", 0x56a5), host("c", 8), host("::1", 5), host("::2", 6)]);
+        let parsed =
+            ConnectString::parse_like_c(b"a:2181, b:0x56a5,,c:010,::1:5,[::2]:6,/x/y").unwrap();
+        assert_eq!(
+            parsed.hosts,
+            [host("a", 2181), host("b", 0x56a5), host("c", 8), host("::1", 5), host("::2", 6)]
+        );
         assert_eq!(parsed.chroot.prefix(), b"/x/y");
         assert_eq!(ConnectString::parse_like_c(b"/x").unwrap().hosts, []);
         assert!(ConnectString::parse_like_c(b"h:1/").unwrap().chroot.is_none());
-        for bad in [&b"a"[..], b"a:", b"a:0", b"a:x", b"a:1 ", b"a:1/a/", b"a:1/a//b", b"a:65536", b"a:-1", b"a:+-1", b"a:09"] {
+        for bad in [
+            &b"a"[..],
+            b"a:",
+            b"a:0",
+            b"a:x",
+            b"a:1 ",
+            b"a:1/a/",
+            b"a:1/a//b",
+            b"a:65536",
+            b"a:-1",
+            b"a:+-1",
+            b"a:09",
+        ] {
             assert!(ConnectString::parse_like_c(bad).is_err(), "{bad:?}");
         }
         assert!(ConnectString::hosts_like_c(b"a:1/x").is_err());
@@ -164,11 +196,20 @@ mod tests {
     #[test]
     fn lists_as_java_reads_them() {
         let parsed = ConnectString::parse_like_java("a,b:5, [::1] ,[::2]:7/x").unwrap();
-        assert_eq!(parsed.hosts, [host("a", 2181), host("b", 5), host("::1", 2181), host("::2", 7)]);
+        assert_eq!(
+            parsed.hosts,
+            [host("a", 2181), host("b", 5), host("::1", 2181), host("::2", 7)]
+        );
         assert_eq!(parsed.chroot.prefix(), b"/x");
         assert_eq!(ConnectString::parse_like_java("a:0").unwrap().hosts, [host("a", 0)]);
-        assert_eq!(ConnectString::parse_like_java("[a][b]:5,\u{1}c:\u{1}").unwrap().hosts, [host("a][b", 5), host("c", 2181)]);
-        for bad in ["a:x", "a: 5", "a:-1", "a:65536", "[::1", "[]:5", "[::1]x", "[::1]5", "[::1]x:5", "[::1]:", "[::1]::5"] {
+        assert_eq!(
+            ConnectString::parse_like_java("[a][b]:5,\u{1}c:\u{1}").unwrap().hosts,
+            [host("a][b", 5), host("c", 2181)]
+        );
+        for bad in [
+            "a:x", "a: 5", "a:-1", "a:65536", "[::1", "[]:5", "[::1]x", "[::1]5", "[::1]x:5",
+            "[::1]:", "[::1]::5",
+        ] {
             assert!(ConnectString::parse_like_java(bad).is_err(), "{bad}");
         }
     }

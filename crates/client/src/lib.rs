@@ -1,10 +1,13 @@
-//! The client's side of the ZooKeeper protocol as a state machine without sockets, clock or threads: [`Client`].
+//! The client's side of the ZooKeeper protocol as a state machine without sockets, clock or
+//! threads: [`Client`].
 //!
-//! It handles xids, watches, the chroot, the list of servers, pings, timeouts and reconnecting. [`Client`] explains what its
-//! caller has to do. `driver` does it on a thread, for Rust programs and for the multi-threaded C library; the
-//! single-threaded C library does it in the event loop of its user.
+//! It handles xids, watches, the chroot, the list of servers, pings, timeouts and reconnecting.
+//! [`Client`] explains what its caller has to do. `driver` does it on a thread, for Rust programs
+//! and for the multi-threaded C library; the single-threaded C library does it in the event loop of
+//! its user.
 //!
-//! Paths, schemes and ids are bytes as on the wire, since C programs may use any. [`wire_text`] converts Rust strings.
+//! Paths, schemes and ids are bytes as on the wire, since C programs may use any. [`wire_text`]
+//! converts Rust strings.
 
 #![forbid(unsafe_code)]
 
@@ -25,10 +28,14 @@ pub use chroot::Chroot;
 pub use client::Client;
 pub use connect_string::{ConnectString, HostError, HostPort};
 pub use operation::{
-    AclRef, AddWatchMode, CreateMode, MultiOp, Operation, RawWatch, ReadOp, RequestBatch, SubmitError, TableKind, WatchesToRemove,
+    AclRef, AddWatchMode, CreateMode, MultiOp, Operation, RawWatch, ReadOp, RequestBatch,
+    SubmitError, TableKind, WatchesToRemove,
 };
 pub use options::{Options, Password};
-pub use output::{Completion, Input, Level, NotedRequest, Output, PendingRequests, SaslStep, SessionEvent, State, WatchEvent, WatcherId};
+pub use output::{
+    Completion, Input, Level, NotedRequest, Output, PendingRequests, SaslStep, SessionEvent, State,
+    WatchEvent, WatcherId,
+};
 pub use path::is_valid as is_valid_path;
 
 /// Encodes a string as ZooKeeper does (CESU-8).

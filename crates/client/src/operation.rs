@@ -16,11 +16,14 @@ pub struct AclRef<'a> {
 
 impl AclRef<'static> {
     /// All permissions for everybody.
-    pub const OPEN: &'static [AclRef<'static>] = &[AclRef { perms: oxkeeper_proto::perms::ALL, scheme: b"world", id: b"anyone" }];
+    pub const OPEN: &'static [AclRef<'static>] =
+        &[AclRef { perms: oxkeeper_proto::perms::ALL, scheme: b"world", id: b"anyone" }];
     /// Permission to read for everybody.
-    pub const READ: &'static [AclRef<'static>] = &[AclRef { perms: oxkeeper_proto::perms::READ, scheme: b"world", id: b"anyone" }];
+    pub const READ: &'static [AclRef<'static>] =
+        &[AclRef { perms: oxkeeper_proto::perms::READ, scheme: b"world", id: b"anyone" }];
     /// All permissions for the identities of the creator.
-    pub const CREATOR: &'static [AclRef<'static>] = &[AclRef { perms: oxkeeper_proto::perms::ALL, scheme: b"auth", id: b"" }];
+    pub const CREATOR: &'static [AclRef<'static>] =
+        &[AclRef { perms: oxkeeper_proto::perms::ALL, scheme: b"auth", id: b"" }];
 }
 
 /// The kind of znode to create: `flags` in the protocol.
@@ -45,7 +48,12 @@ impl CreateMode {
 
     /// Returns whether the server appends a number to the name.
     pub fn is_sequential(self) -> bool {
-        matches!(self, Self::PERSISTENT_SEQUENTIAL | Self::EPHEMERAL_SEQUENTIAL | Self::PERSISTENT_SEQUENTIAL_WITH_TTL)
+        matches!(
+            self,
+            Self::PERSISTENT_SEQUENTIAL
+                | Self::EPHEMERAL_SEQUENTIAL
+                | Self::PERSISTENT_SEQUENTIAL_WITH_TTL
+        )
     }
 
     /// Returns whether it has a time to live.
@@ -108,8 +116,8 @@ pub enum WatchesToRemove {
     PersistentRecursive = 5,
 }
 
-/// A request. Paths come without the chroot, which is added here. Watchers are registered when the reply arrives, as in the
-/// C client.
+/// A request. Paths come without the chroot, which is added here. Watchers are registered when the
+/// reply arrives, as in the C client.
 #[derive(Clone, Copy, Debug)]
 pub enum Operation<'a> {
     /// create, create2, createContainer or createTTL, depending on the mode.
@@ -124,7 +132,8 @@ pub enum Operation<'a> {
         mode: CreateMode,
         /// Time to live for the modes that have one, from 1 to 2^40 - 1; negative for all others.
         ttl_ms: i64,
-        /// Whether to use create2, whose reply has a Stat. Containers and TTL znodes always have one.
+        /// Whether to use create2, whose reply has a Stat. Containers and TTL znodes always have
+        /// one.
         with_stat: bool,
     },
     /// delete
@@ -379,7 +388,12 @@ impl RequestBatch {
     /// # Errors
     /// The arguments are invalid, and nothing was appended.
     #[inline]
-    pub fn push(&mut self, chroot: &Chroot, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
+    pub fn push(
+        &mut self,
+        chroot: &Chroot,
+        tag: u64,
+        operation: &Operation<'_>,
+    ) -> Result<(), SubmitError> {
         let at = self.bytes.len();
         let (op, effect) = encode_frame(&mut self.bytes, chroot, 0, operation)?;
         self.requests.push((at, Pending { tag, xid: 0, op, effect }));
@@ -418,7 +432,8 @@ pub(crate) fn encode_frame(
     out.int(xid);
     let op = operation.op();
     out.int(op.0);
-    let encoded = encode_body(out, chroot, operation).and_then(|effect| finish_frame(out, at).map(|()| (op, effect)));
+    let encoded = encode_body(out, chroot, operation)
+        .and_then(|effect| finish_frame(out, at).map(|()| (op, effect)));
     if encoded.is_err() {
         out.truncate(at);
     }
@@ -459,7 +474,11 @@ impl Operation<'_> {
     }
 }
 
-fn encode_body(out: &mut Vec<u8>, chroot: &Chroot, operation: &Operation<'_>) -> Result<Option<Box<Effect>>, SubmitError> {
+fn encode_body(
+    out: &mut Vec<u8>,
+    chroot: &Chroot,
+    operation: &Operation<'_>,
+) -> Result<Option<Box<Effect>>, SubmitError> {
     match *operation {
         Operation::Create { path, data, acl, mode, ttl_ms, with_stat: _ } => {
             put_create(out, chroot, Create { path, data, acl, mode, ttl_ms })?;
@@ -468,26 +487,38 @@ fn encode_body(out: &mut Vec<u8>, chroot: &Chroot, operation: &Operation<'_>) ->
             put_path(out, chroot, path, false)?;
             out.int(version);
         }
-        Operation::Exists { path, watch } => return put_watched(out, chroot, path, watch, TableKind::Exist),
-        Operation::GetData { path, watch } => return put_watched(out, chroot, path, watch, TableKind::Data),
+        Operation::Exists { path, watch } => {
+            return put_watched(out, chroot, path, watch, TableKind::Exist);
+        }
+        Operation::GetData { path, watch } => {
+            return put_watched(out, chroot, path, watch, TableKind::Data);
+        }
         Operation::GetConfig { watch } => {
-            return put_watched(out, &Chroot::default(), oxkeeper_proto::path::CONFIG.as_bytes(), watch, TableKind::Data);
+            return put_watched(
+                out,
+                &Chroot::default(),
+                oxkeeper_proto::path::CONFIG.as_bytes(),
+                watch,
+                TableKind::Data,
+            );
         }
         Operation::SetData { path, data, version } => {
             put_path(out, chroot, path, false)?;
             put_data(out, data)?;
             out.int(version);
         }
-        Operation::GetAcl { path } | Operation::Sync { path } | Operation::GetAllChildrenNumber { path } => {
-            put_path(out, chroot, path, false)?
-        }
+        Operation::GetAcl { path }
+        | Operation::Sync { path }
+        | Operation::GetAllChildrenNumber { path } => put_path(out, chroot, path, false)?,
         Operation::GetEphemerals { prefix } => put_path(out, chroot, prefix, false)?,
         Operation::SetAcl { path, acl, version } => {
             put_path(out, chroot, path, false)?;
             put_acl(out, acl);
             out.int(version);
         }
-        Operation::GetChildren { path, watch, with_stat: _ } => return put_watched(out, chroot, path, watch, TableKind::Child),
+        Operation::GetChildren { path, watch, with_stat: _ } => {
+            return put_watched(out, chroot, path, watch, TableKind::Child);
+        }
         Operation::Multi(operations) => {
             for operation in operations {
                 put_multi_op(out, chroot, operation)?;
@@ -533,7 +564,8 @@ fn encode_body(out: &mut Vec<u8>, chroot: &Chroot, operation: &Operation<'_>) ->
     Ok(None)
 }
 
-/// Length from which data, paths and raw bodies are refused. No server accepts them, and a frame's length has 31 bits.
+/// Length from which data, paths and raw bodies are refused. No server accepts them, and a frame's
+/// length has 31 bits.
 const LONGEST_BODY_BYTES: usize = 1 << 30;
 
 fn arm(rule: TableKind, path: Box<[u8]>, watcher: WatcherId) -> Box<Effect> {
@@ -560,7 +592,12 @@ fn put_watched(
 }
 
 #[inline]
-pub(crate) fn put_path(out: &mut Vec<u8>, chroot: &Chroot, path: &[u8], is_sequential: bool) -> Result<(), SubmitError> {
+pub(crate) fn put_path(
+    out: &mut Vec<u8>,
+    chroot: &Chroot,
+    path: &[u8],
+    is_sequential: bool,
+) -> Result<(), SubmitError> {
     if path.len() > LONGEST_BODY_BYTES || !path::is_valid(path, is_sequential) {
         return Err(SubmitError::BadArguments);
     }
@@ -616,7 +653,11 @@ fn put_multi_header(out: &mut Vec<u8>, kind: i32, is_last: bool) {
     out.int(-1);
 }
 
-fn put_multi_op(out: &mut Vec<u8>, chroot: &Chroot, operation: &MultiOp<'_>) -> Result<(), SubmitError> {
+fn put_multi_op(
+    out: &mut Vec<u8>,
+    chroot: &Chroot,
+    operation: &MultiOp<'_>,
+) -> Result<(), SubmitError> {
     match *operation {
         MultiOp::Create { path, data, acl, mode, ttl_ms, with_stat } => {
             put_multi_header(out, mode.op(with_stat).0, false);

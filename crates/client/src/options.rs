@@ -29,14 +29,15 @@ pub struct Options {
     pub first_xid: i32,
     /// Length of the longest frame accepted from a server. A longer one ends the connection.
     pub max_frame_bytes: usize,
-    /// Least time between two lookups of the hosts' names while connected. 0 looks them up with each ping, a negative number
-    /// never.
+    /// Least time between two lookups of the hosts' names while connected. 0 looks them up with
+    /// each ping, a negative number never.
     pub resolution_delay_ms: i64,
     /// Watcher of session events, besides all watchers that are registered for something.
     pub default_watcher: WatcherId,
     /// Whether to use TLS. [`crate::Output::StartTls`] then comes before the handshake.
     pub tls: bool,
-    /// Whether to authenticate with SASL. [`crate::Output::SaslStart`] then comes after the handshake.
+    /// Whether to authenticate with SASL. [`crate::Output::SaslStart`] then comes after the
+    /// handshake.
     pub sasl: bool,
 }
 

@@ -72,8 +72,8 @@ impl State {
 pub enum Input<'a> {
     /// [`crate::Client::next_timer_ms`] is due. Harmless at any other time.
     Tick,
-    /// Answer to [`Output::Resolve`]: the addresses of each host, in the same order. Unknown names have none. Each lookup needs
-    /// one answer, and only that to the last one counts.
+    /// Answer to [`Output::Resolve`]: the addresses of each host, in the same order. Unknown names
+    /// have none. Each lookup needs one answer, and only that to the last one counts.
     Resolved(Vec<Vec<SocketAddr>>),
     /// Answer to [`Output::Connect`]: the TCP connection is established.
     LinkUp,
@@ -148,12 +148,14 @@ pub struct Completion<'a> {
     pub op: OpCode,
     /// xid of the request, or 0 if it had none.
     pub xid: i32,
-    /// OK, the server's error, or the client's if there was no reply (`CONNECTION_LOSS`, `OPERATION_TIMEOUT`,
-    /// `SESSION_EXPIRED`, `AUTH_FAILED`, [`SubmitError::CLOSING`](crate::SubmitError::CLOSING), ...).
+    /// OK, the server's error, or the client's if there was no reply (`CONNECTION_LOSS`,
+    /// `OPERATION_TIMEOUT`, `SESSION_EXPIRED`, `AUTH_FAILED`,
+    /// [`SubmitError::CLOSING`](crate::SubmitError::CLOSING), ...).
     pub error: ErrorCode,
     /// zxid of the reply, or -1 without one.
     pub zxid: i64,
-    /// Body of the reply, for [`crate::reply`]. Its paths include the chroot. After an error it is empty, except for a multi.
+    /// Body of the reply, for [`crate::reply`]. Its paths include the chroot. After an error it is
+    /// empty, except for a multi.
     pub body: &'a [u8],
 }
 

@@ -1,7 +1,7 @@
 //! Checks paths as the C client does. Servers are stricter about bytes from 0x7f on.
 
-/// Returns whether the C client would send this path. With `is_sequential` the last component may be empty, `.` or `..`, since
-/// the server appends a number.
+/// Returns whether the C client would send this path. With `is_sequential` the last component may
+/// be empty, `.` or `..`, since the server appends a number.
 pub fn is_valid(path: &[u8], is_sequential: bool) -> bool {
     if path == b"/" {
         return true;
@@ -25,7 +25,18 @@ mod tests {
 
     #[test]
     fn paths_are_checked_as_in_c() {
-        for good in [&b"/"[..], b"/a", b"/a/b", b"/a.", b"/...", b"/.a", b"/a..b", b"/\x1f", b"/\x7f\xff", b"/a b"] {
+        for good in [
+            &b"/"[..],
+            b"/a",
+            b"/a/b",
+            b"/a.",
+            b"/...",
+            b"/.a",
+            b"/a..b",
+            b"/\x1f",
+            b"/\x7f\xff",
+            b"/a b",
+        ] {
             assert!(is_valid(good, false), "{good:?}");
             assert!(is_valid(good, true), "{good:?}");
         }
@@ -33,7 +44,9 @@ mod tests {
             assert!(!is_valid(sequential, false), "{sequential:?}");
             assert!(is_valid(sequential, true), "{sequential:?}");
         }
-        for bad in [&b""[..], b"a", b"//", b"/a//b", b"/./a", b"/a/../b", b"/a\0", b"/\x01", b"/\x1e"] {
+        for bad in
+            [&b""[..], b"a", b"//", b"/a//b", b"/./a", b"/a/../b", b"/a\0", b"/\x01", b"/\x1e"]
+        {
             assert!(!is_valid(bad, false), "{bad:?}");
         }
         assert!(!is_valid(b"/a//", true));

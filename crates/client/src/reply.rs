@@ -1,8 +1,10 @@
-//! Decodes the bodies of replies. Paths are the server's; [`Chroot::cut_or_keep`](crate::Chroot::cut_or_keep) removes the
-//! chroot.
+//! Decodes the bodies of replies. Paths are the server's;
+//! [`Chroot::cut_or_keep`](crate::Chroot::cut_or_keep) removes the chroot.
 
 use oxkeeper_proto::records::Stat;
-use oxkeeper_proto::{ErrorCode, InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, WriteKind};
+use oxkeeper_proto::{
+    ErrorCode, InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, WriteKind,
+};
 
 /// Creates a reader without a limit for strings: the length of the frame was checked.
 fn reader(body: &[u8]) -> Reader<'_> {
@@ -90,8 +92,8 @@ impl<'a> Iterator for Strings<'a> {
 
 impl ExactSizeIterator for Strings<'_> {}
 
-/// Reads the length of a list, 0 for null. A length that does not fit into the remaining bytes is an error: each element takes
-/// at least four.
+/// Reads the length of a list, 0 for null. A length that does not fit into the remaining bytes is
+/// an error: each element takes at least four.
 fn count(r: &mut Reader<'_>) -> Result<usize, JuteError> {
     let count = r.int()?;
     match usize::try_from(count) {
@@ -102,7 +104,8 @@ fn count(r: &mut Reader<'_>) -> Result<usize, JuteError> {
     }
 }
 
-/// Decodes the reply to getChildren, getChildren2 and getEphemerals. Only that to getChildren2 has a Stat.
+/// Decodes the reply to getChildren, getChildren2 and getEphemerals. Only that to getChildren2 has
+/// a Stat.
 ///
 /// # Errors
 /// The body has another format.
@@ -131,8 +134,9 @@ pub struct AclEntry<'a> {
 pub fn acl(body: &[u8]) -> Result<(Vec<AclEntry<'_>>, Stat), JuteError> {
     let mut r = reader(body);
     let count = count(&mut r)?;
-    let entries =
-        (0..count).map(|_| Ok(AclEntry { perms: r.int()?, scheme: text(&mut r)?, id: text(&mut r)? })).collect::<Result<_, JuteError>>()?;
+    let entries = (0..count)
+        .map(|_| Ok(AclEntry { perms: r.int()?, scheme: text(&mut r)?, id: text(&mut r)? }))
+        .collect::<Result<_, JuteError>>()?;
     Ok((entries, Stat::read(&mut r)?))
 }
 
@@ -169,8 +173,8 @@ pub enum MultiResult<'a> {
     Data(Option<&'a [u8]>, Stat),
     /// Result of a getChildren.
     Children(Strings<'a>),
-    /// The operation was not carried out. Within a failed multi, OK stands before the operation that has failed, and
-    /// [`ErrorCode::RUNTIME_INCONSISTENCY`] after it.
+    /// The operation was not carried out. Within a failed multi, OK stands before the operation
+    /// that has failed, and [`ErrorCode::RUNTIME_INCONSISTENCY`] after it.
     Error(ErrorCode),
 }
 
@@ -189,21 +193,31 @@ pub fn multi(body: &[u8]) -> Result<Vec<MultiResult<'_>>, JuteError> {
             return Ok(results);
         }
         results.push(match op.kind() {
-            Some(OpKind::Write(WriteKind::Create)) => MultiResult::Created { path: text(&mut r)?, stat: None },
-            Some(OpKind::Write(WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl)) => {
-                MultiResult::Created { path: text(&mut r)?, stat: Some(Stat::read(&mut r)?) }
+            Some(OpKind::Write(WriteKind::Create)) => {
+                MultiResult::Created { path: text(&mut r)?, stat: None }
             }
+            Some(OpKind::Write(
+                WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl,
+            )) => MultiResult::Created { path: text(&mut r)?, stat: Some(Stat::read(&mut r)?) },
             Some(OpKind::Write(WriteKind::Delete)) => MultiResult::Deleted,
             Some(OpKind::Write(WriteKind::SetData)) => MultiResult::Set(Stat::read(&mut r)?),
             Some(OpKind::Internal(InternalKind::Check)) => MultiResult::Checked,
-            Some(OpKind::Read(ReadKind::GetData)) => MultiResult::Data(r.buffer()?, Stat::read(&mut r)?),
-            Some(OpKind::Read(ReadKind::GetChildren)) => MultiResult::Children(Strings::read(&mut r)?),
+            Some(OpKind::Read(ReadKind::GetData)) => {
+                MultiResult::Data(r.buffer()?, Stat::read(&mut r)?)
+            }
+            Some(OpKind::Read(ReadKind::GetChildren)) => {
+                MultiResult::Children(Strings::read(&mut r)?)
+            }
             Some(OpKind::Internal(InternalKind::Error)) => MultiResult::Error(ErrorCode(r.int()?)),
             Some(
                 OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
                 | OpKind::Read(_)
                 | OpKind::Control(_)
-                | OpKind::Internal(InternalKind::Notification | InternalKind::DeleteContainer | InternalKind::CreateSession),
+                | OpKind::Internal(
+                    InternalKind::Notification
+                    | InternalKind::DeleteContainer
+                    | InternalKind::CreateSession,
+                ),
             )
             | None => return Err(JuteError::UnreasonableLength(op.0)),
         });

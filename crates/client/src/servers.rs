@@ -21,7 +21,8 @@ pub(crate) struct Servers {
     random: Random,
 }
 
-/// A move to another server. Each server is tried once: those that were in the list before, and those that were not.
+/// A move to another server. Each server is tried once: those that were in the list before, and
+/// those that were not.
 #[derive(Debug)]
 struct Move {
     old: VecDeque<SocketAddr>,
@@ -41,7 +42,16 @@ pub(crate) enum Update {
 
 impl Servers {
     pub fn new(shuffle: bool, seed: u64) -> Self {
-        Self { addresses: Vec::new(), next: 0, current: None, preferred: None, moving: None, failed: 0, shuffle, random: Random(seed) }
+        Self {
+            addresses: Vec::new(),
+            next: 0,
+            current: None,
+            preferred: None,
+            moving: None,
+            failed: 0,
+            shuffle,
+            random: Random(seed),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -52,12 +62,15 @@ impl Servers {
         self.current
     }
 
-    /// Replaces the list, unless only its order has changed. The probabilities are ZooKeeper's, described with
-    /// `zoo_set_servers` in `zookeeper.h`. They keep the load even when all clients do the same.
+    /// Replaces the list, unless only its order has changed. The probabilities are ZooKeeper's,
+    /// described with `zoo_set_servers` in `zookeeper.h`. They keep the load even when all clients
+    /// do the same.
     pub fn update(&mut self, mut list: Vec<SocketAddr>) -> Update {
         let mut seen = oxkeeper_proto::collections::HashSet::default();
         list.retain(|address| seen.insert(*address));
-        if list.len() == self.addresses.len() && self.addresses.iter().all(|address| seen.contains(address)) {
+        if list.len() == self.addresses.len()
+            && self.addresses.iter().all(|address| seen.contains(address))
+        {
             return Update::Stay;
         }
         if self.shuffle {
@@ -70,8 +83,10 @@ impl Servers {
         if before.is_empty() {
             return Update::Stay;
         }
-        let (old, new): (VecDeque<_>, VecDeque<_>) = self.addresses.iter().partition(|address| before.contains(address));
-        let (old_count, before_count, count) = (old.len() as f64, before.len() as f64, self.addresses.len() as f64);
+        let (old, new): (VecDeque<_>, VecDeque<_>) =
+            self.addresses.iter().partition(|address| before.contains(address));
+        let (old_count, before_count, count) =
+            (old.len() as f64, before.len() as f64, self.addresses.len() as f64);
         let is_here = self.current.is_some_and(|current| seen.contains(&current));
         let new_share = if count > before_count {
             if is_here && self.random.unit() >= 1.0 - before_count / count {
@@ -102,8 +117,11 @@ impl Servers {
         }
         if let Some(moving) = &mut self.moving {
             let wants_new = self.random.unit() < moving.new_share;
-            let taken = if wants_new || moving.old.is_empty() { moving.new.pop_front() } else { None };
-            if let Some(address) = taken.or_else(|| moving.old.pop_front()).or_else(|| moving.new.pop_front()) {
+            let taken =
+                if wants_new || moving.old.is_empty() { moving.new.pop_front() } else { None };
+            if let Some(address) =
+                taken.or_else(|| moving.old.pop_front()).or_else(|| moving.new.pop_front())
+            {
                 return Some(address);
             }
             self.moving = None;
@@ -136,8 +154,9 @@ impl Servers {
         self.moving = None;
     }
 
-    /// Notes a failed attempt or a lost connection. Returns true if a pause is due, since all servers have failed. (The C client
-    /// pauses at the end of its list, and skips every other server after the first round.)
+    /// Notes a failed attempt or a lost connection. Returns true if a pause is due, since all
+    /// servers have failed. (The C client pauses at the end of its list, and skips every other
+    /// server after the first round.)
     pub fn failed(&mut self) -> bool {
         self.failed += 1;
         let is_round_over = self.failed >= self.addresses.len();
@@ -239,7 +258,8 @@ mod tests {
         assert!(first.iter().all(|count| (800..1200).contains(count)), "{first:?}");
     }
 
-    /// Returns the share of clients on each server after a change of the list, for clients that were spread evenly.
+    /// Returns the share of clients on each server after a change of the list, for clients that
+    /// were spread evenly.
     fn shares(before: &[SocketAddr], after: &[SocketAddr]) -> Vec<f64> {
         const CLIENTS: usize = 20_000;
         let mut counts = vec![0; after.len()];
@@ -270,7 +290,10 @@ mod tests {
         ] {
             let even = 1.0 / after.len() as f64;
             for share in shares(&before, &after) {
-                assert!((share - even).abs() < even * 0.12, "{before:?} -> {after:?}: {share} is not {even}");
+                assert!(
+                    (share - even).abs() < even * 0.12,
+                    "{before:?} -> {after:?}: {share} is not {even}"
+                );
             }
         }
     }

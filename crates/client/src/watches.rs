@@ -1,5 +1,5 @@
-//! The watches of a client: which watchers an event concerns, and what a new connection has to register again. Paths include
-//! the chroot.
+//! The watches of a client: which watchers an event concerns, and what a new connection has to
+//! register again. Paths include the chroot.
 
 use crate::operation::{TableKind, WatchesToRemove};
 use crate::output::WatcherId;
@@ -55,16 +55,16 @@ impl Watchers {
     }
 }
 
-/// Bytes of paths after which a SetWatches ends and another one begins, as in Java. The C client sends all paths in one frame,
-/// which a server refuses if it exceeds `jute.maxbuffer`.
+/// Bytes of paths after which a SetWatches ends and another one begins, as in Java. The C client
+/// sends all paths in one frame, which a server refuses if it exceeds `jute.maxbuffer`.
 const SET_WATCHES_BYTES: usize = 128 * 1024;
 
 /// Number of watchers up to which [`Seen`] searches a list.
 const SHORT: usize = 16;
 
 impl Watches {
-    /// Registers the watch that a request has set, if its reply has this effect. An exists sets a data watch on an existing znode,
-    /// and an exist watch on a missing one.
+    /// Registers the watch that a request has set, if its reply has this effect. An exists sets a
+    /// data watch on an existing znode, and an exist watch on a missing one.
     pub fn arm(&mut self, rule: TableKind, error: ErrorCode, path: &[u8], watcher: WatcherId) {
         let table = match (rule, error) {
             (TableKind::Data | TableKind::Exist, ErrorCode::OK) => &mut self.data,
@@ -80,13 +80,14 @@ impl Watches {
         }
     }
 
-    /// Returns whether there is such a watch. Always true without a watcher: as in C, the server decides then.
+    /// Returns whether there is such a watch. Always true without a watcher: as in C, the server
+    /// decides then.
     pub fn knows(&self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) -> bool {
         let Some(watcher) = watcher else { return true };
         let all = [&self.child, &self.data, &self.exist, &self.persistent, &self.recursive];
-        all.iter()
-            .zip(chosen(which))
-            .any(|(table, is_chosen)| is_chosen && table.get(path).is_some_and(|w| w.as_slice().contains(&watcher)))
+        all.iter().zip(chosen(which)).any(|(table, is_chosen)| {
+            is_chosen && table.get(path).is_some_and(|w| w.as_slice().contains(&watcher))
+        })
     }
 
     /// Returns the kinds of watches that a path has.
@@ -98,12 +99,21 @@ impl Watches {
             (TableKind::Persistent, &self.persistent),
             (TableKind::PersistentRecursive, &self.recursive),
         ];
-        all.into_iter().filter(|(_, table)| table.contains_key(path)).map(|(kind, _)| kind).collect()
+        all.into_iter()
+            .filter(|(_, table)| table.contains_key(path))
+            .map(|(kind, _)| kind)
+            .collect()
     }
 
     /// Removes watches of a path: one watcher's, or all with `None`.
     pub fn disarm(&mut self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) {
-        let all = [&mut self.child, &mut self.data, &mut self.exist, &mut self.persistent, &mut self.recursive];
+        let all = [
+            &mut self.child,
+            &mut self.data,
+            &mut self.exist,
+            &mut self.persistent,
+            &mut self.recursive,
+        ];
         for (table, is_chosen) in all.into_iter().zip(chosen(which)) {
             if !is_chosen {
                 continue;
@@ -119,32 +129,39 @@ impl Watches {
         }
     }
 
-    /// Collects the watchers of an event in the order to call them, each once, and removes one-shot watches. As in C, those of
-    /// child watches come first, then exist, then data, then persistent ones, the oldest first within each.
+    /// Collects the watchers of an event in the order to call them, each once, and removes one-shot
+    /// watches. As in C, those of child watches come first, then exist, then data, then persistent
+    /// ones, the oldest first within each.
     pub fn fire(&mut self, kind: i32, path: &[u8], fired: &mut Vec<WatcherId>) {
         fired.clear();
-        let is_change = kind == EventType::NodeCreated as i32 || kind == EventType::NodeDataChanged as i32;
+        let is_change =
+            kind == EventType::NodeCreated as i32 || kind == EventType::NodeDataChanged as i32;
         let is_delete = kind == EventType::NodeDeleted as i32;
         let is_child = kind == EventType::NodeChildrenChanged as i32;
 
         let data = if is_change || is_delete { self.data.remove(path) } else { None };
         let exist = if is_change || is_delete { self.exist.remove(path) } else { None };
         let child = if is_child || is_delete { self.child.remove(path) } else { None };
-        let slice = |watchers: &'_ Option<Watchers>| watchers.as_ref().map_or(0, |watchers| watchers.as_slice().len());
+        let slice = |watchers: &'_ Option<Watchers>| {
+            watchers.as_ref().map_or(0, |watchers| watchers.as_slice().len())
+        };
         if slice(&data) + slice(&exist) + slice(&child) == 1 {
             let one = data.or(exist).or(child).expect("one of them has it");
             fired.extend_from_slice(one.as_slice());
         } else {
             let mut seen = Seen::default();
             for group in [data, exist, child].into_iter().flatten() {
-                // Later groups are called first, and a watcher in several groups with the last of them: collect in reverse.
+                // Later groups are called first, and a watcher in several groups with the last of
+                // them: collect in reverse.
                 let at = fired.len();
                 fired.extend(group.as_slice().iter().filter(|watcher| seen.is_new(**watcher)));
                 fired[at..].reverse();
             }
             fired.reverse();
         }
-        if self.persistent.is_empty() && self.recursive.is_empty() || !(is_change || is_delete || is_child) {
+        if self.persistent.is_empty() && self.recursive.is_empty()
+            || !(is_change || is_delete || is_child)
+        {
             return;
         }
         let mut seen = Seen::default();
@@ -153,7 +170,8 @@ impl Watches {
         }
         let own = self.persistent.get(path).into_iter();
         // Recursive watches get no events of children, since they get those of each child itself.
-        let above = if is_child || self.recursive.is_empty() { None } else { Some(with_ancestors(path)) };
+        let above =
+            if is_child || self.recursive.is_empty() { None } else { Some(with_ancestors(path)) };
         let above = above.into_iter().flatten().filter_map(|path| self.recursive.get(path));
         for watchers in own.chain(above) {
             fired.extend(watchers.as_slice().iter().filter(|watcher| seen.is_new(**watcher)));
@@ -173,11 +191,15 @@ impl Watches {
         all.push(last);
     }
 
-    /// Appends the frames that register all watches with a new server. Frames without persistent watches are setWatches, which
-    /// older servers know, too.
+    /// Appends the frames that register all watches with a new server. Frames without persistent
+    /// watches are setWatches, which older servers know, too.
     pub fn push_set_watches(&self, last_zxid: i64, xid: i32, out: &mut Vec<u8>) {
         let tables = [&self.data, &self.exist, &self.child, &self.persistent, &self.recursive];
-        let mut paths = tables.iter().enumerate().flat_map(|(number, table)| table.keys().map(move |path| (number, path))).peekable();
+        let mut paths = tables
+            .iter()
+            .enumerate()
+            .flat_map(|(number, table)| table.keys().map(move |path| (number, path)))
+            .peekable();
         while paths.peek().is_some() {
             let mut lists: [(i32, Vec<u8>); 5] = Default::default();
             let mut bytes = 0;
@@ -295,7 +317,11 @@ mod tests {
     #[test]
     fn an_event_takes_only_its_tables() {
         use TableKind::{Child, Data};
-        let mut watches = armed(&[(Data, ErrorCode::OK, "/a", 1), (Child, ErrorCode::OK, "/a", 2), (Data, ErrorCode::NO_NODE, "/a", 3)]);
+        let mut watches = armed(&[
+            (Data, ErrorCode::OK, "/a", 1),
+            (Child, ErrorCode::OK, "/a", 2),
+            (Data, ErrorCode::NO_NODE, "/a", 3),
+        ]);
         assert_eq!(fired(&mut watches, CHILDREN, "/a"), [2]);
         assert_eq!(fired(&mut watches, 99, "/a"), []);
         assert_eq!(fired(&mut watches, DATA, "/b"), []);
@@ -323,7 +349,8 @@ mod tests {
     #[test]
     fn everyone_hears_of_the_session_once_and_the_default_watcher_last() {
         use TableKind::{Child, Data, PersistentRecursive};
-        let mut list = vec![(Child, ErrorCode::OK, "/a", 7), (PersistentRecursive, ErrorCode::OK, "/a", 8)];
+        let mut list =
+            vec![(Child, ErrorCode::OK, "/a", 7), (PersistentRecursive, ErrorCode::OK, "/a", 8)];
         list.extend((0..100).map(|number| (Data, ErrorCode::OK, "/a", number % 50)));
         let watches = armed(&list);
         let mut all = Vec::new();
@@ -350,7 +377,12 @@ mod tests {
         watches.push_set_watches(5, -8, &mut out);
         assert!(out.is_empty());
         for number in 0..300 {
-            watches.arm(TableKind::Data, ErrorCode::OK, format!("/{number:01000}").as_bytes(), WatcherId(1));
+            watches.arm(
+                TableKind::Data,
+                ErrorCode::OK,
+                format!("/{number:01000}").as_bytes(),
+                WatcherId(1),
+            );
         }
         watches.arm(TableKind::Persistent, ErrorCode::OK, b"/p", WatcherId(1));
         watches.push_set_watches(5, -8, &mut out);

@@ -1,11 +1,12 @@
-//! Scenarios with a simulated server: handshake, requests, watches, timers, lost connections and closing.
+//! Scenarios with a simulated server: handshake, requests, watches, timers, lost connections and
+//! closing.
 
 mod common;
 
 use common::{SESSION, Seen, TIMEOUT_MS, World, event, frame, header, options, reply, text};
 use oxkeeper_client::{
-    AclRef, AddWatchMode, CreateMode, Input, MultiOp, Operation, PendingRequests, RawWatch, ReadOp, RequestBatch, SaslStep, State,
-    SubmitError, TableKind, WatcherId, WatchesToRemove,
+    AclRef, AddWatchMode, CreateMode, Input, MultiOp, Operation, PendingRequests, RawWatch, ReadOp,
+    RequestBatch, SaslStep, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
 };
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, SessionId, Write};
@@ -44,7 +45,8 @@ fn the_handshake_equals_that_of_the_c_client() {
     assert_eq!(world.client.session(), SessionId(SESSION));
     assert_eq!(world.client.password(), &SessionId(SESSION).password());
     assert!(world.log.iter().any(|line| line == "initiated connection to server 127.0.0.1:1"));
-    let line = "session establishment complete on server 127.0.0.1:1, sessionId=0x12345678, negotiated timeout=6000 ";
+    let line = "session establishment complete on server 127.0.0.1:1, sessionId=0x12345678, \
+                negotiated timeout=6000 ";
     assert!(world.log.iter().any(|text| text == line), "{:?}", world.log);
 }
 
@@ -74,7 +76,10 @@ fn requests_wait_for_the_session_and_complete_in_order() {
     assert_eq!(world.sent(), Vec::<Vec<u8>>::new());
     world.accept(SESSION, false);
     world.next();
-    assert_eq!(world.sent_headers(), [(1, OpCode::GET_DATA), (2, OpCode::GET_DATA), (3, OpCode::GET_DATA)]);
+    assert_eq!(
+        world.sent_headers(),
+        [(1, OpCode::GET_DATA), (2, OpCode::GET_DATA), (3, OpCode::GET_DATA)]
+    );
     world.submit(3, &Operation::WhoAmI).unwrap();
     assert_eq!(world.sent_headers(), [(4, OpCode::WHO_AM_I)]);
     let mut replies = reply(1, 5, ErrorCode::OK, b"body");
@@ -145,7 +150,9 @@ fn a_lost_link_fails_all_requests_in_order_and_is_replaced() {
     world.assert_quiet();
     assert_eq!(world.client.state(), State::Lost);
     assert!(
-        world.log.iter().any(|line| line.contains("zk retcode=-4, errno=104(Connection reset by peer): failed while receiving")),
+        world.log.iter().any(|line| line.contains(
+            "zk retcode=-4, errno=104(Connection reset by peer): failed while receiving"
+        )),
         "{:?}",
         world.log
     );
@@ -154,7 +161,10 @@ fn a_lost_link_fails_all_requests_in_order_and_is_replaced() {
     assert_eq!(world.next(), Seen::Connect(address(2)));
     let request = world.accept(SESSION, false);
     let mut r = Reader::new(&request);
-    assert_eq!((r.int(), r.long(), r.int(), r.long()), (Ok(0), Ok(77), Ok(TIMEOUT_MS as i32), Ok(SESSION)));
+    assert_eq!(
+        (r.int(), r.long(), r.int(), r.long()),
+        (Ok(0), Ok(77), Ok(TIMEOUT_MS as i32), Ok(SESSION))
+    );
     assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
     assert_eq!(world.sent_headers(), [(-4, OpCode::AUTH)], "credentials stay");
 }
@@ -189,7 +199,12 @@ fn failed_attempts_send_no_event_but_fail_waiting_requests() {
         assert_eq!(world.now_ms - before_ms, TIMEOUT_MS / 60);
     }
     assert!(world.log.iter().any(|line| line.contains("server refused to accept the client")));
-    assert!(world.log.iter().any(|line| line.contains("exhaustively trying all servers [127.0.0.1:1,127.0.0.1:2]")));
+    assert!(
+        world
+            .log
+            .iter()
+            .any(|line| line.contains("exhaustively trying all servers [127.0.0.1:1,127.0.0.1:2]"))
+    );
 }
 
 #[test]
@@ -212,7 +227,9 @@ fn an_idle_client_sends_pings_and_detects_a_silent_server() {
     assert_eq!(world.next(), Seen::Disconnect);
     assert_eq!(world.next(), Seen::Session(State::Connecting, vec![1000]));
     assert_eq!(world.next(), Seen::Completed(1, ErrorCode::OPERATION_TIMEOUT.0, vec![]));
-    assert!(world.log.iter().any(|line| line.contains("retcode=-7, errno=110(Connection timed out): connection to 127.0.0.1:1 timed out")));
+    assert!(world.log.iter().any(|line| line.contains(
+        "retcode=-7, errno=110(Connection timed out): connection to 127.0.0.1:1 timed out"
+    )));
 }
 
 #[test]
@@ -292,13 +309,20 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
         (watched_get(b"/nothing", 2), ErrorCode::NO_NODE),
         (Operation::Exists { path: b"/there", watch: Some(WatcherId(3)) }, ErrorCode::OK),
         (Operation::Exists { path: b"/missing", watch: Some(WatcherId(4)) }, ErrorCode::NO_NODE),
-        (Operation::GetChildren { path: b"/", watch: Some(WatcherId(5)), with_stat: true }, ErrorCode::OK),
+        (
+            Operation::GetChildren { path: b"/", watch: Some(WatcherId(5)), with_stat: true },
+            ErrorCode::OK,
+        ),
         (Operation::GetConfig { watch: Some(WatcherId(6)) }, ErrorCode::OK),
         (
             Operation::Raw {
                 op: OpCode::GET_CHILDREN,
                 body: b"",
-                watch: Some(RawWatch { rule: TableKind::Child, server_path: b"/x/raw", watcher: WatcherId(7) }),
+                watch: Some(RawWatch {
+                    rule: TableKind::Child,
+                    server_path: b"/x/raw",
+                    watcher: WatcherId(7),
+                }),
             },
             ErrorCode::OK,
         ),
@@ -326,13 +350,27 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
     assert_eq!(r.long(), Ok(40));
     let mut lists = Vec::new();
     for _ in 0..3 {
-        let mut list: Vec<String> =
-            r.vector(|r| r.ustring()).unwrap().unwrap().into_iter().map(|path| path.unwrap().into_owned()).collect();
+        let mut list: Vec<String> = r
+            .vector(|r| r.ustring())
+            .unwrap()
+            .unwrap()
+            .into_iter()
+            .map(|path| path.unwrap().into_owned())
+            .collect();
         list.sort();
         lists.push(list);
     }
-    assert_eq!(lists, [vec!["/x/data", "/x/there", "/zookeeper/config"], vec!["/x/missing"], vec!["/x", "/x/raw"]]);
-    let Seen::Session(State::Connected, mut watchers) = world.next() else { panic!("expected the session event") };
+    assert_eq!(
+        lists,
+        [
+            vec!["/x/data", "/x/there", "/zookeeper/config"],
+            vec!["/x/missing"],
+            vec!["/x", "/x/raw"]
+        ]
+    );
+    let Seen::Session(State::Connected, mut watchers) = world.next() else {
+        panic!("expected the session event")
+    };
     assert_eq!(watchers.pop(), Some(1000));
     watchers.sort();
     assert_eq!(watchers, [1, 3, 4, 5, 6, 7]);
@@ -355,7 +393,12 @@ fn watches_are_set_by_replies_and_restored_after_a_reconnect() {
 fn persistent_watches_are_restored_with_set_watches2() {
     let mut world = World::open("127.0.0.1:1");
     for (tag, mode) in [(1, AddWatchMode::Persistent), (2, AddWatchMode::PersistentRecursive)] {
-        world.submit(tag, &Operation::AddWatch { path: b"/a", mode, watcher: WatcherId(u128::from(tag)) }).unwrap();
+        world
+            .submit(
+                tag,
+                &Operation::AddWatch { path: b"/a", mode, watcher: WatcherId(u128::from(tag)) },
+            )
+            .unwrap();
         world.reply(tag as i32, 9, ErrorCode::OK, b"");
         world.next();
     }
@@ -387,12 +430,16 @@ fn watches_are_removed() {
     world.seen.clear();
     let any = WatchesToRemove::Any;
     let mut remove = |tag, path: &[u8], which, watcher: Option<u128>, is_local| {
-        let result = world.client.remove_watches(0, tag, path, which, watcher.map(WatcherId), is_local);
+        let result =
+            world.client.remove_watches(0, tag, path, which, watcher.map(WatcherId), is_local);
         (result, world.sent())
     };
     assert_eq!(remove(9, b"a", any, Some(1), false).0, Err(SubmitError::BadArguments));
     assert_eq!(remove(9, b"/a", any, Some(9), false).0, Err(SubmitError::NoWatcher));
-    assert_eq!(remove(9, b"/a", WatchesToRemove::Children, Some(1), true).0, Err(SubmitError::NoWatcher));
+    assert_eq!(
+        remove(9, b"/a", WatchesToRemove::Children, Some(1), true).0,
+        Err(SubmitError::NoWatcher)
+    );
     assert_eq!(remove(9, b"/a", any, Some(1), true), (Ok(()), vec![]));
     assert_eq!(remove(9, b"/b", any, None, true), (Ok(()), vec![]));
     let (result, sent) = remove(4, b"/a", WatchesToRemove::Data, Some(2), false);
@@ -403,13 +450,20 @@ fn watches_are_removed() {
     let (result, sent) = remove(5, b"/a", any, None, false);
     assert_eq!(result, Ok(()));
     assert_eq!(header(&sent[0]), (5, OpCode::REMOVE_WATCHES));
-    assert_eq!((world.client.watched(b"/a"), world.client.watched(b"/b")), (vec![TableKind::Data], vec![]));
+    assert_eq!(
+        (world.client.watched(b"/a"), world.client.watched(b"/b")),
+        (vec![TableKind::Data], vec![])
+    );
     world.reply(4, 1, ErrorCode::OK, b"");
     assert_eq!(world.next(), Seen::Completed(4, 0, vec![]));
     world.reply(5, 1, ErrorCode::NO_WATCHER, b"");
     assert_eq!(world.next(), Seen::Completed(5, ErrorCode::NO_WATCHER.0, vec![]));
     world.event(3, "/x/a");
-    assert_eq!(world.next(), Seen::Watch(3, "/a".to_string(), vec![3]), "a failed removal keeps the watch");
+    assert_eq!(
+        world.next(),
+        Seen::Watch(3, "/a".to_string(), vec![3]),
+        "a failed removal keeps the watch"
+    );
 }
 
 #[test]
@@ -425,7 +479,10 @@ fn credentials_are_sent_at_once_and_one_reply_completes_all() {
     let sent = world.sent();
     assert_eq!(header(&sent[0]), (-4, OpCode::AUTH));
     let mut r = Reader::new(&sent[0][8..]);
-    assert_eq!((r.int(), r.ustring(), r.buffer()), (Ok(0), Ok(Some("ip".into())), Ok(Some(&b""[..]))));
+    assert_eq!(
+        (r.int(), r.ustring(), r.buffer()),
+        (Ok(0), Ok(Some("ip".into())), Ok(Some(&b""[..])))
+    );
     world.reply(-4, 0, ErrorCode::OK, b"");
     assert_eq!(world.next(), Seen::Completed(1, 0, vec![]));
     assert_eq!(world.next(), Seen::Completed(2, 0, vec![]));
@@ -444,7 +501,12 @@ fn refused_credentials_end_the_session() {
     assert_eq!(world.next(), Seen::Session(State::AuthFailed, vec![1000]));
     assert_eq!(world.next(), Seen::Completed(1, ErrorCode::AUTH_FAILED.0, vec![]));
     assert_eq!(world.client.state().code(), -113);
-    assert!(world.log.iter().any(|line| line == "Authentication scheme nobody failed. Connection closed."));
+    assert!(
+        world
+            .log
+            .iter()
+            .any(|line| line == "Authentication scheme nobody failed. Connection closed.")
+    );
 }
 
 #[test]
@@ -477,7 +539,14 @@ fn garbage_drops_the_link() {
     bad_event.int(1);
     let bad_event = frame(&bad_event);
     let too_long = (257i32 << 20).to_be_bytes();
-    for bytes in [&(-1i32).to_be_bytes()[..], &i32::MIN.to_be_bytes(), &too_long, &short, &bad_event, &[0; 4]] {
+    for bytes in [
+        &(-1i32).to_be_bytes()[..],
+        &i32::MIN.to_be_bytes(),
+        &too_long,
+        &short,
+        &bad_event,
+        &[0; 4],
+    ] {
         let mut world = World::open("127.0.0.1:1");
         world.submit(1, &get(b"/a")).unwrap();
         world.input(Input::Received(bytes));
@@ -514,7 +583,10 @@ fn closing_fails_outstanding_requests_and_waits_for_the_reply() {
     assert_eq!(world.next(), Seen::Completed(1, CLOSING, vec![]));
     assert_eq!(world.next(), Seen::Completed(2, CLOSING, vec![]));
     assert_eq!(world.submit(3, &get(b"/a")), Err(SubmitError::Closing));
-    assert_eq!(world.sent_headers(), [(1, OpCode::GET_DATA), (-4, OpCode::AUTH), (2, OpCode::CLOSE_SESSION)]);
+    assert_eq!(
+        world.sent_headers(),
+        [(1, OpCode::GET_DATA), (-4, OpCode::AUTH), (2, OpCode::CLOSE_SESSION)]
+    );
     world.reply(1, 1, ErrorCode::OK, b"late");
     world.assert_quiet();
     world.reply(2, 2, ErrorCode::OK, b"");
@@ -693,7 +765,9 @@ fn a_client_without_servers_stays_idle() {
     world.until_timer();
     assert_eq!(world.next(), Seen::Completed(1, ErrorCode::SYSTEM_ERROR.0, vec![]));
     assert_eq!(world.client.next_timer_ms(), None);
-    world.client.set_servers(0, oxkeeper_client::ConnectString::hosts_like_c(b"127.0.0.1:5").unwrap());
+    world
+        .client
+        .set_servers(0, oxkeeper_client::ConnectString::hosts_like_c(b"127.0.0.1:5").unwrap());
     world.until_timer();
     assert_eq!(world.next(), Seen::Connect(address(5)));
 }
@@ -715,7 +789,8 @@ fn a_read_only_client_looks_for_a_read_write_server() {
         asked.push((world.now_ms, world.next()));
         world.input(Input::Probed { is_read_write: false });
     }
-    let expected = [(200, 2), (600, 3), (1400, 1)].map(|(ms, port)| (ms, Seen::Probe(address(port))));
+    let expected =
+        [(200, 2), (600, 3), (1400, 1)].map(|(ms, port)| (ms, Seen::Probe(address(port))));
     assert_eq!(asked[..3], expected);
     assert_eq!(asked[3], (3000, Seen::Probe(address(2))));
     world.reply(-2, 0, ErrorCode::OK, b"");
@@ -730,7 +805,8 @@ fn a_read_only_client_looks_for_a_read_write_server() {
     assert_eq!(world.next(), Seen::Completed(1, LOSS, vec![]));
     world.until_timer();
     assert_eq!(world.next(), Seen::Connect(found));
-    // The client does not resume a read-only session, so a new id does not mean that it has expired.
+    // The client does not resume a read-only session, so a new id does not mean that it has
+    // expired.
     let request = world.accept(SESSION + 1, false);
     assert_eq!(&request[16..24], [0; 8]);
     assert_eq!(world.next(), Seen::Session(State::Connected, vec![1000]));
@@ -811,8 +887,14 @@ fn operations_are_encoded() {
     acl_bytes.int(31);
     acl_bytes.ustring(Some("world"));
     acl_bytes.ustring(Some("anyone"));
-    let create =
-        |mode: CreateMode, ttl_ms, with_stat| Operation::Create { path: b"/a", data: Some(b"d"), acl: Some(acl), mode, ttl_ms, with_stat };
+    let create = |mode: CreateMode, ttl_ms, with_stat| Operation::Create {
+        path: b"/a",
+        data: Some(b"d"),
+        acl: Some(acl),
+        mode,
+        ttl_ms,
+        with_stat,
+    };
     let create_body = |flags: i32, ttl_ms: Option<i64>| {
         let mut out = Vec::new();
         out.ustring(Some("/x/a"));
@@ -844,10 +926,18 @@ fn operations_are_encoded() {
         (create(CreateMode::EPHEMERAL, -1, false), OpCode::CREATE, create_body(1, None)),
         (create(CreateMode::EPHEMERAL, -1, true), OpCode::CREATE2, create_body(1, None)),
         (create(CreateMode::CONTAINER, -1, false), OpCode::CREATE_CONTAINER, create_body(4, None)),
-        (create(CreateMode::PERSISTENT_WITH_TTL, 9, false), OpCode::CREATE_TTL, create_body(5, Some(9))),
+        (
+            create(CreateMode::PERSISTENT_WITH_TTL, 9, false),
+            OpCode::CREATE_TTL,
+            create_body(5, Some(9)),
+        ),
         (Operation::Delete { path, version: 4 }, OpCode::DELETE, path_and(&|out| out.int(4))),
         (Operation::Exists { path, watch }, OpCode::EXISTS, path_and(&|out| out.boolean(true))),
-        (Operation::GetData { path, watch: None }, OpCode::GET_DATA, path_and(&|out| out.boolean(false))),
+        (
+            Operation::GetData { path, watch: None },
+            OpCode::GET_DATA,
+            path_and(&|out| out.boolean(false)),
+        ),
         (Operation::GetConfig { watch }, OpCode::GET_DATA, config),
         (
             Operation::SetData { path, data: None, version: 4 },
@@ -866,16 +956,41 @@ fn operations_are_encoded() {
                 out.int(4);
             }),
         ),
-        (Operation::GetChildren { path, watch: None, with_stat: false }, OpCode::GET_CHILDREN, path_and(&|out| out.boolean(false))),
-        (Operation::GetChildren { path, watch: None, with_stat: true }, OpCode::GET_CHILDREN2, path_and(&|out| out.boolean(false))),
+        (
+            Operation::GetChildren { path, watch: None, with_stat: false },
+            OpCode::GET_CHILDREN,
+            path_and(&|out| out.boolean(false)),
+        ),
+        (
+            Operation::GetChildren { path, watch: None, with_stat: true },
+            OpCode::GET_CHILDREN2,
+            path_and(&|out| out.boolean(false)),
+        ),
         (Operation::Sync { path }, OpCode::SYNC, path_and(&|_| {})),
         (Operation::Check { path, version: 4 }, OpCode::CHECK, path_and(&|out| out.int(4))),
-        (Operation::Reconfig { joining: Some(b"j"), leaving: None, members: Some(b""), from_config: 5 }, OpCode::RECONFIG, reconfig),
+        (
+            Operation::Reconfig {
+                joining: Some(b"j"),
+                leaving: None,
+                members: Some(b""),
+                from_config: 5,
+            },
+            OpCode::RECONFIG,
+            reconfig,
+        ),
         (Operation::WhoAmI, OpCode::WHO_AM_I, vec![]),
         (Operation::GetEphemerals { prefix: path }, OpCode::GET_EPHEMERALS, path_and(&|_| {})),
-        (Operation::GetAllChildrenNumber { path }, OpCode::GET_ALL_CHILDREN_NUMBER, path_and(&|_| {})),
         (
-            Operation::AddWatch { path, mode: AddWatchMode::PersistentRecursive, watcher: WatcherId(1) },
+            Operation::GetAllChildrenNumber { path },
+            OpCode::GET_ALL_CHILDREN_NUMBER,
+            path_and(&|_| {}),
+        ),
+        (
+            Operation::AddWatch {
+                path,
+                mode: AddWatchMode::PersistentRecursive,
+                watcher: WatcherId(1),
+            },
             OpCode::ADD_WATCH,
             path_and(&|out| out.int(1)),
         ),
@@ -888,7 +1003,14 @@ fn operations_are_encoded() {
 fn multis_are_encoded() {
     let path: &[u8] = b"/a";
     let multi = [
-        MultiOp::Create { path, data: None, acl: None, mode: CreateMode::EPHEMERAL, ttl_ms: -1, with_stat: true },
+        MultiOp::Create {
+            path,
+            data: None,
+            acl: None,
+            mode: CreateMode::EPHEMERAL,
+            ttl_ms: -1,
+            with_stat: true,
+        },
         MultiOp::Delete { path, version: 1 },
         MultiOp::SetData { path, data: None, version: 2 },
         MultiOp::Check { path, version: 3 },
@@ -913,13 +1035,26 @@ fn multis_are_encoded() {
         read_body.boolean(false);
     }
     multi_header(&mut read_body, -1, true);
-    assert_encoded(&[(Operation::Multi(&multi), OpCode::MULTI, multi_body), (Operation::MultiRead(&reads), OpCode::MULTI_READ, read_body)]);
+    assert_encoded(&[
+        (Operation::Multi(&multi), OpCode::MULTI, multi_body),
+        (Operation::MultiRead(&reads), OpCode::MULTI_READ, read_body),
+    ]);
 }
 
 #[test]
 fn bad_arguments_send_nothing() {
-    let create = |path, mode, ttl_ms| Operation::Create { path, data: None, acl: None, mode, ttl_ms, with_stat: false };
-    let multi = [MultiOp::Delete { path: b"/good", version: 1 }, MultiOp::Check { path: b"bad", version: 1 }];
+    let create = |path, mode, ttl_ms| Operation::Create {
+        path,
+        data: None,
+        acl: None,
+        mode,
+        ttl_ms,
+        with_stat: false,
+    };
+    let multi = [
+        MultiOp::Delete { path: b"/good", version: 1 },
+        MultiOp::Check { path: b"bad", version: 1 },
+    ];
     let cases = [
         get(b""),
         get(b"a"),
@@ -938,8 +1073,14 @@ fn bad_arguments_send_nothing() {
         assert_eq!(world.client.unsent(), b"");
     }
     world.submit(1, &create(b"/a/", CreateMode::PERSISTENT_SEQUENTIAL, -1)).unwrap();
-    world.submit(1, &create(b"/a", CreateMode::PERSISTENT_SEQUENTIAL_WITH_TTL, (1 << 40) - 1)).unwrap();
-    assert_eq!(world.sent_headers(), [(1, OpCode::CREATE), (2, OpCode::CREATE_TTL)], "no xid was lost");
+    world
+        .submit(1, &create(b"/a", CreateMode::PERSISTENT_SEQUENTIAL_WITH_TTL, (1 << 40) - 1))
+        .unwrap();
+    assert_eq!(
+        world.sent_headers(),
+        [(1, OpCode::CREATE), (2, OpCode::CREATE_TTL)],
+        "no xid was lost"
+    );
 }
 
 #[test]
@@ -951,7 +1092,10 @@ fn xids_stay_positive() {
     world.submit(2, &get(b"/a")).unwrap();
     world.next();
     world.accept(SESSION, false);
-    assert_eq!(world.sent_headers().iter().map(|header| header.0).collect::<Vec<_>>(), [i32::MAX, 1]);
+    assert_eq!(
+        world.sent_headers().iter().map(|header| header.0).collect::<Vec<_>>(),
+        [i32::MAX, 1]
+    );
 }
 
 #[test]
@@ -1023,8 +1167,13 @@ fn requests_are_recorded_on_demand() {
     batch.push(&chroot, 3, &Operation::Delete { path: b"/b", version: 4 }).unwrap();
     batch.push(&chroot, 4, &Operation::Sync { path: b"/c" }).unwrap();
     client.submit_batch(0, &mut batch);
-    let noted: Vec<_> = client.take_noted().into_iter().map(|request| (request.xid, request.op, request.path)).collect();
-    let expected = [(2, OpCode::GET_DATA, "/x/a"), (3, OpCode::DELETE, "/x/b"), (4, OpCode::SYNC, "/x/c")];
+    let noted: Vec<_> = client
+        .take_noted()
+        .into_iter()
+        .map(|request| (request.xid, request.op, request.path))
+        .collect();
+    let expected =
+        [(2, OpCode::GET_DATA, "/x/a"), (3, OpCode::DELETE, "/x/b"), (4, OpCode::SYNC, "/x/c")];
     assert_eq!(noted, expected.map(|(xid, op, path)| (xid, op, path.as_bytes().to_vec())));
     client.note_requests(false);
     client.submit(0, 5, &get(b"/after")).unwrap();

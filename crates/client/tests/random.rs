@@ -1,10 +1,12 @@
-//! Random sequences of inputs: every accepted request completes exactly once and in order, and nothing panics. Runs are
-//! reproducible; a failure names its seed.
+//! Random sequences of inputs: every accepted request completes exactly once and in order, and
+//! nothing panics. Runs are reproducible; a failure names its seed.
 
 mod common;
 
 use common::{Random, SESSION, Seen, World, connect_response, event, options, reply};
-use oxkeeper_client::{Input, Operation, PendingRequests, RequestBatch, SaslStep, State, WatcherId, WatchesToRemove};
+use oxkeeper_client::{
+    Input, Operation, PendingRequests, RequestBatch, SaslStep, State, WatcherId, WatchesToRemove,
+};
 use oxkeeper_proto::{ErrorCode, OpCode};
 use std::collections::VecDeque;
 
@@ -32,7 +34,11 @@ impl Ledger {
                     if let Some(at) = self.open_auth.iter().position(|open| *open == tag) {
                         self.open_auth.remove(at);
                     } else {
-                        assert_eq!(self.open.pop_front(), Some(tag), "seed {seed}: requests complete once and in order");
+                        assert_eq!(
+                            self.open.pop_front(),
+                            Some(tag),
+                            "seed {seed}: requests complete once and in order"
+                        );
                     }
                 }
                 Seen::Connect(_) => {
@@ -72,7 +78,9 @@ struct Server {
 
 impl Server {
     fn answer(&mut self, random: &mut Random) -> Vec<u8> {
-        let Some((xid, op)) = self.due.pop_front() else { return event(random.below(6) as i32, "/a") };
+        let Some((xid, op)) = self.due.pop_front() else {
+            return event(random.below(6) as i32, "/a");
+        };
         let error = if random.below(5) == 0 { ErrorCode::NO_NODE } else { ErrorCode::OK };
         match op {
             OpCode::AUTH if random.below(40) == 0 => reply(xid, 0, ErrorCode::AUTH_FAILED, b""),
@@ -94,7 +102,11 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let mut options = options(if seed.is_multiple_of(3) { "one:1,127.0.0.1:2/x" } else { "127.0.0.1:1,127.0.0.1:2" });
+        let mut options = options(if seed.is_multiple_of(3) {
+            "one:1,127.0.0.1:2/x"
+        } else {
+            "127.0.0.1:1,127.0.0.1:2"
+        });
         options.can_be_read_only = seed.is_multiple_of(2);
         options.sasl = seed.is_multiple_of(7);
         options.tls = seed.is_multiple_of(11);
@@ -117,7 +129,8 @@ impl Run {
         }
         match self.below(24) {
             0..=4 => self.submit(),
-            // A late batch fails at once, before requests whose replies a closing client still awaits.
+            // A late batch fails at once, before requests whose replies a closing client still
+            // awaits.
             5 if !self.ledger.is_closing => self.submit_batch(),
             6 => {
                 let tag = self.ledger.tag();
@@ -129,11 +142,28 @@ impl Run {
             7 => {
                 let tag = self.ledger.tag();
                 self.ledger.open.push_back(tag);
-                if self.world.client.remove_watches(self.world.now_ms, tag, b"/a", WatchesToRemove::Any, None, false).is_err() {
+                if self
+                    .world
+                    .client
+                    .remove_watches(
+                        self.world.now_ms,
+                        tag,
+                        b"/a",
+                        WatchesToRemove::Any,
+                        None,
+                        false,
+                    )
+                    .is_err()
+                {
                     self.ledger.open.pop_back();
                 }
             }
-            8..=10 if matches!(self.world.client.state(), State::Connecting | State::TlsConnecting) => {
+            8..=10
+                if matches!(
+                    self.world.client.state(),
+                    State::Connecting | State::TlsConnecting
+                ) =>
+            {
                 self.world.input(Input::LinkUp);
                 self.world.input(Input::TlsUp);
             }
@@ -159,7 +189,12 @@ impl Run {
         let path: &[u8] = if self.below(10) == 0 { b"bad" } else { b"/a" };
         // Recorded first, because the request may complete during the call.
         self.ledger.open.push_back(tag);
-        if self.world.client.submit(self.world.now_ms, tag, &Operation::GetData { path, watch }).is_err() {
+        if self
+            .world
+            .client
+            .submit(self.world.now_ms, tag, &Operation::GetData { path, watch })
+            .is_err()
+        {
             self.ledger.open.pop_back();
         }
         self.world.drain();
@@ -214,8 +249,13 @@ impl Run {
         }
         if self.ledger.sasl > 0 {
             self.ledger.sasl -= 1;
-            let steps =
-                [SaslStep::Continue(b"t"), SaslStep::Done(Some(b"t")), SaslStep::Done(None), SaslStep::Done(None), SaslStep::Failed];
+            let steps = [
+                SaslStep::Continue(b"t"),
+                SaslStep::Done(Some(b"t")),
+                SaslStep::Done(None),
+                SaslStep::Done(None),
+                SaslStep::Failed,
+            ];
             let step = self.below(5) as usize;
             self.world.input(Input::Sasl(steps[step]));
         }
@@ -225,17 +265,21 @@ impl Run {
     fn disturb(&mut self) {
         match self.below(12) {
             0 => {
-                let garbage: Vec<u8> = (0..self.below(40)).map(|_| self.random.next() as u8).collect();
+                let garbage: Vec<u8> =
+                    (0..self.below(40)).map(|_| self.random.next() as u8).collect();
                 self.world.input(Input::Received(&garbage));
             }
             1 => {
-                let pending = if self.below(2) == 0 { PendingRequests::Fail } else { PendingRequests::Await };
+                let pending =
+                    if self.below(2) == 0 { PendingRequests::Fail } else { PendingRequests::Await };
                 self.ledger.is_closing = true;
                 self.world.client.close(self.world.now_ms, pending);
                 self.world.drain();
             }
             2 => {
-                let hosts = oxkeeper_client::ConnectString::hosts_like_c(format!("127.0.0.1:{}", 1 + self.below(3)).as_bytes());
+                let hosts = oxkeeper_client::ConnectString::hosts_like_c(
+                    format!("127.0.0.1:{}", 1 + self.below(3)).as_bytes(),
+                );
                 self.world.client.set_servers(self.world.now_ms, hosts.expect("a valid list"));
                 self.world.drain();
             }
@@ -258,7 +302,10 @@ impl Run {
             self.check_outputs();
         }
         assert!(self.ledger.is_closed, "seed {seed}: not closed");
-        assert!(self.ledger.open.is_empty() && self.ledger.open_auth.is_empty(), "seed {seed}: requests without completion");
+        assert!(
+            self.ledger.open.is_empty() && self.ledger.open_auth.is_empty(),
+            "seed {seed}: requests without completion"
+        );
         assert!(!self.ledger.is_linked, "seed {seed}: the link is still open");
     }
 }
@@ -285,7 +332,9 @@ fn random_bytes_cause_no_panic() {
             world.input(Input::Received(&connect_response(6000, SESSION, false)));
         }
         for tag in 0..4 {
-            world.submit(tag, &Operation::GetData { path: b"/a", watch: Some(WatcherId(1)) }).expect("the session is open");
+            world
+                .submit(tag, &Operation::GetData { path: b"/a", watch: Some(WatcherId(1)) })
+                .expect("the session is open");
         }
         for _ in 0..20 {
             // Mostly whole frames, most of them with the xid of an expected reply.
@@ -315,7 +364,9 @@ fn memory_is_released_after_a_large_reply() {
     assert!(matches!(world.next(), Seen::Completed(1, 0, body) if body.len() == 8 << 20));
     assert!(world.client.held_bytes() < 1 << 20, "{}", world.client.held_bytes());
     for tag in 0..1000 {
-        world.submit(tag, &Operation::GetData { path: b"/a", watch: None }).expect("the session is open");
+        world
+            .submit(tag, &Operation::GetData { path: b"/a", watch: None })
+            .expect("the session is open");
     }
     world.sent();
     for xid in 2..1002 {
@@ -324,5 +375,9 @@ fn memory_is_released_after_a_large_reply() {
     assert!(world.client.held_bytes() > 1 << 10);
     world.until_timer();
     assert_eq!(world.sent_headers(), [(-2, OpCode::PING)]);
-    assert!(world.client.held_bytes() < 100, "an idle client holds {} bytes", world.client.held_bytes());
+    assert!(
+        world.client.held_bytes() < 100,
+        "an idle client holds {} bytes",
+        world.client.held_bytes()
+    );
 }

@@ -1,4 +1,5 @@
-//! The command line and the environment: which action, which file, which properties. [`super::load`] reads their values.
+//! The command line and the environment: which action, which file, which properties.
+//! [`super::load`] reads their values.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -61,7 +62,10 @@ impl Request {
                     None => request.notices.push(Notice {
                         level: Level::Info,
                         // Without its value: a flag such as -javaagent:... may contain a password.
-                        message: format!("{name}: {} is a flag of the JVM; ignored", flag_name(&word)),
+                        message: format!(
+                            "{name}: {} is a flag of the JVM; ignored",
+                            flag_name(&word)
+                        ),
                     }),
                 }
             }
@@ -80,52 +84,88 @@ impl Request {
         self.definitions.extend(definition(word, "command line"));
     }
 
-    /// Returns the protection that the files of the scripts ask for in properties which this request lacks.
+    /// Returns the protection that the files of the scripts ask for in properties which this
+    /// request lacks.
     pub(super) fn lost_wishes(&self) -> Vec<Wish> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
-        for file in FILES_OF_SCRIPTS.iter().chain([&FILE_OF_PACKAGES]).map(|name| zoo_cfg.with_file_name(name)) {
+        for file in FILES_OF_SCRIPTS
+            .iter()
+            .chain([&FILE_OF_PACKAGES])
+            .map(|name| zoo_cfg.with_file_name(name))
+        {
             let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
-            for key in defined_keys(&text).into_iter().filter(|key| has_effect(key) && self.definition(key).is_none()) {
-                let value = text.rsplit_once(&format!("-D{key}=")).and_then(|(_, rest)| rest.split_whitespace().next());
-                found.extend(value.and_then(|value| Wish::of(key, value, &file.display().to_string())));
+            for key in defined_keys(&text)
+                .into_iter()
+                .filter(|key| has_effect(key) && self.definition(key).is_none())
+            {
+                let value = text
+                    .rsplit_once(&format!("-D{key}="))
+                    .and_then(|(_, rest)| rest.split_whitespace().next());
+                found.extend(
+                    value.and_then(|value| Wish::of(key, value, &file.display().to_string())),
+                );
             }
         }
         found
     }
 
-    /// Returns a warning for each of these files beside zoo.cfg that defines a property which this request lacks. The scripts read
-    /// them; a server that is started without the scripts would run without, for instance, its larger jute.maxbuffer.
+    /// Returns a warning for each of these files beside zoo.cfg that defines a property which this
+    /// request lacks. The scripts read them; a server that is started without the scripts would run
+    /// without, for instance, its larger jute.maxbuffer.
     #[must_use]
     pub fn lost_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let lost = |name: &&str| {
             let file = zoo_cfg.with_file_name(name);
-            let warn = |message: String| Some(Notice { level: Level::Warn, message: format!("{} {message}", file.display()) });
+            let warn = |message: String| {
+                Some(Notice {
+                    level: Level::Warn,
+                    message: format!("{} {message}", file.display()),
+                })
+            };
             let bytes = match fs::read(&file) {
                 Ok(bytes) => bytes,
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                     return warn(
-                        "cannot be read by this user, so that what it defines is missed: let the server's group read it".to_owned(),
+                        "cannot be read by this user, so that what it defines is missed: let the \
+                         server's group read it"
+                            .to_owned(),
                     );
                 }
                 Err(_) => return None,
             };
             if is_utf16(&bytes) {
-                return warn("is saved as UTF-16, which no shell reads, so that what it defines is missed: save it as UTF-8".to_owned());
+                return warn(
+                    "is saved as UTF-16, which no shell reads, so that what it defines is missed: \
+                     save it as UTF-8"
+                        .to_owned(),
+                );
             }
             // The encoding does not matter, since keys are ASCII.
             let text = String::from_utf8_lossy(&bytes);
             let mut keys = defined_keys(text.trim_start_matches('\u{feff}'));
-            keys.retain(|key| has_effect(key) && !self.definitions.iter().any(|definition| definition.key == *key));
+            keys.retain(|key| {
+                has_effect(key) && !self.definitions.iter().any(|definition| definition.key == *key)
+            });
             let remedy = match () {
                 () if text.starts_with('\u{feff}') => {
-                    "it begins with a byte order mark, which hides the first line from a shell: save it without one"
+                    "it begins with a byte order mark, which hides the first line from a shell: \
+                     save it without one"
                 }
-                () if text.contains('\u{a0}') => "there is a no-break space in it, which separates no words: type it anew",
-                () => "start with zkServer.sh or the package's service, which read that file, or give the words in SERVER_JVMFLAGS",
+                () if text.contains('\u{a0}') => {
+                    "there is a no-break space in it, which separates no words: type it anew"
+                }
+                () => {
+                    "start with zkServer.sh or the package's service, which read that file, or \
+                     give the words in SERVER_JVMFLAGS"
+                }
             };
-            if keys.is_empty() { None } else { warn(format!("defines {}, which this start would miss: {remedy}", keys.join(", "))) }
+            if keys.is_empty() {
+                None
+            } else {
+                warn(format!("defines {}, which this start would miss: {remedy}", keys.join(", ")))
+            }
         };
         files.iter().filter_map(lost).collect()
     }
@@ -136,14 +176,19 @@ impl Request {
         self.definition("zookeeper.root.logger")
     }
 
-    /// Returns the value of `-Djava.security.krb5.conf`. It becomes an environment variable, which only a process with one thread may set.
+    /// Returns the value of `-Djava.security.krb5.conf`. It becomes an environment variable, which
+    /// only a process with one thread may set.
     #[must_use]
     pub fn kerberos_configuration(&self) -> Option<&str> {
         self.definition("java.security.krb5.conf")
     }
 
     fn definition(&self, key: &str) -> Option<&str> {
-        self.definitions.iter().rev().find(|definition| definition.key == key).map(|definition| definition.value.as_str())
+        self.definitions
+            .iter()
+            .rev()
+            .find(|definition| definition.key == key)
+            .map(|definition| definition.value.as_str())
     }
 }
 
@@ -172,7 +217,8 @@ pub struct Definition {
 
 impl std::fmt::Debug for Definition {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (key, value) = (super::shown_key(&self.key, &self.value), super::shown(&self.key, &self.value));
+        let (key, value) =
+            (super::shown_key(&self.key, &self.value), super::shown(&self.key, &self.value));
         write!(formatter, "-D{key}={value} ({})", self.origin)
     }
 }
@@ -180,9 +226,12 @@ impl std::fmt::Debug for Definition {
 /// Reads the arguments, without the program's name, and both variables.
 ///
 /// # Errors
-/// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an empty command line, which starts a
-/// server with defaults here.
-pub fn parse(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str) -> Option<String>) -> Result<Invocation, ConfigError> {
+/// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an
+/// empty command line, which starts a server with defaults here.
+pub fn parse(
+    arguments: impl IntoIterator<Item = String>,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Invocation, ConfigError> {
     let mut request = Request::of_variables(variable);
     let mut words = Vec::new();
     let mut arguments = arguments.into_iter();
@@ -196,11 +245,13 @@ pub fn parse(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str
             "--version" | "-version" | "-V" => return Ok(Invocation::Version),
             // For scripts that call this program in place of java.
             "-cp" | "-classpath" | "--class-path" => drop(arguments.next()),
-            "org.apache.zookeeper.server.quorum.QuorumPeerMain" | "org.apache.zookeeper.server.ZooKeeperServerMain" if words.is_empty() => {
-            }
-            flag if is_jvm_flag(flag) => {
-                request.notices.push(Notice { level: Level::Info, message: format!("{} is a flag of the JVM; ignored", flag_name(flag)) })
-            }
+            "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+            | "org.apache.zookeeper.server.ZooKeeperServerMain"
+                if words.is_empty() => {}
+            flag if is_jvm_flag(flag) => request.notices.push(Notice {
+                level: Level::Info,
+                message: format!("{} is a flag of the JVM; ignored", flag_name(flag)),
+            }),
             word if is_unreplaced(word) => request.notices.push(unreplaced(word)),
             flag if flag.starts_with('-') && flag.parse::<i64>().is_err() => {
                 return Err(usage(&format!("unknown option {}", flag_name(flag))));
@@ -222,7 +273,10 @@ pub fn parse(arguments: impl IntoIterator<Item = String>, variable: impl Fn(&str
 
 /// Returns the error for a wrong invocation: the reason and the usage.
 pub(super) fn usage(reason: &str) -> ConfigError {
-    ConfigError { exit_code: EXIT_INVALID_INVOCATION, message: format!("Invalid arguments: {reason}\n{USAGE}") }
+    ConfigError {
+        exit_code: EXIT_INVALID_INVOCATION,
+        message: format!("Invalid arguments: {reason}\n{USAGE}"),
+    }
 }
 
 fn definition(word: &str, origin: &'static str) -> Option<Definition> {
@@ -231,20 +285,27 @@ fn definition(word: &str, origin: &'static str) -> Option<Definition> {
     Some(Definition { key: key.to_owned(), value: value.to_owned(), origin })
 }
 
-/// Returns the keys of the `-Dkey=...` words in a script of variables, each once. Values may be secrets. Properties for clients are
-/// left out.
+/// Returns the keys of the `-Dkey=...` words in a script of variables, each once. Values may be
+/// secrets. Properties for clients are left out.
 fn defined_keys(script: &str) -> Vec<&str> {
     let mut keys = Vec::new();
     for line in script.lines().map(str::trim_start) {
-        if line.starts_with('#') || line.trim_start_matches("export ").starts_with("CLIENT_JVMFLAGS=") {
+        if line.starts_with('#')
+            || line.trim_start_matches("export ").starts_with("CLIENT_JVMFLAGS=")
+        {
             continue;
         }
         let code = line.split(" #").next().unwrap_or(line);
         // A word begins behind a blank, a quote or the name of a variable.
         for (at, _) in code.match_indices("-D") {
-            let begins = code[..at].chars().next_back().is_none_or(|before| before.is_whitespace() || matches!(before, '"' | '\'' | '='));
+            let begins = code[..at]
+                .chars()
+                .next_back()
+                .is_none_or(|before| before.is_whitespace() || matches!(before, '"' | '\'' | '='));
             let rest = &code[at + 2..];
-            let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '_' | '-')).unwrap_or(rest.len());
+            let end = rest
+                .find(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '_' | '-'))
+                .unwrap_or(rest.len());
             let key = &rest[..end];
             if begins && !key.is_empty() && !keys.contains(&key) {
                 keys.push(key);
@@ -260,11 +321,15 @@ fn has_effect(key: &str) -> bool {
     row.is_some_and(|row| !matches!(row.status, Status::Ignored(_)))
 }
 
-/// Whether a word is the name of a variable that was not replaced: systemd does not expand `JAVA_OPTS="$JAVA_OPTS -Dx=y"` in an
-/// `EnvironmentFile`.
+/// Whether a word is the name of a variable that was not replaced: systemd does not expand
+/// `JAVA_OPTS="$JAVA_OPTS -Dx=y"` in an `EnvironmentFile`.
 fn is_unreplaced(word: &str) -> bool {
-    let name = word.strip_prefix('$').map(|name| name.strip_prefix('{').and_then(|name| name.strip_suffix('}')).unwrap_or(name));
-    name.is_some_and(|name| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
+    let name = word
+        .strip_prefix('$')
+        .map(|name| name.strip_prefix('{').and_then(|name| name.strip_suffix('}')).unwrap_or(name));
+    name.is_some_and(|name| {
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    })
 }
 
 fn unreplaced(word: &str) -> Notice {
@@ -284,7 +349,8 @@ fn flag_name(word: &str) -> &str {
     word.split(['=', ':']).next().unwrap_or(word)
 }
 
-/// Splits a text as a shell does: at blanks, with `'...'`, `"..."` and backslashes. The end of the text closes an open quote.
+/// Splits a text as a shell does: at blanks, with `'...'`, `"..."` and backslashes. The end of the
+/// text closes an open quote.
 pub(super) fn split_words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -356,7 +422,16 @@ mod tests {
             (&["2181"], Source::File("2181".into())),
             (&["2181", "/d"], words(&["2181", "/d"])),
             (&["server", "2181", "/d", "2000", "-1"], words(&["2181", "/d", "2000", "-1"])),
-            (&["-Xmx1g", "-cp", "a.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain", "c"], Source::File("c".into())),
+            (
+                &[
+                    "-Xmx1g",
+                    "-cp",
+                    "a.jar",
+                    "org.apache.zookeeper.server.quorum.QuorumPeerMain",
+                    "c",
+                ],
+                Source::File("c".into()),
+            ),
         ] {
             assert_eq!(serve(arguments, "", "").unwrap().source, source, "{arguments:?}");
         }
@@ -372,8 +447,14 @@ mod tests {
 
     #[test]
     fn later_definitions_stand_behind_earlier_ones() {
-        let request = serve(&["-Da=3", "-De"], "-Da=1 -Xmx1g -Dx='1 2'", "-Da=2 -javaagent:a.jar=pw").unwrap();
-        let found: Vec<_> = request.definitions.iter().map(|one| (one.key.as_str(), one.value.as_str(), one.origin)).collect();
+        let request =
+            serve(&["-Da=3", "-De"], "-Da=1 -Xmx1g -Dx='1 2'", "-Da=2 -javaagent:a.jar=pw")
+                .unwrap();
+        let found: Vec<_> = request
+            .definitions
+            .iter()
+            .map(|one| (one.key.as_str(), one.value.as_str(), one.origin))
+            .collect();
         assert_eq!(
             found,
             [
@@ -387,7 +468,10 @@ mod tests {
         let notices: Vec<_> = request.notices.iter().map(|one| one.message.as_str()).collect();
         assert_eq!(
             notices,
-            ["SERVER_JVMFLAGS: -Xmx1g is a flag of the JVM; ignored", "JVMFLAGS: -javaagent is a flag of the JVM; ignored"]
+            [
+                "SERVER_JVMFLAGS: -Xmx1g is a flag of the JVM; ignored",
+                "JVMFLAGS: -javaagent is a flag of the JVM; ignored"
+            ]
         );
     }
 
@@ -395,49 +479,85 @@ mod tests {
     fn what_only_the_scripts_read_is_noticed() {
         let directory = std::env::temp_dir().join(format!("oxkeeper-args-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
-        let script = "# -Dzookeeper.skipACL=yes\n\
-            export SERVER_JVMFLAGS=\"-Djute.maxbuffer=8388608 -Xmx1g $SERVER_JVMFLAGS\" # not -Dzookeeper.forceSync=no\n\
-            JVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.superDigest=hunter2\n\
-            JVMFLAGS='-Dcom.sun.management.jmxremote -Dzookeeper.jmx.log4j.disable=true -Djute.maxbuffer=1'\n\
-            CLIENT_JVMFLAGS=-Dzookeeper.snapCount=1\n";
+        let script = "# -Dzookeeper.skipACL=yes\nexport \
+                      SERVER_JVMFLAGS=\"-Djute.maxbuffer=8388608 -Xmx1g $SERVER_JVMFLAGS\" # not \
+                      -Dzookeeper.forceSync=no\nJVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.\
+                      superDigest=hunter2\nJVMFLAGS='-Dcom.sun.management.jmxremote \
+                      -Dzookeeper.jmx.log4j.disable=true \
+                      -Djute.maxbuffer=1'\nCLIENT_JVMFLAGS=-Dzookeeper.snapCount=1\n";
         fs::write(directory.join("java.env"), script).unwrap();
         let lost = |flags: &str| {
-            let request = Request::of_file(&directory.join("zoo.cfg"), |name| (name == "JVMFLAGS").then(|| flags.to_owned()));
+            let request = Request::of_file(&directory.join("zoo.cfg"), |name| {
+                (name == "JVMFLAGS").then(|| flags.to_owned())
+            });
             request.lost_definitions(&["java.env"])
         };
         let (all, one) = (lost(""), lost("-Djute.maxbuffer=8388608"));
-        let none = lost("-Djute.maxbuffer=1 -Dzookeeper.DigestAuthenticationProvider.superDigest=x");
+        let none =
+            lost("-Djute.maxbuffer=1 -Dzookeeper.DigestAuthenticationProvider.superDigest=x");
         fs::remove_dir_all(&directory).unwrap();
         let [all, one] = [all, one].map(|notices| {
             assert_eq!((notices.len(), notices[0].level), (1, Level::Warn), "{notices:?}");
             notices[0].message.clone()
         });
-        assert!(all.contains("java.env defines jute.maxbuffer, zookeeper.DigestAuthenticationProvider.superDigest, which"), "{all}");
-        assert!(one.contains("java.env defines zookeeper.DigestAuthenticationProvider.superDigest, which"), "{one}");
+        assert!(
+            all.contains(
+                "java.env defines jute.maxbuffer, \
+                 zookeeper.DigestAuthenticationProvider.superDigest, which"
+            ),
+            "{all}"
+        );
+        assert!(
+            one.contains(
+                "java.env defines zookeeper.DigestAuthenticationProvider.superDigest, which"
+            ),
+            "{one}"
+        );
         assert!(!all.contains("hunter2"), "{all}");
         assert_eq!((none, Request::default().lost_definitions(FILES_OF_SCRIPTS)), (vec![], vec![]));
     }
 
     #[test]
     fn a_file_that_no_shell_reads_as_meant_is_noticed() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-args-saved-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-args-saved-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let script = "\u{feff}JVMFLAGS=-Djute.maxbuffer=5\r\n";
         let request = Request::of_file(&directory.join("zoo.cfg"), |_| None);
-        let told = [script.as_bytes().to_vec(), script.encode_utf16().flat_map(u16::to_le_bytes).collect()].map(|bytes: Vec<u8>| {
+        let told = [
+            script.as_bytes().to_vec(),
+            script.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ]
+        .map(|bytes: Vec<u8>| {
             fs::write(directory.join("environment"), bytes).unwrap();
-            request.lost_definitions(&[FILE_OF_PACKAGES]).pop().map(|notice| notice.message).unwrap_or_default()
+            request
+                .lost_definitions(&[FILE_OF_PACKAGES])
+                .pop()
+                .map(|notice| notice.message)
+                .unwrap_or_default()
         });
         fs::remove_dir_all(&directory).unwrap();
-        assert!(told[0].contains("environment defines jute.maxbuffer") && told[0].contains("byte order mark"), "{told:?}");
+        assert!(
+            told[0].contains("environment defines jute.maxbuffer")
+                && told[0].contains("byte order mark"),
+            "{told:?}"
+        );
         assert!(told[1].contains("UTF-16"), "{told:?}");
     }
 
     #[test]
     fn a_variable_that_was_not_replaced_is_no_argument() {
         let request = serve(&["$JAVA_OPTS", "-Da=b", "zoo.cfg"], "${JVMFLAGS} -Dc=d", "").unwrap();
-        assert_eq!((request.source, request.definitions.len()), (Source::File("zoo.cfg".into()), 2));
-        assert!(request.notices.iter().all(|notice| notice.level == Level::Warn) && request.notices.len() == 2, "{:?}", request.notices);
+        assert_eq!(
+            (request.source, request.definitions.len()),
+            (Source::File("zoo.cfg".into()), 2)
+        );
+        assert!(
+            request.notices.iter().all(|notice| notice.level == Level::Warn)
+                && request.notices.len() == 2,
+            "{:?}",
+            request.notices
+        );
     }
 
     #[test]

@@ -58,7 +58,11 @@ impl ServerConfig {
             max_length_bytes: self.max_length().unsigned_abs() as usize,
             digest_enabled: self.access.digest_auth_enabled,
             digest_algorithm: self.access.digest_algorithm.clone(),
-            super_digest: self.access.super_digest.as_ref().map(|secret: &Secret| secret.reveal().to_owned()),
+            super_digest: self
+                .access
+                .super_digest
+                .as_ref()
+                .map(|secret: &Secret| secret.reveal().to_owned()),
             skip_acl: self.access.skip_acl,
             ..SchemeOptions::default()
         }
@@ -66,7 +70,8 @@ impl ServerConfig {
 
     /// Returns the limit for requests, transactions and answers, in bytes.
     pub fn max_length(&self) -> i32 {
-        i32::try_from(self.jute_max_buffer_bytes.saturating_add(self.jute_max_buffer_extra_bytes)).unwrap_or(i32::MAX)
+        i32::try_from(self.jute_max_buffer_bytes.saturating_add(self.jute_max_buffer_extra_bytes))
+            .unwrap_or(i32::MAX)
     }
 
     pub fn core_options(&self) -> CoreOptions {
@@ -84,18 +89,22 @@ impl ServerConfig {
             close_session_txn: self.nodes.close_session_txn_enabled,
             max_length: self.max_length(),
             local_sessions: match &self.ensemble {
-                Some(ensemble) if ensemble.options.local_sessions_enabled => match ensemble.options.local_sessions_upgrading_enabled {
-                    true => LocalSessions::Upgraded,
-                    false => LocalSessions::On,
-                },
+                Some(ensemble) if ensemble.options.local_sessions_enabled => {
+                    match ensemble.options.local_sessions_upgrading_enabled {
+                        true => LocalSessions::Upgraded,
+                        false => LocalSessions::On,
+                    }
+                }
                 _ => LocalSessions::Off,
             },
-            read_only_after_ms: (self.read_only_mode_enabled && self.ensemble.is_some()).then(|| tick_ms.max(LEAST_READ_ONLY_MS)),
+            read_only_after_ms: (self.read_only_mode_enabled && self.ensemble.is_some())
+                .then(|| tick_ms.max(LEAST_READ_ONLY_MS)),
             reports: Arc::default(),
         }
     }
 
-    /// Returns how long clients are kept without a leader: no longer than a follower may serve reads unheard, milliseconds.
+    /// Returns how long clients are kept without a leader: no longer than a follower may serve
+    /// reads unheard, milliseconds.
     pub fn keep_clients_ms(&self) -> u64 {
         let Some(ensemble) = &self.ensemble else { return 0 };
         let most_ms = u64::from(self.tick_time_ms) * u64::from(ensemble.options.sync_limit);
@@ -104,13 +113,21 @@ impl ServerConfig {
 
     pub fn front_options(&self, now: Now) -> FrontOptions {
         // As in Java, the members share the limit, since all their writes meet at the leader.
-        let sharing = self.ensemble.as_ref().map_or(1, |ensemble| ensemble.config.voters().count().saturating_sub(1)).max(1);
-        let outstanding_limit = (usize::try_from(self.clients.global_outstanding_limit).unwrap_or(0) / sharing).max(1);
-        let throttled = self.clients.request_throttle_max_requests.map_or(usize::MAX, |n| n as usize);
+        let sharing = self
+            .ensemble
+            .as_ref()
+            .map_or(1, |ensemble| ensemble.config.voters().count().saturating_sub(1))
+            .max(1);
+        let outstanding_limit =
+            (usize::try_from(self.clients.global_outstanding_limit).unwrap_or(0) / sharing).max(1);
+        let throttled =
+            self.clients.request_throttle_max_requests.map_or(usize::MAX, |n| n as usize);
         FrontOptions {
             tick_ms: u64::from(self.tick_time_ms),
-            min_session_timeout_ms: i32::try_from(self.clients.min_session_timeout_ms).unwrap_or(i32::MAX),
-            max_session_timeout_ms: i32::try_from(self.clients.max_session_timeout_ms).unwrap_or(i32::MAX),
+            min_session_timeout_ms: i32::try_from(self.clients.min_session_timeout_ms)
+                .unwrap_or(i32::MAX),
+            max_session_timeout_ms: i32::try_from(self.clients.max_session_timeout_ms)
+                .unwrap_or(i32::MAX),
             max_length: self.max_length(),
             outstanding_limit: outstanding_limit.min(throttled),
             limits: Arc::new(self.limits(now)),
@@ -131,7 +148,11 @@ impl ServerConfig {
             // As in Java, no kind of session weighs less than a local one.
             let global = u64::from(connections.global_session_weight.max(local));
             let fresh = if self.has_local_sessions() { u64::from(local) } else { global };
-            let weights = Weights { global, fresh, renewal: u64::from(connections.renew_session_weight.max(local)) };
+            let weights = Weights {
+                global,
+                fresh,
+                renewal: u64::from(connections.renew_session_weight.max(local)),
+            };
             let options = ThrottleOptions {
                 tokens: u64::from(tokens),
                 fill_time_ms: u64::from(connections.fill_time_ms),
@@ -144,7 +165,11 @@ impl ServerConfig {
             };
             Throttle::new(options, now.mono_ms, now.wall_ms as u64)
         });
-        let large = self.clients.large_requests.threshold_bytes.map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
+        let large = self
+            .clients
+            .large_requests
+            .threshold_bytes
+            .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
         Limits::new(throttle, large)
     }
 
@@ -180,10 +205,16 @@ impl ServerConfig {
         }
     }
 
-    /// Returns the files that hold the members of a configuration that may change while the server runs.
+    /// Returns the files that hold the members of a configuration that may change while the server
+    /// runs.
     pub fn dynamic_files(&self) -> Option<DynamicFiles> {
         let ensemble = self.ensemble.as_ref().filter(|_| self.reconfig_enabled)?;
-        Some(DynamicFiles::new(self.config_file.clone()?, self.snap_dir(), ensemble.my_id, ensemble.known()))
+        Some(DynamicFiles::new(
+            self.config_file.clone()?,
+            self.snap_dir(),
+            ensemble.my_id,
+            ensemble.known(),
+        ))
     }
 
     /// Returns how snapshots are compressed.
@@ -203,7 +234,11 @@ impl ServerConfig {
     /// Returns what a snapshot has behind its znodes.
     pub fn snapshot_end(&self, zxid: Zxid, digest: u64) -> SnapshotEnd {
         SnapshotEnd {
-            digest: self.nodes.digest_enabled.then_some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
+            digest: self.nodes.digest_enabled.then_some(SnapshotDigest {
+                zxid,
+                version: DIGEST_VERSION,
+                digest,
+            }),
             last_zxid: self.storage.serialize_last_processed_zxid.then_some(zxid),
         }
     }

@@ -1,9 +1,10 @@
-//! The files that hold the members of an ensemble whose configuration may change while it runs. As in Java,
-//! `<zoo.cfg>.dynamic.<version>` has the active configuration, zoo.cfg names that file, and `<zoo.cfg>.dynamic.next` has a proposed
-//! one. A copy of both beside the history ([`ConfigCopy`]) is for directories that cannot be written.
+//! The files that hold the members of an ensemble whose configuration may change while it runs. As
+//! in Java, `<zoo.cfg>.dynamic.<version>` has the active configuration, zoo.cfg names that file,
+//! and `<zoo.cfg>.dynamic.next` has a proposed one. A copy of both beside the history
+//! ([`ConfigCopy`]) is for directories that cannot be written.
 //!
-//! Files are replaced atomically and durably, so that our servers and Java's start after a crash at any time. [`super::load`]
-//! reads them.
+//! Files are replaced atomically and durably, so that our servers and Java's start after a crash at
+//! any time. [`super::load`] reads them.
 
 use log::{info, warn};
 use oxkeeper_java_text::properties::{self, trim};
@@ -26,13 +27,15 @@ pub struct DynamicFiles {
 }
 
 impl DynamicFiles {
-    /// Opens the files of this member beside zoo.cfg, and the copy in the directory of its snapshots. Deletes outdated files of an
-    /// earlier run, and writes what that run could not write.
+    /// Opens the files of this member beside zoo.cfg, and the copy in the directory of its
+    /// snapshots. Deletes outdated files of an earlier run, and writes what that run could not
+    /// write.
     #[must_use]
     pub fn new(config_file: PathBuf, snap_dir: PathBuf, me: Sid, known: KnownConfigs) -> Self {
         let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
         let (kept, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
-        let mut files = Self { config_file, kept, copy_file: snap_dir.join(ConfigCopy::NAME), copy };
+        let mut files =
+            Self { config_file, kept, copy_file: snap_dir.join(ConfigCopy::NAME), copy };
         if let Err(failure) = files.forget_unfinished() {
             warn!("What an earlier run did not finish beside zoo.cfg cannot be removed: {failure}");
         }
@@ -79,13 +82,17 @@ impl DynamicFiles {
             (Ok(()), Ok(())) => Ok(()),
             (Ok(()), Err(failure)) => {
                 warn!(
-                    "The configuration cannot be written beside {config_file} ({failure}): a restart goes by the copy in {copy_file}. Let \
-                     this user write there, or a server of Apache ZooKeeper would begin with the old members"
+                    "The configuration cannot be written beside {config_file} ({failure}): a \
+                     restart goes by the copy in {copy_file}. Let this user write there, or a \
+                     server of Apache ZooKeeper would begin with the old members"
                 );
                 Ok(())
             }
             (Err(failure), Ok(())) => {
-                warn!("The configuration cannot be copied to {copy_file} ({failure}): it is kept beside {config_file} only");
+                warn!(
+                    "The configuration cannot be copied to {copy_file} ({failure}): it is kept \
+                     beside {config_file} only"
+                );
                 Ok(())
             }
             (Err(_), Err(failure)) => Err(failure),
@@ -98,8 +105,14 @@ impl DynamicFiles {
         if next.exists() {
             let aside = beside(&next, ".aside");
             match fs::rename(&next, &aside) {
-                Ok(()) => warn!("{} was left by an earlier life of this server: it is {} now", next.display(), aside.display()),
-                Err(failure) => warn!("{} does not count, and cannot be set aside: {failure}", next.display()),
+                Ok(()) => warn!(
+                    "{} was left by an earlier life of this server: it is {} now",
+                    next.display(),
+                    aside.display()
+                ),
+                Err(failure) => {
+                    warn!("{} does not count, and cannot be set aside: {failure}", next.display())
+                }
             }
         }
     }
@@ -112,7 +125,9 @@ impl DynamicFiles {
 
     fn keep(&self, step: ConfigFileStep) -> io::Result<()> {
         match step {
-            ConfigFileStep::Replace { suffix, text } => replace(&beside(&self.config_file, &suffix), text.as_bytes()),
+            ConfigFileStep::Replace { suffix, text } => {
+                replace(&beside(&self.config_file, &suffix), text.as_bytes())
+            }
             ConfigFileStep::Point { suffix, has_client_port } => {
                 let dynamic = fs::canonicalize(beside(&self.config_file, &suffix))?;
                 // Follows a link, so that it stays one.
@@ -141,9 +156,11 @@ impl DynamicFiles {
     }
 }
 
-/// Copies a zoo.cfg that lists the members itself before a reconfiguration removes them, as Java does.
+/// Copies a zoo.cfg that lists the members itself before a reconfiguration removes them, as Java
+/// does.
 pub fn back_up(config_file: &Path) {
-    let copied = fs::read(config_file).and_then(|text| replace(&beside(config_file, ".bak"), &text));
+    let copied =
+        fs::read(config_file).and_then(|text| replace(&beside(config_file, ".bak"), &text));
     if let Err(failure) = copied {
         warn!("{} cannot be copied to .bak: {failure}", config_file.display());
     }
@@ -155,16 +172,22 @@ pub(super) fn beside(config_file: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Returns a zoo.cfg without the entries of the dynamic file and with the name of that file. Unlike in Java, comments, order and
-/// escapes stay.
+/// Returns a zoo.cfg without the entries of the dynamic file and with the name of that file. Unlike
+/// in Java, comments, order and escapes stay.
 fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
     let has_moved = |key: &str| {
-        let is_member = ["server.", "group", "weight", "dynamicConfigFile", "peerType"].iter().any(|start| key.starts_with(start));
+        let is_member = ["server.", "group", "weight", "dynamicConfigFile", "peerType"]
+            .iter()
+            .any(|start| key.starts_with(start));
         is_member || has_client_port && matches!(key, "clientPort" | "clientPortAddress")
     };
     // The file was valid at the start. If it has been damaged since, it stays as it is.
     let entries = properties::parse(text).unwrap_or_default();
-    let moved: BTreeSet<usize> = entries.iter().filter(|entry| has_moved(trim(&entry.key))).map(|entry| entry.line).collect();
+    let moved: BTreeSet<usize> = entries
+        .iter()
+        .filter(|entry| has_moved(trim(&entry.key)))
+        .map(|entry| entry.line)
+        .collect();
     let mut kept = Vec::with_capacity(text.len());
     let (mut continues, mut is_moved) = (false, false);
     for (index, line) in physical_lines(text).into_iter().enumerate() {
@@ -176,8 +199,13 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
         }
         let content = line.trim_ascii_start();
         let is_comment = !continues && matches!(content.first(), Some(b'#' | b'!'));
-        let bare: &[u8] = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).or(line.strip_suffix(b"\r")).unwrap_or(line);
-        let is_joined = !is_comment && bare.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
+        let bare: &[u8] = line
+            .strip_suffix(b"\r\n")
+            .or(line.strip_suffix(b"\n"))
+            .or(line.strip_suffix(b"\r"))
+            .unwrap_or(line);
+        let is_joined =
+            !is_comment && bare.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
         // A line with a backslash alone begins no entry; the next line does.
         continues = is_joined && (continues || bare.trim_ascii_start() != b"\\");
     }
@@ -185,10 +213,13 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
         kept.push(b'\n');
     }
     if continues {
-        // Without the empty line, a trailing backslash would continue with our line. Its first byte may complete a CR LF.
+        // Without the empty line, a trailing backslash would continue with our line. Its first byte
+        // may complete a CR LF.
         kept.extend_from_slice(b"\n\n");
     }
-    kept.extend_from_slice(format!("dynamicConfigFile={}\n", escaped(&dynamic.to_string_lossy())).as_bytes());
+    kept.extend_from_slice(
+        format!("dynamicConfigFile={}\n", escaped(&dynamic.to_string_lossy())).as_bytes(),
+    );
     kept
 }
 
@@ -271,7 +302,8 @@ mod tests {
         }
     }
 
-    /// Random files: all other entries keep their meaning, and the last entry names the dynamic file.
+    /// Random files: all other entries keep their meaning, and the last entry names the dynamic
+    /// file.
     #[test]
     fn no_zoo_cfg_loses_an_entry() {
         const PIECES: &[&str] = &[
@@ -298,17 +330,24 @@ mod tests {
         ];
         let mut state = 7_u64;
         let mut below = |bound: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % bound
         };
         for round in 0..5000 {
             let text: String = (0..below(14)).map(|_| PIECES[below(PIECES.len())]).collect();
             let read = |text: &[u8]| -> Vec<(String, String)> {
                 let entries = properties::parse(text).unwrap();
-                entries.into_iter().map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned())).collect()
+                entries
+                    .into_iter()
+                    .map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned()))
+                    .collect()
             };
             let mut expected = read(text.as_bytes());
-            expected.retain(|(key, _)| !["server.", "group", "clientPort"].iter().any(|start| key.starts_with(start)));
+            expected.retain(|(key, _)| {
+                !["server.", "group", "clientPort"].iter().any(|start| key.starts_with(start))
+            });
             expected.push(("dynamicConfigFile".to_owned(), "/d".to_owned()));
             let mut found = read(&pointing_to(text.as_bytes(), Path::new("/d"), true));
             // An unfinished last line is an entry without a name, which has no effect.
@@ -316,7 +355,9 @@ mod tests {
                 entries.retain(|(key, _)| !key.is_empty());
             }
             // `clientPortx` is another key.
-            if !text.contains("clientPort") || text.split("clientPort").skip(1).all(|rest| rest.starts_with(['=', ':', ' '])) {
+            if !text.contains("clientPort")
+                || text.split("clientPort").skip(1).all(|rest| rest.starts_with(['=', ':', ' ']))
+            {
                 assert_eq!(found, expected, "round {round}: {text:?}");
             }
         }
@@ -324,15 +365,21 @@ mod tests {
 
     #[test]
     fn what_is_in_force_takes_the_place_of_what_was_proposed() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-dynamic-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-dynamic-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let config_file = directory.join("zoo.cfg");
         fs::write(&config_file, "server.1=a:1:2\nclientPort=5\n").unwrap();
         let parse = |text: &str| Config::parse(text).unwrap();
-        let (first, second) = (parse("server.1=a:1:2\nversion=0"), parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"));
+        let (first, second) = (
+            parse("server.1=a:1:2\nversion=0"),
+            parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"),
+        );
         let names = || {
-            let mut names: Vec<String> =
-                fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+            let mut names: Vec<String> = fs::read_dir(&directory)
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+                .collect();
             names.sort();
             names
         };
@@ -340,11 +387,17 @@ mod tests {
         fs::create_dir_all(&data).unwrap();
         let begin = |files: &Config, next: Option<&Config>| {
             let copy = read_copy(&data.join(ConfigCopy::NAME)).unwrap();
-            DynamicFiles::new(config_file.clone(), data.clone(), Sid(1), ConfigCopy::begin(Sid(1), files.clone(), next.cloned(), copy))
+            DynamicFiles::new(
+                config_file.clone(),
+                data.clone(),
+                Sid(1),
+                ConfigCopy::begin(Sid(1), files.clone(), next.cloned(), copy),
+            )
         };
         let mut files = begin(&first, None);
         files.propose(&second).unwrap();
-        let proposed = "server.1=a:1:2:participant;0.0.0.0:7\nserver.2=b:1:2:participant\nversion=1f";
+        let proposed =
+            "server.1=a:1:2:participant;0.0.0.0:7\nserver.2=b:1:2:participant\nversion=1f";
         assert_eq!(fs::read_to_string(directory.join("zoo.cfg.dynamic.next")).unwrap(), proposed);
         files.propose(&first).unwrap();
         assert_eq!(names(), ["data", "zoo.cfg"]);
@@ -358,24 +411,37 @@ mod tests {
         let kept = fs::read_to_string(directory.join("zoo.cfg.dynamic.1f")).unwrap();
         assert_eq!(kept, proposed.rsplit_once('\n').unwrap().0);
         let pointer = fs::canonicalize(&directory).unwrap().join("zoo.cfg.dynamic.1f");
-        assert_eq!(fs::read_to_string(&config_file).unwrap(), format!("dynamicConfigFile={}\n", pointer.display()));
+        assert_eq!(
+            fs::read_to_string(&config_file).unwrap(),
+            format!("dynamicConfigFile={}\n", pointer.display())
+        );
         // zoo.cfg has been reset. The copy is later, and is written there again.
         fs::write(&config_file, "server.1=a:1:2\nclientPort=5\n").unwrap();
         let _ = begin(&first, None);
-        assert_eq!(fs::read_to_string(&config_file).unwrap(), format!("dynamicConfigFile={}\n", pointer.display()));
+        assert_eq!(
+            fs::read_to_string(&config_file).unwrap(),
+            format!("dynamicConfigFile={}\n", pointer.display())
+        );
         // A proposal of an earlier run is neither counted nor deleted.
         fs::write(directory.join("zoo.cfg.dynamic.next"), proposed).unwrap();
         let _ = begin(&second, None);
-        assert_eq!(names(), ["data", "zoo.cfg", "zoo.cfg.dynamic.1f", "zoo.cfg.dynamic.next.aside"]);
+        assert_eq!(
+            names(),
+            ["data", "zoo.cfg", "zoo.cfg.dynamic.1f", "zoo.cfg.dynamic.next.aside"]
+        );
         fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn one_of_two_places_is_enough() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-dynamic-copy-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-dynamic-copy-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let parse = |text: &str| Config::parse(text).unwrap();
-        let (first, second) = (parse("server.1=a:1:2\nversion=0"), parse("server.1=a:1:2\nserver.2=b:1:2\nversion=1f"));
+        let (first, second) = (
+            parse("server.1=a:1:2\nversion=0"),
+            parse("server.1=a:1:2\nserver.2=b:1:2\nversion=1f"),
+        );
         // Even root cannot write to a missing directory.
         let absent = directory.join("absent");
         for (config_file, data, is_kept) in [
@@ -384,8 +450,16 @@ mod tests {
             (absent.join("zoo.cfg"), absent.clone(), false),
         ] {
             fs::write(directory.join("zoo.cfg"), "server.1=a:1:2\n").unwrap();
-            let mut files = DynamicFiles::new(config_file, data, Sid(1), ConfigCopy::begin(Sid(1), first.clone(), None, None));
-            assert_eq!((files.propose(&second).is_ok(), files.activate(&second).is_ok()), (is_kept, is_kept));
+            let mut files = DynamicFiles::new(
+                config_file,
+                data,
+                Sid(1),
+                ConfigCopy::begin(Sid(1), first.clone(), None, None),
+            );
+            assert_eq!(
+                (files.propose(&second).is_ok(), files.activate(&second).is_ok()),
+                (is_kept, is_kept)
+            );
         }
         let copy = read_copy(&directory.join(ConfigCopy::NAME)).unwrap();
         assert_eq!(ConfigCopy::begin(Sid(1), first, None, copy).in_force, second);

@@ -1,9 +1,13 @@
-//! The configuration of a member of an ensemble: the members, its own number among them, and the options of their cooperation.
+//! The configuration of a member of an ensemble: the members, its own number among them, and the
+//! options of their cooperation.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use oxkeeper_zab::{Config, ConfigCopy, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort, MemberAddress, Sid};
+use oxkeeper_zab::{
+    Config, ConfigCopy, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort,
+    MemberAddress, Sid,
+};
 
 /// The configuration that only members have.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,8 +26,8 @@ pub struct EnsembleConfig {
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether this server has no vote in `config`.
     pub is_observer: bool,
-    /// Whether there is a port for clients. Without clientPort and without one on its own line a member has none, and
-    /// `ServerConfig::client_port` has no meaning.
+    /// Whether there is a port for clients. Without clientPort and without one on its own line a
+    /// member has none, and `ServerConfig::client_port` has no meaning.
     pub takes_clients: bool,
     /// The options that only members have.
     pub options: MemberOptions,
@@ -46,7 +50,8 @@ pub struct MemberOptions {
     pub election_port_bind_retry: u32,
     /// cnxTimeout: limit for the connect of an election connection.
     pub cnx_timeout_ms: u32,
-    /// quorumCnxnTimeoutMs, by default tickTime times syncLimit: limit for the opening of an election connection.
+    /// quorumCnxnTimeoutMs, by default tickTime times syncLimit: limit for the opening of an
+    /// election connection.
     pub quorum_cnxn_timeout_ms: u32,
     /// tcpKeepAlive, for connections between servers.
     pub tcp_keep_alive: bool,
@@ -72,7 +77,8 @@ pub struct MemberOptions {
     pub observer_reconnect_delay_ms: u64,
     /// commitLogCount, at least 500: transactions that are kept in memory for learners.
     pub commit_log_count: u32,
-    /// snapshotSizeFactor; `None` or 0: no limit; negative: learners are never synchronised from the log.
+    /// snapshotSizeFactor; `None` or 0: no limit; negative: learners are never synchronised from
+    /// the log.
     pub snapshot_size_factor: Option<f64>,
     /// forceSnapshotSync.
     pub force_snapshot_sync: bool,
@@ -84,13 +90,15 @@ pub struct MemberOptions {
     pub max_time_to_wait_for_epoch_ms: Option<u32>,
     /// leader.ackLoggingFrequency: one proposal of so many is timed; 0: none.
     pub timed_acks_one_of: i64,
-    /// messageTracker.BufferSize, if messageTracker.Enabled is set: packets in the history of each link.
+    /// messageTracker.BufferSize, if messageTracker.Enabled is set: packets in the history of each
+    /// link.
     pub tracked_packets: Option<u32>,
     /// leaderConnectDelayDuringRetryMs.
     pub leader_connect_delay_ms: u32,
     /// multiAddress.enabled.
     pub multi_address_enabled: bool,
-    /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each epoch.
+    /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each
+    /// epoch.
     pub unused_counters: u32,
     /// oraclePath.
     pub oracle_path: Option<PathBuf>,
@@ -100,7 +108,8 @@ pub struct MemberOptions {
     pub logins: LoginOptions,
 }
 
-/// TLS between servers. Each field is one of [`super::table::rows`]; the certificates are `ssl.quorum.*`.
+/// TLS between servers. Each field is one of [`super::table::rows`]; the certificates are
+/// `ssl.quorum.*`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkTlsOptions {
     /// sslQuorum: this server uses TLS where it connects, and on its own ports.
@@ -131,15 +140,18 @@ impl LoginOptions {
     #[must_use]
     pub fn contradiction(&self) -> Option<&'static str> {
         match self {
-            Self { enabled: false, learner_requires: true, .. } => {
-                Some("quorum.auth.enableSasl is disabled, so cannot enable quorum.auth.learnerRequireSasl")
-            }
-            Self { enabled: false, server_requires: true, .. } => {
-                Some("quorum.auth.enableSasl is disabled, so cannot enable quorum.auth.serverRequireSasl")
-            }
-            Self { learner_requires: false, server_requires: true, .. } => {
-                Some("quorum.auth.learnerRequireSasl is disabled, so cannot enable quorum.auth.serverRequireSasl")
-            }
+            Self { enabled: false, learner_requires: true, .. } => Some(
+                "quorum.auth.enableSasl is disabled, so cannot enable \
+                 quorum.auth.learnerRequireSasl",
+            ),
+            Self { enabled: false, server_requires: true, .. } => Some(
+                "quorum.auth.enableSasl is disabled, so cannot enable \
+                 quorum.auth.serverRequireSasl",
+            ),
+            Self { learner_requires: false, server_requires: true, .. } => Some(
+                "quorum.auth.learnerRequireSasl is disabled, so cannot enable \
+                 quorum.auth.serverRequireSasl",
+            ),
             _ => None,
         }
     }
@@ -170,18 +182,26 @@ impl EnsembleConfig {
         self.config = config;
     }
 
-    /// Returns the committed and the proposed configuration with the addresses at which this server connects to the others.
+    /// Returns the committed and the proposed configuration with the addresses at which this server
+    /// connects to the others.
     ///
-    /// A wildcard for which no host is known leads to this machine. It stays only where it has other ports than ours, since members
-    /// on one machine reach each other in that way, as in Java.
+    /// A wildcard for which no host is known leads to this machine. It stays only where it has
+    /// other ports than ours, since members on one machine reach each other in that way, as in
+    /// Java.
     #[must_use]
     pub fn reached(&self) -> (Config, Option<Config>) {
-        let is_own = |address: &MemberAddress| self.own_addresses().iter().any(|own| own.election_port == address.election_port);
+        let is_own = |address: &MemberAddress| {
+            self.own_addresses().iter().any(|own| own.election_port == address.election_port)
+        };
         let reach = |config: &Config| {
             let mut reached = self.copy.with_known_hosts(config);
-            reached.members.values_mut().for_each(|member| member.addresses.retain(|address| !(address.is_wildcard() && is_own(address))));
+            reached.members.values_mut().for_each(|member| {
+                member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)))
+            });
             // This server listens where its line says.
-            reached.members.extend(config.members.get(&self.my_id).map(|own| (self.my_id, own.clone())));
+            reached
+                .members
+                .extend(config.members.get(&self.my_id).map(|own| (self.my_id, own.clone())));
             reached
         };
         (reach(&self.config), self.last_seen.as_ref().map(reach))
@@ -197,9 +217,18 @@ impl EnsembleConfig {
     /// Returns the addresses on which this server accepts learners.
     #[must_use]
     pub fn own_learner_addresses(&self, port: LearnerPort) -> Vec<HostPort> {
-        let host = |address: &MemberAddress| if self.options.quorum_listen_on_all_ips { "::".to_owned() } else { address.host.clone() };
-        let mut addresses: Vec<HostPort> =
-            self.own_addresses().iter().map(|address| HostPort { host: host(address), port: self.port(address, port) }).collect();
+        let host = |address: &MemberAddress| {
+            if self.options.quorum_listen_on_all_ips {
+                "::".to_owned()
+            } else {
+                address.host.clone()
+            }
+        };
+        let mut addresses: Vec<HostPort> = self
+            .own_addresses()
+            .iter()
+            .map(|address| HostPort { host: host(address), port: self.port(address, port) })
+            .collect();
         addresses.dedup();
         addresses
     }
@@ -210,7 +239,10 @@ impl EnsembleConfig {
         let (config, last_seen) = self.reached();
         let member = config.members.get(&sid).or_else(|| last_seen.as_ref()?.members.get(&sid));
         let addresses = member.map_or(&[][..], |member| &member.addresses);
-        addresses.iter().map(|address| HostPort { host: address.host.clone(), port: self.port(address, port) }).collect()
+        addresses
+            .iter()
+            .map(|address| HostPort { host: address.host.clone(), port: self.port(address, port) })
+            .collect()
     }
 
     fn port(&self, address: &MemberAddress, port: LearnerPort) -> u16 {
@@ -226,7 +258,8 @@ impl EnsembleConfig {
 #[must_use]
 pub fn hosts_of(config: &Config, next: Option<&Config>) -> Vec<String> {
     let members = next.into_iter().chain([config]).flat_map(|config| config.members.values());
-    let hosts: BTreeSet<&String> = members.flat_map(|member| &member.addresses).map(|address| &address.host).collect();
+    let hosts: BTreeSet<&String> =
+        members.flat_map(|member| &member.addresses).map(|address| &address.host).collect();
     hosts.into_iter().cloned().collect()
 }
 

@@ -1,7 +1,8 @@
-//! Reads the files of variables that scripts source (`java.env`, `zookeeper-env.sh`) without a shell, as in the container image.
+//! Reads the files of variables that scripts source (`java.env`, `zookeeper-env.sh`) without a
+//! shell, as in the container image.
 //!
-//! It supports assignments, with or without `export`, with quotes and variables. Everything else is an error, since later lines may
-//! depend on it.
+//! It supports assignments, with or without `export`, with quotes and variables. Everything else is
+//! an error, since later lines may depend on it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,17 +23,28 @@ pub struct NeedsShell {
 
 impl fmt::Display for NeedsShell {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} needs a shell; only assignments such as JVMFLAGS=\"-Dname=value $JVMFLAGS\" are read here", self.what)
+        write!(
+            formatter,
+            "{} needs a shell; only assignments such as JVMFLAGS=\"-Dname=value $JVMFLAGS\" are \
+             read here",
+            self.what
+        )
     }
 }
 
-/// Carries out the assignments of a script, and adds them to `set`. `outer` has the variables from outside.
+/// Carries out the assignments of a script, and adds them to `set`. `outer` has the variables from
+/// outside.
 ///
 /// # Errors
 /// The first command that is no assignment.
-pub fn read(text: &str, outer: impl Fn(&str) -> Option<String>, set: &mut BTreeMap<String, String>) -> Result<(), NeedsShell> {
+pub fn read(
+    text: &str,
+    outer: impl Fn(&str) -> Option<String>,
+    set: &mut BTreeMap<String, String>,
+) -> Result<(), NeedsShell> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
-    let mut reader = Reader { rest: text.chars().peekable(), line: 1, begun: 1, outer: &outer, set };
+    let mut reader =
+        Reader { rest: text.chars().peekable(), line: 1, begun: 1, outer: &outer, set };
     while reader.command()? {}
     Ok(())
 }
@@ -83,10 +95,16 @@ impl Reader<'_> {
                             let value = self.word()?;
                             self.set.insert(name, value);
                         }
-                        Some(' ' | '\t' | '\n' | ';') | None if is_first && name == "export" => exports = true,
+                        Some(' ' | '\t' | '\n' | ';') | None if is_first && name == "export" => {
+                            exports = true
+                        }
                         // `export NAME` of a variable that is set already.
                         Some(' ' | '\t' | '\n' | ';') | None if exports && !name.is_empty() => {}
-                        _ if is_first && WITHOUT_EFFECT.contains(&self.rest_of_word(&name).as_str()) => self.skip_line(),
+                        _ if is_first
+                            && WITHOUT_EFFECT.contains(&self.rest_of_word(&name).as_str()) =>
+                        {
+                            self.skip_line()
+                        }
                         _ => {
                             let what = self.rest_of_word(&name);
                             return self.refuse(what);
@@ -120,8 +138,9 @@ impl Reader<'_> {
     /// Reads letters, digits and underscores if they can be the name of a variable.
     fn name(&mut self) -> String {
         let mut name = String::new();
-        while let Some(character) = self.rest.next_if(|c| c.is_ascii_alphabetic() || *c == '_' || (!name.is_empty() && c.is_ascii_digit()))
-        {
+        while let Some(character) = self.rest.next_if(|c| {
+            c.is_ascii_alphabetic() || *c == '_' || (!name.is_empty() && c.is_ascii_digit())
+        }) {
             name.push(character);
         }
         name
@@ -129,7 +148,11 @@ impl Reader<'_> {
 
     /// Reads the rest of a word, up to a value or a blank, for messages.
     fn rest_of_word(&self, beginning: &str) -> String {
-        let rest = self.rest.clone().take_while(|c| !c.is_whitespace() && !matches!(c, '=' | ';')).take(20);
+        let rest = self
+            .rest
+            .clone()
+            .take_while(|c| !c.is_whitespace() && !matches!(c, '=' | ';'))
+            .take(20);
         beginning.chars().chain(rest).collect()
     }
 
@@ -139,7 +162,9 @@ impl Reader<'_> {
         while let Some(&character) = self.rest.peek() {
             match character {
                 ' ' | '\t' | '\n' | ';' => break,
-                '&' | '|' | '<' | '>' | '(' | ')' | '`' | '~' | '*' | '?' | '[' => return self.refuse(character),
+                '&' | '|' | '<' | '>' | '(' | ')' | '`' | '~' | '*' | '?' | '[' => {
+                    return self.refuse(character);
+                }
                 '\'' => {
                     self.next();
                     while let Some(character) = self.quoted('\'')? {
@@ -189,13 +214,16 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the value of the variable behind a dollar sign: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME-default}`.
+    /// Returns the value of the variable behind a dollar sign: `$NAME`, `${NAME}`,
+    /// `${NAME:-default}`, `${NAME-default}`.
     fn variable(&mut self) -> Result<String, NeedsShell> {
         if self.rest.next_if_eq(&'{').is_none() {
             let name = self.name();
             return match self.rest.peek() {
                 _ if !name.is_empty() => Ok(self.value_of(&name).unwrap_or_default()),
-                Some(' ' | '\t' | '\n' | ';' | '"' | '/' | ':' | '.' | ',' | '=' | '%') | None => Ok("$".to_owned()),
+                Some(' ' | '\t' | '\n' | ';' | '"' | '/' | ':' | '.' | ',' | '=' | '%') | None => {
+                    Ok("$".to_owned())
+                }
                 _ => self.refuse(self.rest_of_word("$")),
             };
         }
@@ -210,7 +238,9 @@ impl Reader<'_> {
                     match self.next() {
                         Some('}') => return Ok(value.unwrap_or(default)),
                         Some('$') => default += &self.variable()?,
-                        Some('"' | '\'' | '`' | '\\') | None => return self.refuse(format!("${{{name}...}}")),
+                        Some('"' | '\'' | '`' | '\\') | None => {
+                            return self.refuse(format!("${{{name}...}}"));
+                        }
                         Some(other) => default.push(other),
                     }
                 }

@@ -1,4 +1,5 @@
-//! The table of four-letter words, and the whitelist that allows them. `oxkeeper-monitor` renders their answers.
+//! The table of four-letter words, and the whitelist that allows them. `oxkeeper-monitor` renders
+//! their answers.
 
 macro_rules! words {
     ($($variant:ident $name:literal [$($need:ident),*] $answer:literal;)*) => {
@@ -65,7 +66,8 @@ words! {
 }
 
 impl Command {
-    /// What telnet sends when it is closed (`IAC IP IAC DO`). It would otherwise count as the length of a request.
+    /// What telnet sends when it is closed (`IAC IP IAC DO`). It would otherwise count as the
+    /// length of a request.
     const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
     /// Returns the word in the first four bytes of a connection. Only lower case counts.
@@ -149,8 +151,8 @@ pub struct Whitelist {
 
 impl Whitelist {
     /// Reads `zookeeper.4lw.commands.whitelist`: names separated by commas, or `*` for all that
-    /// change nothing. `srvr` is always allowed, since zkServer.sh
-    /// needs it, `hlth`, since `oxkeeper status` does, and `isro` if `readonlymode.enabled` is set, since clients need it.
+    /// change nothing. `srvr` is always allowed, since zkServer.sh needs it, `hlth`, since
+    /// `oxkeeper status` does, and `isro` if `readonlymode.enabled` is set, since clients need it.
     pub fn new(property: Option<&str>, read_only_mode: bool) -> Self {
         let mut allowed = [false; Command::ALL.len()];
         let mut allow = |name: &str| {
@@ -195,10 +197,23 @@ mod tests {
     fn words_are_known_by_their_bytes() {
         for (index, command) in Command::ALL.into_iter().enumerate() {
             assert_eq!(command as usize, index);
-            let bytes = if command == Command::TelnetClose { b"\xff\xf4\xff\xfd" } else { command.name().as_bytes().try_into().unwrap() };
+            let bytes = if command == Command::TelnetClose {
+                b"\xff\xf4\xff\xfd"
+            } else {
+                command.name().as_bytes().try_into().unwrap()
+            };
             assert_eq!(Command::parse(bytes), Some(command));
         }
-        for unknown in [b"RUOK", b"ruoK", b"\0\0\0\x2d", b"kill", b"reqs", b"orst", b"lead", b"\xff\xff\xff\xff"] {
+        for unknown in [
+            b"RUOK",
+            b"ruoK",
+            b"\0\0\0\x2d",
+            b"kill",
+            b"reqs",
+            b"orst",
+            b"lead",
+            b"\xff\xff\xff\xff",
+        ] {
             assert_eq!(Command::parse(unknown), None);
         }
     }
@@ -220,7 +235,12 @@ mod tests {
         }
         for all in ["*", " * ", "ruok,*", "nope,*,x"] {
             let list = Whitelist::new(Some(all), false);
-            assert!(Command::ALL.into_iter().all(|command| list.allows(command) != command.moves_leader()), "{all}");
+            assert!(
+                Command::ALL
+                    .into_iter()
+                    .all(|command| list.allows(command) != command.moves_leader()),
+                "{all}"
+            );
         }
         assert_eq!(Whitelist::default(), Whitelist::new(None, false));
     }

@@ -1,4 +1,5 @@
-//! The configuration of the server: zoo.cfg, properties and the command line become one typed [`ServerConfig`].
+//! The configuration of the server: zoo.cfg, properties and the command line become one typed
+//! [`ServerConfig`].
 //!
 //! | module | content |
 //! |---|---|
@@ -12,8 +13,9 @@
 //! | [`four_letter`] | the four-letter words and their whitelist |
 //! | [`environment`] | files of variables that scripts source |
 //!
-//! As in Java, a key of zoo.cfg that is no option there becomes the property `zookeeper.<key>` and overrides `-D`. Errors have
-//! Java's exit codes. Warnings are returned as [`Notice`]s, since the log starts later.
+//! As in Java, a key of zoo.cfg that is no option there becomes the property `zookeeper.<key>` and
+//! overrides `-D`. Errors have Java's exit codes. Warnings are returned as [`Notice`]s, since the
+//! log starts later.
 
 #![forbid(unsafe_code)]
 
@@ -201,7 +203,8 @@ impl SnapshotCompression {
     }
 }
 
-/// The port for clients, their sessions, and the limits for them. Each field is an option of [`table::rows`].
+/// The port for clients, their sessions, and the limits for them. Each field is an option of
+/// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClientOptions {
     /// clientPort; 0 means any free one.
@@ -226,7 +229,8 @@ pub struct ClientOptions {
     pub sessionless_cnxn_timeout_ms: u32,
     /// globalOutstandingLimit.
     pub global_outstanding_limit: i32,
-    /// request_throttle_max_requests: outstanding requests beyond which waiting connections are not read; `None`: off.
+    /// request_throttle_max_requests: outstanding requests beyond which waiting connections are not
+    /// read; `None`: off.
     pub request_throttle_max_requests: Option<u32>,
     /// connection_throttle_*.
     pub connection_throttle: ConnectionThrottle,
@@ -236,7 +240,8 @@ pub struct ClientOptions {
     pub reactors: Option<usize>,
 }
 
-/// How transaction logs and snapshots are written, read and deleted. Each field is an option of [`table::rows`].
+/// How transaction logs and snapshots are written, read and deleted. Each field is an option of
+/// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StorageOptions {
     /// snapCount, at least 2.
@@ -335,7 +340,8 @@ pub struct SaslOptions {
     pub requires_realm: bool,
 }
 
-/// TLS on all ports, and how clients authenticate by TLS and SASL. Each field is an option of [`table::rows`].
+/// TLS on all ports, and how clients authenticate by TLS and SASL. Each field is an option of
+/// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecurityOptions {
     /// secureClientPort with secureClientPortAddress: the port for clients that takes TLS alone.
@@ -360,7 +366,8 @@ pub struct SecurityOptions {
     pub sasl: SaslOptions,
     /// fips-mode.
     pub fips_mode: bool,
-    /// ssl.*, ssl.quorum.* and metricsProvider.ssl.*, by their names in zoo.cfg. `oxkeeper_tls::Options` reads them.
+    /// ssl.*, ssl.quorum.* and metricsProvider.ssl.*, by their names in zoo.cfg.
+    /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
     /// The protection that was asked for and is not in force.
     pub dropped: Vec<wishes::Wish>,
@@ -374,7 +381,8 @@ impl SecurityOptions {
     }
 }
 
-/// The options of a server, most of them set by the rows of [`table::rows`]. `Default` has nothing set, not even defaults.
+/// The options of a server, most of them set by the rows of [`table::rows`]. `Default` has nothing
+/// set, not even defaults.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ServerConfig {
     /// The zoo.cfg that was read.
@@ -425,8 +433,10 @@ impl ServerConfig {
     /// Returns the address for clients; by default the IPv6 wildcard, which includes IPv4.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {
-        let mut address =
-            SocketAddr::new(self.clients.client_port_address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED)), self.clients.client_port);
+        let mut address = SocketAddr::new(
+            self.clients.client_port_address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED)),
+            self.clients.client_port,
+        );
         if let SocketAddr::V6(address) = &mut address {
             address.set_scope_id(self.clients.client_port_zone);
         }
@@ -445,13 +455,17 @@ impl ServerConfig {
         self.data_log_dir.join("version-2")
     }
 
-    /// Returns the directories that [`Self::prepare_directories`] is going to make, children before their parents.
+    /// Returns the directories that [`Self::prepare_directories`] is going to make, children before
+    /// their parents.
     #[must_use]
     pub fn missing_directories(&self) -> Vec<PathBuf> {
         let (log, snap) = (self.log_dir(), self.snap_dir());
         let missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
-        let mut found: Vec<PathBuf> =
-            [&log, &snap].into_iter().flat_map(|directory| directory.ancestors().take_while(missing)).map(Path::to_owned).collect();
+        let mut found: Vec<PathBuf> = [&log, &snap]
+            .into_iter()
+            .flat_map(|directory| directory.ancestors().take_while(missing))
+            .map(Path::to_owned)
+            .collect();
         found.sort_by_key(|directory| std::cmp::Reverse(directory.components().count()));
         found.dedup();
         found
@@ -462,43 +476,59 @@ impl ServerConfig {
     /// # Errors
     /// As [`Self::check_directories`].
     pub fn prepare_directories(&self) -> Result<(), ConfigError> {
-        for (option, directory) in self.named_directories().into_iter().filter(|(_, directory)| !directory.exists()) {
+        for (option, directory) in
+            self.named_directories().into_iter().filter(|(_, directory)| !directory.exists())
+        {
             if self.storage.data_dir_autocreate {
-                std::fs::create_dir_all(&directory)
-                    .map_err(|error| unusable(&format!("{} ({option}) cannot be made: {error}", directory.display())))?;
+                std::fs::create_dir_all(&directory).map_err(|error| {
+                    unusable(&format!("{} ({option}) cannot be made: {error}", directory.display()))
+                })?;
             }
         }
         self.check_directories()
     }
 
-    /// Makes Java's checks of the directories, and changes nothing. One that is missing is right if a start can make it.
+    /// Makes Java's checks of the directories, and changes nothing. One that is missing is right if
+    /// a start can make it.
     ///
     /// # Errors
-    /// Exit code 3: a directory is missing, cannot be created or written to, or contains files that belong to the other one.
+    /// Exit code 3: a directory is missing, cannot be created or written to, or contains files that
+    /// belong to the other one.
     pub fn check_directories(&self) -> Result<(), ConfigError> {
         for (option, directory) in self.named_directories() {
             let shown = directory.display();
             if directory.is_dir() {
-                probe_writable(&directory).map_err(|error| unusable(&format!("{shown} ({option}) cannot be written to: {error}")))?;
+                probe_writable(&directory).map_err(|error| {
+                    unusable(&format!("{shown} ({option}) cannot be written to: {error}"))
+                })?;
             } else if directory.exists() {
                 return Err(unusable(&format!("{shown} ({option}) is not a directory")));
             } else if !self.storage.data_dir_autocreate {
-                return Err(unusable(&format!("{shown} ({option}) is missing, and zookeeper.datadir.autocreate is false")));
+                return Err(unusable(&format!(
+                    "{shown} ({option}) is missing, and zookeeper.datadir.autocreate is false"
+                )));
             } else if let Some(parent) = directory.ancestors().find(|parent| parent.exists()) {
-                probe_writable(parent)
-                    .map_err(|error| unusable(&format!("{shown} ({option}) cannot be made in {}: {error}", parent.display())))?;
+                probe_writable(parent).map_err(|error| {
+                    unusable(&format!(
+                        "{shown} ({option}) cannot be made in {}: {error}",
+                        parent.display()
+                    ))
+                })?;
             }
         }
         if self.data_dir != self.data_log_dir {
-            for (directory, beginning, kind, option) in
-                [(self.log_dir(), "snapshot.", "snapshots", "dataLogDir"), (self.snap_dir(), "log.", "transaction logs", "dataDir")]
-            {
+            for (directory, beginning, kind, option) in [
+                (self.log_dir(), "snapshot.", "snapshots", "dataLogDir"),
+                (self.snap_dir(), "log.", "transaction logs", "dataDir"),
+            ] {
                 let shown = directory.display();
                 if directory.exists()
-                    && holds(&directory, beginning).map_err(|error| unusable(&format!("{shown} cannot be read: {error}")))?
+                    && holds(&directory, beginning)
+                        .map_err(|error| unusable(&format!("{shown} cannot be read: {error}")))?
                 {
                     return Err(unusable(&format!(
-                        "{shown} ({option}) holds {kind}; dataDir and dataLogDir may have been changed: move the files"
+                        "{shown} ({option}) holds {kind}; dataDir and dataLogDir may have been \
+                         changed: move the files"
                     )));
                 }
             }
@@ -512,10 +542,14 @@ impl ServerConfig {
 }
 
 fn unusable(message: &str) -> ConfigError {
-    ConfigError { exit_code: EXIT_UNABLE_TO_ACCESS_DATADIR, message: format!("Unable to access datadir: {message}") }
+    ConfigError {
+        exit_code: EXIT_UNABLE_TO_ACCESS_DATADIR,
+        message: format!("Unable to access datadir: {message}"),
+    }
 }
 
-/// Checks that files can be created here. Only a missing permission counts: on a full disk the server starts and serves reads.
+/// Checks that files can be created here. Only a missing permission counts: on a full disk the
+/// server starts and serves reads.
 fn probe_writable(directory: &Path) -> io::Result<()> {
     if !directory.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());

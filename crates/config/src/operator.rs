@@ -32,7 +32,8 @@ pub struct OperatorConfig {
 }
 
 impl OperatorConfig {
-    /// Returns the options of the AdminServer for their setters, before it is known whether there is one.
+    /// Returns the options of the AdminServer for their setters, before it is known whether there
+    /// is one.
     pub(super) fn admin(&mut self) -> &mut AdminConfig {
         self.admin.get_or_insert_default()
     }
@@ -82,9 +83,8 @@ impl AdminConfig {
         match (self.force_https || self.port_unification, self.need_client_auth) {
             (true, true) => Ok(Some(ClientAuth::Need)),
             (true, false) => Ok(Some(ClientAuth::None)),
-            (false, true) => {
-                Err("admin.needClientAuth=true: the port has no TLS, so that clients cannot show a certificate; add admin.forceHttps=true")
-            }
+            (false, true) => Err("admin.needClientAuth=true: the port has no TLS, so that \
+                                  clients cannot show a certificate; add admin.forceHttps=true"),
             (false, false) => Ok(None),
         }
     }

@@ -1,6 +1,8 @@
-//! Which settings are shown as `***` in the log, by the AdminServer and by `oxkeeper preflight` (CVE-2026-24308).
+//! Which settings are shown as `***` in the log, by the AdminServer and by `oxkeeper preflight`
+//! (CVE-2026-24308).
 //!
-//! A misspelled key is unknown, so the value of an unknown key is a secret unless its name shows the contrary.
+//! A misspelled key is unknown, so the value of an unknown key is a secret unless its name shows
+//! the contrary.
 
 use super::table::{self, OptionRow};
 use super::value::Kind;
@@ -12,7 +14,8 @@ const MASK: &str = "***";
 const WORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
 
 /// The beginnings of properties of the JVM that is meant for ZooKeeper.
-const JVM: [&str; 10] = ["com.sun.", "file.", "java.", "jdk.", "line.", "log4j", "logback.", "os.", "sun.", "user."];
+const JVM: [&str; 10] =
+    ["com.sun.", "file.", "java.", "jdk.", "line.", "log4j", "logback.", "os.", "sun.", "user."];
 
 /// Returns a value, or `***` if it may be a secret.
 #[must_use]
@@ -20,7 +23,8 @@ pub fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret(key) { MASK } else { value }
 }
 
-/// Whether the value of an option may be a secret: an option of the table says so, and for other names the nearest option.
+/// Whether the value of an option may be a secret: an option of the table says so, and for other
+/// names the nearest option.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
     let name = key.strip_prefix("zookeeper.").unwrap_or(key);
@@ -30,11 +34,15 @@ pub fn is_secret(key: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     let is_jvms = || JVM.iter().any(|beginning| key.starts_with(beginning));
     // Options beside a secret differ from it by a few letters.
-    let is_harmless = || table::nearest(name).is_some_and(|near| secrets().all(|secret| family(secret.name) != family(near)));
+    let is_harmless = || {
+        table::nearest(name)
+            .is_some_and(|near| secrets().all(|secret| family(secret.name) != family(near)))
+    };
     WORDS.iter().any(|word| lower.contains(word)) || !(is_jvms() || is_harmless())
 }
 
-/// Returns the part of a key that is no secret. On a line without `=` the value is a part of the key.
+/// Returns the part of a key that is no secret. On a line without `=` the value is a part of the
+/// key.
 #[must_use]
 pub fn shown_key<'a>(key: &'a str, value: &str) -> &'a str {
     let start = if key.starts_with("zookeeper.") { "zookeeper.".len() } else { 0 };
@@ -43,7 +51,11 @@ pub fn shown_key<'a>(key: &'a str, value: &str) -> &'a str {
         return key;
     }
     let common = |secret: &OptionRow| {
-        let same = secret.name.bytes().zip(name.bytes()).take_while(|(one, other)| one.eq_ignore_ascii_case(other));
+        let same = secret
+            .name
+            .bytes()
+            .zip(name.bytes())
+            .take_while(|(one, other)| one.eq_ignore_ascii_case(other));
         (same.count(), secret.name.len())
     };
     let (same, whole) = secrets().map(common).max().unwrap_or_default();
@@ -79,7 +91,8 @@ fn end_of_entry(text: &str) -> usize {
     loop {
         let line = &text[end..];
         let length = line.find(['\r', '\n']).unwrap_or(line.len());
-        let ending = if line[length..].starts_with("\r\n") { 2 } else { usize::from(length < line.len()) };
+        let ending =
+            if line[length..].starts_with("\r\n") { 2 } else { usize::from(length < line.len()) };
         end += length + ending;
         let backslashes = line[..length].bytes().rev().take_while(|byte| *byte == b'\\').count();
         if is_comment || backslashes % 2 == 0 || ending == 0 {
@@ -88,21 +101,31 @@ fn end_of_entry(text: &str) -> usize {
     }
 }
 
-/// Returns a setting with a masked value, or a comment up to the secret that it names; `None` if there is no secret.
+/// Returns a setting with a masked value, or a comment up to the secret that it names; `None` if
+/// there is no secret.
 fn masked_entry(entry: &str) -> Option<String> {
     let masked = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
-        let Ok(entries) = properties::parse(text.as_bytes()) else { return Some(format!("{begin}{MASK}")) };
-        let secret = entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
+        let Ok(entries) = properties::parse(text.as_bytes()) else {
+            return Some(format!("{begin}{MASK}"));
+        };
+        let secret =
+            entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
         Some(format!("{begin}{}={MASK}", shown_key(trim(&secret.key), trim(&secret.value))))
     };
     if !entry.trim_start().starts_with(['#', '!']) {
         return masked("", entry, &|_| true);
     }
     // Most words of a comment are no keys.
-    let begins_word = |at: usize| entry[..at].ends_with([' ', '\t', '#', '!']) && !entry[at..].starts_with([' ', '\t', '#', '!']);
+    let begins_word = |at: usize| {
+        entry[..at].ends_with([' ', '\t', '#', '!'])
+            && !entry[at..].starts_with([' ', '\t', '#', '!'])
+    };
     entry.char_indices().filter(|(at, _)| begins_word(*at)).find_map(|(at, _)| {
         let (begin, text) = entry.split_at(at);
-        masked(begin, text, &|key| names_secret(key) || text.get(key.len()..).is_some_and(|rest| rest.trim_start().starts_with('=')))
+        masked(begin, text, &|key| {
+            names_secret(key)
+                || text.get(key.len()..).is_some_and(|rest| rest.trim_start().starts_with('='))
+        })
     })
 }
 
@@ -181,15 +204,30 @@ mod tests {
     #[test]
     fn secrets_are_masked_in_any_form_of_a_line() {
         for (text, expected) in [
-            ("clientPort=2181\r\nssl.keyStore.pasword : S\r\nsnapCount 5", "clientPort=2181\r\nssl.keyStore.pasword=***\r\nsnapCount 5"),
-            ("clientPort=1\rssl.keyStore.password=S\rtickTime=1", "clientPort=1\rssl.keyStore.password=***\rtickTime=1"),
-            ("ssl.keyStore.password=\\\n  S\\\r\n S\ntickTime=1\n", "ssl.keyStore.password=***\ntickTime=1\n"),
+            (
+                "clientPort=2181\r\nssl.keyStore.pasword : S\r\nsnapCount 5",
+                "clientPort=2181\r\nssl.keyStore.pasword=***\r\nsnapCount 5",
+            ),
+            (
+                "clientPort=1\rssl.keyStore.password=S\rtickTime=1",
+                "clientPort=1\rssl.keyStore.password=***\rtickTime=1",
+            ),
+            (
+                "ssl.keyStore.password=\\\n  S\\\r\n S\ntickTime=1\n",
+                "ssl.keyStore.password=***\ntickTime=1\n",
+            ),
             ("ssl.keyStore.pass\\\n  word=S\n", "ssl.keyStore.password=***\n"),
-            ("ssl.keyStore.p\\u0061ssword=S\\\\\ntickTime=1", "ssl.keyStore.password=***\ntickTime=1"),
+            (
+                "ssl.keyStore.p\\u0061ssword=S\\\\\ntickTime=1",
+                "ssl.keyStore.password=***\ntickTime=1",
+            ),
             ("  ssl.keyStore.passwordS\n", "ssl.keyStore.password=***\n"),
             ("#ssl.keyStore.password=S\\\ntickTime=1", "#ssl.keyStore.password=***\ntickTime=1"),
             ("# before: ssl.trustStore.pw S", "# before: ssl.trustStore.pw=***"),
-            ("# See http://localhost/?a=b, or Note: it\n\n#tickTime=1\n", "# See http://localhost/?a=b, or Note: it\n\n#tickTime=1\n"),
+            (
+                "# See http://localhost/?a=b, or Note: it\n\n#tickTime=1\n",
+                "# See http://localhost/?a=b, or Note: it\n\n#tickTime=1\n",
+            ),
         ] {
             assert_eq!(masked(text), expected, "{text:?}");
         }

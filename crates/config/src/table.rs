@@ -1,7 +1,7 @@
 //! The table of options: a row for each zoo.cfg key and each property of ZooKeeper 3.9.
 //!
-//! The rows set the fields of the configuration, and make the manual (`docs/configuration.md`, see [`render_markdown`]). Defaults are
-//! those of Java 3.9.5 unless the row says otherwise.
+//! The rows set the fields of the configuration, and make the manual (`docs/configuration.md`, see
+//! [`render_markdown`]). Defaults are those of Java 3.9.5 unless the row says otherwise.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,8 @@ use crate::four_letter::Command;
 /// One option.
 #[derive(Debug, Clone, Copy)]
 pub struct OptionRow {
-    /// The key in zoo.cfg, or the name of a property without `zookeeper.`. A final `*` stands for any ending.
+    /// The key in zoo.cfg, or the name of a property without `zookeeper.`. A final `*` stands for
+    /// any ending.
     pub name: &'static str,
     /// Where it may be set.
     pub place: Place,
@@ -29,8 +30,8 @@ pub struct OptionRow {
     pub status: Status,
 }
 
-/// Where an option may be set. A zoo.cfg key that is no option of its own there becomes the property
-/// `zookeeper.<key>`, and overrides one given with `-D`.
+/// Where an option may be set. A zoo.cfg key that is no option of its own there becomes the
+/// property `zookeeper.<key>`, and overrides one given with `-D`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// zoo.cfg only.
@@ -46,7 +47,8 @@ pub enum Place {
 /// Sets the field of an option.
 pub type Setter<T> = fn(&mut T, &Value);
 
-/// For options that [`super::load`] sets itself, since they depend on other options, files or host names.
+/// For options that [`super::load`] sets itself, since they depend on other options, files or host
+/// names.
 pub(super) fn in_build<T>(_: &mut T, _: &Value) {}
 
 /// Whether this version supports an option.
@@ -108,10 +110,13 @@ const GUIDE_TITLES: &[(&str, &str)] = &[
     ("throttledOpWaitTime", "throttled_op_wait_time"),
 ];
 
-/// Returns the option that a wrong name probably stands for: by a title of the guide, or by the nearest name.
+/// Returns the option that a wrong name probably stands for: by a title of the guide, or by the
+/// nearest name.
 #[must_use]
 pub fn nearest(name: &str) -> Option<&'static str> {
-    if let Some((_, meant)) = GUIDE_TITLES.iter().find(|(title, _)| title.eq_ignore_ascii_case(name)) {
+    if let Some((_, meant)) =
+        GUIDE_TITLES.iter().find(|(title, _)| title.eq_ignore_ascii_case(name))
+    {
         return Some(meant);
     }
     nearest_of(name, rows().map(|row| row.name).filter(|name| !name.ends_with('*')))
@@ -133,7 +138,9 @@ pub fn nearest_of(name: &str, known: impl Iterator<Item = &'static str>) -> Opti
         .filter(|known| known.chars().count().abs_diff(length) <= allowed)
         .map(|known| (edit_distance(&lower, &known.to_ascii_lowercase()), known))
         // Two exchanged letters are one mistake, though a distance of two.
-        .filter(|&(distance, known)| distance <= allowed || (distance == 2 && letters(known) == letters(name)))
+        .filter(|&(distance, known)| {
+            distance <= allowed || (distance == 2 && letters(known) == letters(name))
+        })
         .min()
         .map(|(_, nearest)| nearest)
 }
@@ -161,7 +168,9 @@ pub fn render_markdown() -> String {
     for (title, introduction, belongs) in SECTIONS {
         let rows: Vec<_> = rows().filter(|row| belongs(&row.status)).collect();
         write!(text, "\n## {title}\n\n{introduction}\n\n").expect("write to a string");
-        text.push_str("| Option | Where | Values | Default | Unit | Effect |\n|---|---|---|---|---|---|\n");
+        text.push_str(
+            "| Option | Where | Values | Default | Unit | Effect |\n|---|---|---|---|---|---|\n",
+        );
         for row in rows {
             let place = match row.place {
                 Place::File => "file",
@@ -175,7 +184,8 @@ pub fn render_markdown() -> String {
                     format!(" *{note}*")
                 }
             };
-            let default = if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
+            let default =
+                if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
             writeln!(
                 text,
                 "| `{}` | {place} | {} | {default} | {} | {}{note} |",
@@ -236,19 +246,25 @@ const SECTIONS: [Section; 5] = [
     ("Supported", "These do what they say.", |status| matches!(status, Status::Supported(_))),
     (
         "Protection that is not there yet",
-        "Asking for one of these stops the start with exit code 2: a server that was told to protect itself never \
-         starts open.",
+        "Asking for one of these stops the start with exit code 2: a server that was told to \
+         protect itself never starts open.",
         |status| matches!(status, Status::Protective(_)),
     ),
-    ("Known, not supported yet", "Each one that is set is named in a warning at start; the server runs without it.", |status| {
-        matches!(status, Status::KnownNotYet(_))
-    }),
+    (
+        "Known, not supported yet",
+        "Each one that is set is named in a warning at start; the server runs without it.",
+        |status| matches!(status, Status::KnownNotYet(_)),
+    ),
     (
         "For members of an ensemble",
-        "These do what they say on a member of an ensemble, and nothing on a standalone server, as in Java.",
+        "These do what they say on a member of an ensemble, and nothing on a standalone server, \
+         as in Java.",
         |status| matches!(status, Status::EnsembleOnly(_)),
     ),
-    ("Ignored", "These steer the inside of the Java program and have nothing to steer here; each states why.", |status| {
-        matches!(status, Status::Ignored(_))
-    }),
+    (
+        "Ignored",
+        "These steer the inside of the Java program and have nothing to steer here; each states \
+         why.",
+        |status| matches!(status, Status::Ignored(_)),
+    ),
 ];

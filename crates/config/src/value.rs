@@ -19,8 +19,8 @@ pub enum Kind {
         /// Largest value allowed.
         max: i64,
     },
-    /// `Integer.getInteger` or `Long.getLong`: decimal, hexadecimal with `0x` or `#`, or octal with `0`. For other texts Java uses the
-    /// default.
+    /// `Integer.getInteger` or `Long.getLong`: decimal, hexadecimal with `0x` or `#`, or octal with
+    /// `0`. For other texts Java uses the default.
     JavaInt {
         /// Smallest value allowed.
         min: i64,
@@ -149,7 +149,10 @@ impl Value {
     /// A number of kilobytes as bytes; 0 and less mean off.
     #[must_use]
     pub fn bytes_of_kb(&self) -> Option<u64> {
-        u64::try_from(self.int()).ok().filter(|&kilobytes| kilobytes > 0).map(|kilobytes| kilobytes.saturating_mul(1024))
+        u64::try_from(self.int())
+            .ok()
+            .filter(|&kilobytes| kilobytes > 0)
+            .map(|kilobytes| kilobytes.saturating_mul(1024))
     }
 
     /// Of the kind for fractions.
@@ -194,12 +197,20 @@ impl Kind {
     #[must_use]
     pub fn parse(self, text: &str) -> Option<Value> {
         match self {
-            Kind::Int { min, max } => decimal(text).filter(|value| (min..=max).contains(value)).map(Value::Int),
-            Kind::ZeroOrInt { min, max } => decimal(text).filter(|value| *value == 0 || (min..=max).contains(value)).map(Value::Int),
-            Kind::JavaInt { min, max } => decode(text).filter(|value| (min..=max).contains(value)).map(Value::Int),
-            Kind::Real { min, max } => {
-                text.parse().ok().filter(|value: &f64| value.is_finite() && (min..=max).contains(value)).map(Value::Real)
+            Kind::Int { min, max } => {
+                decimal(text).filter(|value| (min..=max).contains(value)).map(Value::Int)
             }
+            Kind::ZeroOrInt { min, max } => decimal(text)
+                .filter(|value| *value == 0 || (min..=max).contains(value))
+                .map(Value::Int),
+            Kind::JavaInt { min, max } => {
+                decode(text).filter(|value| (min..=max).contains(value)).map(Value::Int)
+            }
+            Kind::Real { min, max } => text
+                .parse()
+                .ok()
+                .filter(|value: &f64| value.is_finite() && (min..=max).contains(value))
+                .map(Value::Real),
             Kind::StrictBool | Kind::Bool => match text {
                 _ if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
                 _ if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
@@ -210,19 +221,27 @@ impl Kind {
                 "no" => Some(Value::Bool(false)),
                 _ => None,
             },
-            Kind::Choice(choices) => {
-                choices.iter().find(|choice| choice.eq_ignore_ascii_case(text)).map(|&choice| Value::Text(choice.to_owned()))
-            }
+            Kind::Choice(choices) => choices
+                .iter()
+                .find(|choice| choice.eq_ignore_ascii_case(text))
+                .map(|&choice| Value::Text(choice.to_owned())),
             Kind::HoursOrDuration => duration_ms(text).map(Value::DurationMs),
             Kind::Path | Kind::Class => (!text.is_empty()).then(|| Value::Text(text.to_owned())),
-            Kind::Host => (!text.is_empty() && !text.contains(char::is_whitespace)).then(|| Value::Text(text.to_owned())),
-            Kind::List => Some(Value::List(text.split(',').map(trim).filter(|word| !word.is_empty()).map(str::to_owned).collect())),
+            Kind::Host => (!text.is_empty() && !text.contains(char::is_whitespace))
+                .then(|| Value::Text(text.to_owned())),
+            Kind::List => Some(Value::List(
+                text.split(',')
+                    .map(trim)
+                    .filter(|word| !word.is_empty())
+                    .map(str::to_owned)
+                    .collect(),
+            )),
             Kind::Text | Kind::Secret => Some(Value::Text(text.to_owned())),
         }
     }
 
-    /// Returns the text that Java uses, without a message, in place of one that is not allowed. `None` if Java refuses it, too, or
-    /// accepts the number.
+    /// Returns the text that Java uses, without a message, in place of one that is not allowed.
+    /// `None` if Java refuses it, too, or accepts the number.
     #[must_use]
     pub fn instead(self, text: &str, default: &'static str) -> Option<&'static str> {
         match self {
@@ -245,9 +264,11 @@ impl Kind {
             Kind::Real { min, max } => format!("number from {min} to {max}"),
             Kind::StrictBool | Kind::Bool => "true, false".to_owned(),
             Kind::YesNo => "yes, no".to_owned(),
-            Kind::Choice(choices) => {
-                choices.iter().map(|choice| if choice.is_empty() { "(empty)" } else { choice }).collect::<Vec<_>>().join(", ")
-            }
+            Kind::Choice(choices) => choices
+                .iter()
+                .map(|choice| if choice.is_empty() { "(empty)" } else { choice })
+                .collect::<Vec<_>>()
+                .join(", "),
             Kind::HoursOrDuration => "integer with ms, s, m, h, d, or hours".to_owned(),
             Kind::Path => "path".to_owned(),
             Kind::Host => "host name or address".to_owned(),
@@ -258,8 +279,8 @@ impl Kind {
         }
     }
 
-    /// Whether a tail ` # comment` may be ignored. With yes and no it may not: Java takes `skipACL=yes # x` for no, and ignoring the tail
-    /// would open the server.
+    /// Whether a tail ` # comment` may be ignored. With yes and no it may not: Java takes
+    /// `skipACL=yes # x` for no, and ignoring the tail would open the server.
     #[must_use]
     pub fn tail_is_comment(self) -> bool {
         matches!(
@@ -278,7 +299,8 @@ impl Kind {
 /// Returns the text before a blank and `#`; `None` without such a tail.
 #[must_use]
 pub fn before_comment(text: &str) -> Option<&str> {
-    let tail = text.match_indices('#').find(|&(index, _)| text[..index].ends_with([' ', '\t', '\x0c']))?.0;
+    let tail =
+        text.match_indices('#').find(|&(index, _)| text[..index].ends_with([' ', '\t', '\x0c']))?.0;
     Some(trim(&text[..tail]))
 }
 
@@ -306,14 +328,17 @@ fn decode(text: &str) -> Option<i64> {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     };
-    let (radix, digits) =
-        if let Some(digits) = rest.strip_prefix("0x").or_else(|| rest.strip_prefix("0X")).or_else(|| rest.strip_prefix('#')) {
-            (16, digits)
-        } else if rest.len() > 1 && rest.starts_with('0') {
-            (8, &rest[1..])
-        } else {
-            (10, rest)
-        };
+    let (radix, digits) = if let Some(digits) = rest
+        .strip_prefix("0x")
+        .or_else(|| rest.strip_prefix("0X"))
+        .or_else(|| rest.strip_prefix('#'))
+    {
+        (16, digits)
+    } else if rest.len() > 1 && rest.starts_with('0') {
+        (8, &rest[1..])
+    } else {
+        (10, rest)
+    };
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return None;
     }

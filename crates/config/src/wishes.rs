@@ -1,5 +1,5 @@
-//! Requests for protection, wherever they were made. [`super::load`] compares them with the options in force, so that none is dropped
-//! silently. Those that stop the start are judged there.
+//! Requests for protection, wherever they were made. [`super::load`] compares them with the options
+//! in force, so that none is dropped silently. Those that stop the start are judged there.
 
 use super::args::split_words;
 use super::table;
@@ -67,9 +67,18 @@ const OF_JVM: [&str; 9] = [
 ];
 
 /// Variables whose `-D` words the JVM, Kafka's scripts or other launchers obey.
-const FLAG_VARIABLES: [&str; 8] =
-    ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "JAVA_OPTS", "JAVA_OPTIONS", "JVM_OPTS", "KAFKA_OPTS", "EXTRA_ARGS"];
-/// Beginnings of the variables of images. The rest of a name often spells an option, as in `ZOOKEEPER_SSL_QUORUM`.
+const FLAG_VARIABLES: [&str; 8] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+    "JAVA_OPTS",
+    "JAVA_OPTIONS",
+    "JVM_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+];
+/// Beginnings of the variables of images. The rest of a name often spells an option, as in
+/// `ZOOKEEPER_SSL_QUORUM`.
 const BEGINNINGS: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
 /// Variables that do not spell their option.
 const ALIASES: [(&str, &str); 8] = [
@@ -93,11 +102,13 @@ pub struct Wish {
 }
 
 impl Wish {
-    /// Returns the wish in a setting, if it asks for protection. The key may have the prefix of properties.
+    /// Returns the wish in a setting, if it asks for protection. The key may have the prefix of
+    /// properties.
     pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
         let name = key.strip_prefix("zookeeper.").unwrap_or(key);
         // Many guides have this key, which no ZooKeeper reads.
-        let name = if name == "requireClientAuthScheme" { "sessionRequireClientSASLAuth" } else { name };
+        let name =
+            if name == "requireClientAuthScheme" { "sessionRequireClientSASLAuth" } else { name };
         let option = options().find(|option| *option == name)?;
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
@@ -119,9 +130,15 @@ impl Wish {
     #[must_use]
     pub fn remedy(&self) -> String {
         match self.option {
-            _ if self.is_for_jvm() => "only a JVM obeys it; use the options ssl.* of zoo.cfg, and remove it".to_owned(),
-            "ssl.quorum.clientHostnameVerification" => "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned(),
-            option if option.starts_with("java.") => format!("give -D{option}=FILE in SERVER_JVMFLAGS, or remove the request"),
+            _ if self.is_for_jvm() => {
+                "only a JVM obeys it; use the options ssl.* of zoo.cfg, and remove it".to_owned()
+            }
+            "ssl.quorum.clientHostnameVerification" => {
+                "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned()
+            }
+            option if option.starts_with("java.") => {
+                format!("give -D{option}=FILE in SERVER_JVMFLAGS, or remove the request")
+            }
             option => format!("set {option} in zoo.cfg, or remove the request"),
         }
     }
@@ -131,14 +148,20 @@ impl Wish {
         OF_JVM.contains(&self.option)
     }
 
-    /// Returns whether the option gives the protection with this value, which is `None` if it is not set.
+    /// Returns whether the option gives the protection with this value, which is `None` if it is
+    /// not set.
     pub(super) fn is_met_by(&self, value: Option<&Value>) -> bool {
         let Some(row) = table::find(self.option) else { return false };
         let default = row.kind.parse(row.default);
         match value.or(default.as_ref()) {
             _ if RESTRICTIONS.contains(&self.option) => value.is_some(),
             // Between members the default is weaker than the same value written out.
-            _ if value.is_none() && self.option.starts_with("ssl.quorum.") && self.option.ends_with("Verification") => false,
+            _ if value.is_none()
+                && self.option.starts_with("ssl.quorum.")
+                && self.option.ends_with("Verification") =>
+            {
+                false
+            }
             Some(Value::Bool(is_on)) => *is_on != OPENERS.contains(&self.option),
             Some(other) => other.written().eq_ignore_ascii_case("need"),
             None => false,
@@ -151,32 +174,45 @@ fn options() -> impl Iterator<Item = &'static str> {
     SWITCHES.into_iter().chain(OPENERS).chain(RESTRICTIONS).chain(CLIENT_AUTH).chain(OF_JVM)
 }
 
-/// Returns the wishes in the variables that a JVM or an image would obey. `variable` gives their values.
+/// Returns the wishes in the variables that a JVM or an image would obey. `variable` gives their
+/// values.
 pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Wish> {
     let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
     let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let of_images = of_images.filter(|name| BEGINNINGS.iter().any(|beginning| name.starts_with(beginning)));
+    let of_images =
+        of_images.filter(|name| BEGINNINGS.iter().any(|beginning| name.starts_with(beginning)));
     let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
     let mut wishes = Vec::new();
     // Bitnami's image does not start with this unless clients log in.
-    if variable("ALLOW_ANONYMOUS_LOGIN").is_some_and(|value| matches!(value.as_str(), "no" | "false")) {
+    if variable("ALLOW_ANONYMOUS_LOGIN")
+        .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
+    {
         wishes.extend(Wish::of("java.security.auth.login.config", "yes", "ALLOW_ANONYMOUS_LOGIN"));
     }
     for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
-        let rest = BEGINNINGS.iter().find_map(|beginning| name.strip_prefix(beginning)).map(letters);
-        let spelled = options().chain(["requireClientAuthScheme"]).find(|option| rest == Some(letters(option)));
+        let rest =
+            BEGINNINGS.iter().find_map(|beginning| name.strip_prefix(beginning)).map(letters);
+        let spelled = options()
+            .chain(["requireClientAuthScheme"])
+            .find(|option| rest == Some(letters(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
         wishes.extend(alias.or(spelled).and_then(|option| Wish::of(option, &value, &name)));
         for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
-            wishes.extend(setting.and_then(|setting| setting.split_once('=')).and_then(|(key, text)| Wish::of(key, text, &name)));
+            wishes.extend(
+                setting
+                    .and_then(|setting| setting.split_once('='))
+                    .and_then(|(key, text)| Wish::of(key, text, &name)),
+            );
         }
     }
     for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
         let words = words_in_files(&variable(name).unwrap_or_default());
         let settings = words.iter().filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-        wishes.extend(settings.filter_map(|(key, text)| Wish::of(key, text, &format!("a file in {name}"))));
+        wishes.extend(
+            settings.filter_map(|(key, text)| Wish::of(key, text, &format!("a file in {name}"))),
+        );
     }
     wishes
 }
@@ -184,7 +220,12 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
 /// Returns the words in the files from which these flags make a JVM read further ones.
 fn words_in_files(flags: &str) -> Vec<String> {
     let words = split_words(flags);
-    let files = words.iter().filter_map(|word| word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile=")));
-    let text: String = files.filter_map(|file| std::fs::read_to_string(file).ok()).map(|text| text + "\n").collect();
+    let files = words.iter().filter_map(|word| {
+        word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
+    });
+    let text: String = files
+        .filter_map(|file| std::fs::read_to_string(file).ok())
+        .map(|text| text + "\n")
+        .collect();
     text.lines().filter(|line| !line.trim_start().starts_with('#')).flat_map(split_words).collect()
 }

@@ -11,7 +11,8 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::four_letter::Command;
 use oxkeeper_config::table::{OptionRow, Place, Status, rows};
 use oxkeeper_config::{
-    self, ConfigError, EnsembleConfig, Loaded, MemberOptions, MetricsProvider, ServerConfig, SnapshotCompression, value::Kind,
+    self, ConfigError, EnsembleConfig, Loaded, MemberOptions, MetricsProvider, ServerConfig,
+    SnapshotCompression, value::Kind,
 };
 use oxkeeper_zab::Sid;
 
@@ -22,7 +23,8 @@ impl Sandbox {
     fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("oxkeeper-config-{}-{count}", std::process::id()));
+        let path =
+            std::env::temp_dir().join(format!("oxkeeper-config-{}-{count}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
         Self(path)
     }
@@ -92,7 +94,10 @@ fn a_lean_file_has_the_defaults_of_java() {
     let config = config("", "");
     assert_eq!(config.data_log_dir, config.data_dir);
     assert_eq!(config.tick_time_ms, 3000);
-    assert_eq!((config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms), (6000, 60_000));
+    assert_eq!(
+        (config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms),
+        (6000, 60_000)
+    );
     assert_eq!((config.clients.max_client_cnxns, config.clients.max_cnxns), (60, None));
     assert_eq!((config.clients.client_port, config.clients.client_port_address), (2181, None));
     assert_eq!(config.jute_max_buffer_bytes, 1_048_575);
@@ -104,8 +109,16 @@ fn a_lean_file_has_the_defaults_of_java() {
     assert_eq!(config.storage.autopurge_interval_ms, None);
     assert_eq!(config.storage.autopurge_snap_retain_count, 3);
     assert_eq!(config.nodes.container_reaping.max_never_used_interval_ms, None);
-    assert!(config.storage.force_sync && config.nodes.digest_enabled && config.access.digest_auth_enabled);
-    assert!(!config.access.skip_acl && !config.nodes.extended_types_enabled && !config.nodes.enforce_quota);
+    assert!(
+        config.storage.force_sync
+            && config.nodes.digest_enabled
+            && config.access.digest_auth_enabled
+    );
+    assert!(
+        !config.access.skip_acl
+            && !config.nodes.extended_types_enabled
+            && !config.nodes.enforce_quota
+    );
     assert!(config.four_letter_whitelist.allows(Command::Srvr));
     assert!(!config.four_letter_whitelist.allows(Command::Ruok));
     assert!(!config.four_letter_whitelist.allows(Command::Isro));
@@ -118,7 +131,10 @@ fn no_configuration_is_a_sensible_standalone_server() {
     let config = run(&[], "").unwrap().config;
     assert_eq!(config.data_dir, Path::new("./data"));
     assert_eq!((config.clients.client_port, config.tick_time_ms), (2181, 2000));
-    assert_eq!((config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms), (4000, 40_000));
+    assert_eq!(
+        (config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms),
+        (4000, 40_000)
+    );
     assert_eq!(config.clients.max_client_cnxns, 60);
     assert_eq!(config.config_file, None);
 }
@@ -127,10 +143,16 @@ fn no_configuration_is_a_sensible_standalone_server() {
 fn words_in_place_of_a_file() {
     let words = |text: &str| run(&text.split(' ').map(str::to_owned).collect::<Vec<_>>(), "");
     let config = words("2182 /d").unwrap().config;
-    assert_eq!((config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns), (2182, 3000, 0));
+    assert_eq!(
+        (config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns),
+        (2182, 3000, 0)
+    );
     assert_eq!(config.data_dir, Path::new("/d"));
     let config = words("server 0 d 500 -1").unwrap().config;
-    assert_eq!((config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns), (0, 500, -1));
+    assert_eq!(
+        (config.clients.client_port, config.tick_time_ms, config.clients.max_client_cnxns),
+        (0, 500, -1)
+    );
     for wrong in ["xx /d", "70000 /d", "2181 /d xx", "2181 /d 0", "2181 /d 2000 xx"] {
         let error = words(wrong).unwrap_err();
         assert_eq!(error.exit_code, 2, "{wrong}");
@@ -143,12 +165,15 @@ fn options_reach_their_fields() {
     type Field = fn(&ServerConfig) -> bool;
     let cases: &[(&str, &str, Field)] = &[
         ("dataLogDir=/l", "", |c| c.log_dir() == Path::new("/l/version-2")),
-        ("clientPortAddress=127.0.0.1", "", |c| c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))),
+        ("clientPortAddress=127.0.0.1", "", |c| {
+            c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
+        }),
         ("clientPortAddress=[::1]", "", |c| c.clients.client_port_address.unwrap().is_ipv6()),
         ("clientPortAddress=0.0.0.0", "", |c| c.clients.client_port_address.is_none()),
         ("clientPortListenBacklog=7", "", |c| c.clients.client_port_listen_backlog == 7),
         ("tickTime=100\nminSessionTimeout=5", "", |c| {
-            (c.tick_time_ms, c.clients.min_session_timeout_ms, c.clients.max_session_timeout_ms) == (100, 5, 2000)
+            (c.tick_time_ms, c.clients.min_session_timeout_ms, c.clients.max_session_timeout_ms)
+                == (100, 5, 2000)
         }),
         ("maxClientCnxns=0", "", |c| c.clients.max_client_cnxns == 0),
         ("maxCnxns=9", "", |c| c.clients.max_cnxns == Some(9)),
@@ -162,14 +187,22 @@ fn options_reach_their_fields() {
         ("preAllocSize=0", "", |c| c.storage.pre_alloc_bytes == 0),
         ("txnLogSizeLimitInKb=1", "", |c| c.storage.txn_log_size_limit_bytes == Some(1024)),
         ("forceSync=no", "", |c| !c.storage.force_sync),
-        ("fsync.warningthresholdms=20", "-Dfsync.warningthresholdms=30", |c| c.storage.fsync_warning_threshold_ms == 20),
+        ("fsync.warningthresholdms=20", "-Dfsync.warningthresholdms=30", |c| {
+            c.storage.fsync_warning_threshold_ms == 20
+        }),
         ("", "-Dfsync.warningthresholdms=30", |c| c.storage.fsync_warning_threshold_ms == 30),
-        ("", "-Dfsync.warningthresholdms=30 -Dzookeeper.fsync.warningthresholdms=40", |c| c.storage.fsync_warning_threshold_ms == 40),
+        ("", "-Dfsync.warningthresholdms=30 -Dzookeeper.fsync.warningthresholdms=40", |c| {
+            c.storage.fsync_warning_threshold_ms == 40
+        }),
         ("autopurge.purgeInterval=2", "", |c| c.storage.autopurge_interval_ms == Some(7_200_000)),
         ("autopurge.purgeInterval=-1", "", |c| c.storage.autopurge_interval_ms.is_none()),
         ("autopurge.snapRetainCount=2", "", |c| c.storage.autopurge_snap_retain_count == 3),
-        ("snapshot.compression.method=snappy", "", |c| c.storage.snapshot_compression == SnapshotCompression::Snappy),
-        ("", "-Djute.maxbuffer=0xffffff", |c| (c.jute_max_buffer_bytes, c.jute_max_buffer_extra_bytes) == (0xff_ffff, 0xff_ffff)),
+        ("snapshot.compression.method=snappy", "", |c| {
+            c.storage.snapshot_compression == SnapshotCompression::Snappy
+        }),
+        ("", "-Djute.maxbuffer=0xffffff", |c| {
+            (c.jute_max_buffer_bytes, c.jute_max_buffer_extra_bytes) == (0xff_ffff, 0xff_ffff)
+        }),
         ("jute.maxbuffer.extrasize=1", "-Djute.maxbuffer=2000", |c| {
             (c.jute_max_buffer_bytes, c.jute_max_buffer_extra_bytes) == (2000, 1024)
         }),
@@ -177,29 +210,50 @@ fn options_reach_their_fields() {
         ("jute.maxbuffer=5", "", |c| c.jute_max_buffer_bytes == 1_048_575),
         ("4lw.commands.whitelist= ruok , stat", "", |c| {
             let words = &c.four_letter_whitelist;
-            words.allows(Command::Ruok) && words.allows(Command::Stat) && words.allows(Command::Srvr) && !words.allows(Command::Mntr)
+            words.allows(Command::Ruok)
+                && words.allows(Command::Stat)
+                && words.allows(Command::Srvr)
+                && !words.allows(Command::Mntr)
         }),
         ("4lw.commands.whitelist=*", "", |c| c.four_letter_whitelist.allows(Command::Wchp)),
-        ("", "-Dreadonlymode.enabled=true", |c| c.read_only_mode_enabled && c.four_letter_whitelist.allows(Command::Isro)),
-        ("extendedTypesEnabled=true\nemulate353TTLNodes=TRUE", "", |c| c.nodes.extended_types_enabled && c.nodes.emulate_353_ttl_nodes),
+        ("", "-Dreadonlymode.enabled=true", |c| {
+            c.read_only_mode_enabled && c.four_letter_whitelist.allows(Command::Isro)
+        }),
+        ("extendedTypesEnabled=true\nemulate353TTLNodes=TRUE", "", |c| {
+            c.nodes.extended_types_enabled && c.nodes.emulate_353_ttl_nodes
+        }),
         ("skipACL=yes", "", |c| c.access.skip_acl),
         ("skipACL=true", "", |c| !c.access.skip_acl),
         ("forceSync=false", "", |c| c.storage.force_sync),
-        ("clientPortAddress=", "", |c| c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))),
+        ("clientPortAddress=", "", |c| {
+            c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
+        }),
         ("minSessionTimeout=-2", "", |c| c.clients.min_session_timeout_ms == 0),
         ("", "-Djava.net.preferIPv4Stack=true -Duser.timezone=Europe/Berlin", |c| {
             c.ipv4_only && c.time_zone.as_deref() == Some("Europe/Berlin")
         }),
-        ("DigestAuthenticationProvider.superDigest=super:abc=", "", |c| c.access.super_digest.as_ref().unwrap().reveal() == "super:abc="),
+        ("DigestAuthenticationProvider.superDigest=super:abc=", "", |c| {
+            c.access.super_digest.as_ref().unwrap().reveal() == "super:abc="
+        }),
         ("largeRequestThreshold=0", "", |c| c.clients.large_requests.threshold_bytes.is_none()),
         ("largeRequestThreshold=10", "", |c| c.clients.large_requests.threshold_bytes == Some(10)),
-        ("connection_throttle_drop_increase=0.5", "", |c| c.clients.connection_throttle.drop_increase == 0.5),
-        ("request_throttle_max_requests=-1", "", |c| c.clients.request_throttle_max_requests.is_none()),
+        ("connection_throttle_drop_increase=0.5", "", |c| {
+            c.clients.connection_throttle.drop_increase == 0.5
+        }),
+        ("request_throttle_max_requests=-1", "", |c| {
+            c.clients.request_throttle_max_requests.is_none()
+        }),
         ("digest.enabled=", "", |c| !c.nodes.digest_enabled),
         ("nio.sessionlessCnxnTimeout=", "", |c| c.clients.sessionless_cnxn_timeout_ms == 10_000),
-        ("", "-Dznode.container.maxNeverUsedIntervalMs=5", |c| c.nodes.container_reaping.max_never_used_interval_ms == Some(5)),
+        ("", "-Dznode.container.maxNeverUsedIntervalMs=5", |c| {
+            c.nodes.container_reaping.max_never_used_interval_ms == Some(5)
+        }),
         ("server.1=localhost:2888:3888", "", |c| c.clients.client_port == 2181),
-        ("authProvider.1=org.apache.zookeeper.server.auth.DigestAuthenticationProvider", "", |_| true),
+        (
+            "authProvider.1=org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
+            "",
+            |_| true,
+        ),
         ("sslQuorum=false\nquorum.auth.enableSasl=false\nssl.clientAuth=none", "", |_| true),
         ("enforce.auth.enabled=false\nsessionRequireClientSASLAuth=false", "", |_| true),
         ("clientPort=2182", "", |c| c.clients.client_port == 2182),
@@ -212,11 +266,19 @@ fn options_reach_their_fields() {
 #[test]
 fn what_is_wrong_is_named_with_exit_code_2() {
     for (lines, flags, part) in [
-        ("clientPort=2181x", "", "zoo.cfg:3: clientPort=2181x is wrong; allowed: integer from 0 to 65535"),
+        (
+            "clientPort=2181x",
+            "",
+            "zoo.cfg:3: clientPort=2181x is wrong; allowed: integer from 0 to 65535",
+        ),
         ("\n\nclientPort=70000", "", "zoo.cfg:5: clientPort=70000"),
         ("clientPort=-1", "", "clientPort=-1"),
         ("tickTime=0", "", "tickTime=0 is wrong; allowed: integer from 1"),
-        ("oxkeeper.leaderSilenceMs=299", "", "oxkeeper.leaderSilenceMs=299 is wrong; allowed: 0, or integer from 300"),
+        (
+            "oxkeeper.leaderSilenceMs=299",
+            "",
+            "oxkeeper.leaderSilenceMs=299 is wrong; allowed: 0, or integer from 300",
+        ),
         ("oxkeeper.reactors=0", "", "oxkeeper.reactors=0 is wrong; allowed: integer from 1 to 64"),
         ("tickTime=", "", "tickTime= is wrong"),
         ("standaloneEnabled=yes", "", "standaloneEnabled=yes is wrong; allowed: true, false"),
@@ -226,8 +288,13 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         ("tickTime=10\nminSessionTimeout=500", "", "maxSessionTimeout (200 ms)"),
         ("clientPortAddress=no.such.host.invalid", "", "no.such.host.invalid has no address"),
         ("snapSizeLimitInKb=0", "", "snapSizeLimitInKb=0"),
-        // Where Java goes on with less protection, or with another limit than the other members have.
-        ("sessionRequireClientSASLAuth=yes", "", "sessionRequireClientSASLAuth=yes is wrong; allowed: true, false"),
+        // Where Java goes on with less protection, or with another limit than the other members
+        // have.
+        (
+            "sessionRequireClientSASLAuth=yes",
+            "",
+            "sessionRequireClientSASLAuth=yes is wrong; allowed: true, false",
+        ),
         ("enforce.auth.enabled=1", "", "enforce.auth.enabled=1 is wrong"),
         ("", "-Djute.maxbuffer=10M", "-D (SERVER_JVMFLAGS): jute.maxbuffer=10M is wrong"),
         ("largeRequestMaxBytes=0", "", "largeRequestMaxBytes=0 is wrong"),
@@ -239,28 +306,73 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         ("a=\\u00zz", "", "zoo.cfg:3: malformed"),
         ("autopurge.purgeInterval=1w", "", "allowed: integer with ms, s, m, h, d, or hours"),
         ("metricsProvider.className=", "", "metricsProvider.className= is wrong"),
-        ("metricsProvider.className=my.Provider", "", "there is no metricsProvider.className=my.Provider"),
+        (
+            "metricsProvider.className=my.Provider",
+            "",
+            "there is no metricsProvider.className=my.Provider",
+        ),
         ("admin.commandURL=commands", "", "admin.commandURL=commands is wrong"),
         ("admin.commandURL=/", "", "admin.commandURL=/ is wrong"),
         ("log.maxfilesize=many", "", "log.maxfilesize=many is wrong"),
         // Protection.
-        ("secureClientPortAddress=127.0.0.1", "", "secureClientPortAddress is set but secureClientPort is not set"),
-        ("secureClientPort=2281\nssl.authProvider=mine", "", "No auth provider configured for the SSL authentication scheme 'mine'"),
-        ("secureClientPort=2281\nssl.crl=true\nssl.keyStore.password=hunter2", "", "ssl.crl=true asks for protection"),
+        (
+            "secureClientPortAddress=127.0.0.1",
+            "",
+            "secureClientPortAddress is set but secureClientPort is not set",
+        ),
+        (
+            "secureClientPort=2281\nssl.authProvider=mine",
+            "",
+            "No auth provider configured for the SSL authentication scheme 'mine'",
+        ),
+        (
+            "secureClientPort=2281\nssl.crl=true\nssl.keyStore.password=hunter2",
+            "",
+            "ssl.crl=true asks for protection",
+        ),
         ("secureClientPort=2281\nssl.clientAuth=maybe", "", "ssl.clientAuth=maybe is wrong"),
-        ("enforce.auth.enabled=true", "", "enforce.auth.enabled is true zookeeper.enforce.auth.schemes must be  configured."),
-        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl", "", "Authentication scheme sasl is not available."),
-        ("enforce.auth.enabled=yes\nenforce.auth.schemes=digest", "", "enforce.auth.enabled=yes is wrong"),
-        ("", "-Dzookeeper.sessionRequireClientSASLAuth=true", "Authentication scheme sasl is not available."),
+        (
+            "enforce.auth.enabled=true",
+            "",
+            "enforce.auth.enabled is true zookeeper.enforce.auth.schemes must be  configured.",
+        ),
+        (
+            "enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl",
+            "",
+            "Authentication scheme sasl is not available.",
+        ),
+        (
+            "enforce.auth.enabled=yes\nenforce.auth.schemes=digest",
+            "",
+            "enforce.auth.enabled=yes is wrong",
+        ),
+        (
+            "",
+            "-Dzookeeper.sessionRequireClientSASLAuth=true",
+            "Authentication scheme sasl is not available.",
+        ),
         ("authProvider.1=my.Provider", "", "authProvider.1=my.Provider asks for protection"),
-        ("ssl.quorum.crl=true", "", "ssl.quorum.crl=true asks for protection that this version cannot give: Revocation lists"),
-        ("quorum.auth.enableSasl=yes", "", "quorum.auth.enableSasl=yes is wrong; allowed: true, false"),
+        (
+            "ssl.quorum.crl=true",
+            "",
+            "ssl.quorum.crl=true asks for protection that this version cannot give: Revocation \
+             lists",
+        ),
+        (
+            "quorum.auth.enableSasl=yes",
+            "",
+            "quorum.auth.enableSasl=yes is wrong; allowed: true, false",
+        ),
         // Ensembles.
         ("server.1=a:1:2\nserver.2=b:1:2\ninitLimit=5\nsyncLimit=2", "", "myid file is missing"),
         ("server.1=a:1:2\nserver.2=b:1:2\nsyncLimit=2", "", "initLimit is not set"),
         ("server.1=a:1:2\nserver.2=b:1:2\ninitLimit=2", "", "syncLimit is not set"),
         ("server.1=a:1:2\nstandaloneEnabled=false", "", "myid file is missing"),
-        ("server.1=a:1:2|b:1:2\nserver.2=b:1:2", "", "zoo.cfg:3: server.1=a:1:2|b:1:2: several addresses need multiAddress.enabled=true"),
+        (
+            "server.1=a:1:2|b:1:2\nserver.2=b:1:2",
+            "",
+            "zoo.cfg:3: server.1=a:1:2|b:1:2: several addresses need multiAddress.enabled=true",
+        ),
         ("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1", "", "zoo.cfg:5: Server 2 is not in a group"),
         ("server.1=a:1:2\nserver.2=b:1:2\nweight.1=x", "", "zoo.cfg:5: weight.1"),
         ("server.1=a:1:2\ngroup.1=1\ndynamicConfigFile=/d", "", "/d cannot be read"),
@@ -271,7 +383,8 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         ("server.x=a:1:2", "", "server.x=a:1:2 is wrong"),
         ("server.1=a:1:2\ndynamicConfigFile=/d", "", "/d cannot be read"),
     ] {
-        let error = load(lines, flags).err().unwrap_or_else(|| panic!("{lines:?} {flags:?} started"));
+        let error =
+            load(lines, flags).err().unwrap_or_else(|| panic!("{lines:?} {flags:?} started"));
         assert_eq!(error.exit_code, 2, "{lines:?}");
         assert!(error.message.contains(part), "{lines:?} {flags:?}: {error}");
         assert!(!error.message.contains("hunter2"), "{error}");
@@ -279,7 +392,10 @@ fn what_is_wrong_is_named_with_exit_code_2() {
     for (text, part) in [
         ("clientPort=2181\n", "dataDir is not set"),
         ("dataDir=/d\n", "clientPort is not set"),
-        ("dataDir=/d\nclientPortAddress=127.0.0.1\n", "clientPortAddress is set but clientPort is not"),
+        (
+            "dataDir=/d\nclientPortAddress=127.0.0.1\n",
+            "clientPortAddress is set but clientPort is not",
+        ),
         ("dataDir=/d\nclientPort=x\ntickTime=y\n", "tickTime=y is wrong"),
     ] {
         let error = load_whole(text, "").unwrap_err();
@@ -293,21 +409,31 @@ fn what_is_wrong_is_named_with_exit_code_2() {
     }
 }
 
-/// A start that fails tells what is odd about the file, too: the log, where warnings go, has not begun.
+/// A start that fails tells what is odd about the file, too: the log, where warnings go, has not
+/// begun.
 #[test]
 fn the_cause_is_told_however_the_file_was_saved() {
     let text = "dataDir=/nonexistent/data\r\nclientPort=2181\r\n";
-    let utf16 = |order: fn(u16) -> [u8; 2], mark: &str| format!("{mark}{text}").encode_utf16().flat_map(order).collect::<Vec<u8>>();
+    let utf16 = |order: fn(u16) -> [u8; 2], mark: &str| {
+        format!("{mark}{text}").encode_utf16().flat_map(order).collect::<Vec<u8>>()
+    };
     let bytes = |text: &str| text.as_bytes().to_vec();
     for (saved, parts) in [
         (
             bytes(&format!("\u{feff}{text}")),
-            &["zoo.cfg: dataDir is not set: add", "zoo.cfg:1: this line does not set dataDir", "byte order mark"][..],
+            &[
+                "zoo.cfg: dataDir is not set: add",
+                "zoo.cfg:1: this line does not set dataDir",
+                "byte order mark",
+            ][..],
         ),
         (utf16(u16::to_le_bytes, "\u{feff}"), &["zoo.cfg is saved as UTF-16"]),
         (utf16(u16::to_be_bytes, "\u{feff}"), &["zoo.cfg is saved as UTF-16"]),
         (utf16(u16::to_le_bytes, ""), &["zoo.cfg is saved as UTF-16"]),
-        (bytes("datadir=/d\nclientport=2181\n"), &["zoo.cfg:1: datadir is not", "is dataDir meant?", "is clientPort meant?"]),
+        (
+            bytes("datadir=/d\nclientport=2181\n"),
+            &["zoo.cfg:1: datadir is not", "is dataDir meant?", "is clientPort meant?"],
+        ),
     ] {
         let sandbox = Sandbox::new();
         let file = sandbox.0.join("zoo.cfg");
@@ -320,48 +446,94 @@ fn the_cause_is_told_however_the_file_was_saved() {
     }
     // In front of a comment the mark does no harm.
     let harmless = load_whole(&format!("\u{feff}# mine\n{text}"), "").unwrap();
-    assert!(harmless.notices.iter().all(|notice| notice.level > Level::Warn), "{:?}", harmless.notices);
+    assert!(
+        harmless.notices.iter().all(|notice| notice.level > Level::Warn),
+        "{:?}",
+        harmless.notices
+    );
     for (my_id, part) in [("\u{feff}1\n", "byte order mark"), ("1\0\n\0", "saved as UTF-16")] {
-        let error = member(my_id, "server.1=localhost:1:2\nserver.2=localhost:3:4", &[]).unwrap_err();
+        let error =
+            member(my_id, "server.1=localhost:1:2\nserver.2=localhost:3:4", &[]).unwrap_err();
         assert!(error.message.contains("myid:1") && error.message.contains(part), "{error}");
     }
 }
 
 #[test]
 fn a_member_without_a_port_for_clients_is_warned_of() {
-    let loaded = member("1", "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6", &[]).unwrap();
+    let loaded =
+        member("1", "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6", &[])
+            .unwrap();
     assert!(!loaded.config.ensemble.unwrap().takes_clients);
-    assert!(loaded.notices.iter().any(|notice| notice.level == Level::Warn && notice.message.contains("no client can connect")));
+    assert!(
+        loaded.notices.iter().any(|notice| notice.level == Level::Warn
+            && notice.message.contains("no client can connect"))
+    );
 }
 
 #[test]
 fn what_is_odd_is_warned_of() {
     for (lines, flags, part) in [
-        ("tickTime=2000 # ms", "", "tickTime=2000 # ms: a comment cannot stand behind a value; read as 2000"),
+        (
+            "tickTime=2000 # ms",
+            "",
+            "tickTime=2000 # ms: a comment cannot stand behind a value; read as 2000",
+        ),
         ("reconfigEnabled=true\t#x", "", "read as true"),
         ("maxCnxns=5 # x", "", "read as 5"),
         ("dataLogDir=/nonexistent/l # x", "", "a path with # in it"),
-        ("dataLogDir=~/zookeeper", "", "zoo.cfg:3: dataLogDir=~/zookeeper: no shell reads this value"),
-        ("dataLogDir=/nonexistent/${HOST}", "", "dataLogDir=/nonexistent/${HOST}: no shell reads this value"),
+        (
+            "dataLogDir=~/zookeeper",
+            "",
+            "zoo.cfg:3: dataLogDir=~/zookeeper: no shell reads this value",
+        ),
+        (
+            "dataLogDir=/nonexistent/${HOST}",
+            "",
+            "dataLogDir=/nonexistent/${HOST}: no shell reads this value",
+        ),
         // What Java takes without a word though it means something else.
-        ("skipACL=true", "", "zoo.cfg:3: skipACL=true is wrong, and no counts, as in Java; allowed: yes, no"),
+        (
+            "skipACL=true",
+            "",
+            "zoo.cfg:3: skipACL=true is wrong, and no counts, as in Java; allowed: yes, no",
+        ),
         ("skipACL=yes # for now", "", "skipACL=yes # for now is wrong, and no counts"),
         ("forceSync=false", "", "forceSync=false is wrong, and yes counts"),
         ("leaderServes=No", "", "leaderServes=No is wrong, and yes counts"),
         ("admin.enableServer=no", "", "admin.enableServer=no is wrong, and false counts"),
         ("digest.enabled=1", "", "digest.enabled=1 is wrong, and false counts"),
         ("maxCnxns=many", "", "maxCnxns=many is wrong, and 0 counts"),
-        ("", "-Dzookeeper.maxCnxns=many", "-D (SERVER_JVMFLAGS): maxCnxns=many is wrong, and 0 counts"),
-        ("jute.maxbuffer.extrasize=x", "", "jute.maxbuffer.extrasize=x is wrong, and the default counts"),
+        (
+            "",
+            "-Dzookeeper.maxCnxns=many",
+            "-D (SERVER_JVMFLAGS): maxCnxns=many is wrong, and 0 counts",
+        ),
+        (
+            "jute.maxbuffer.extrasize=x",
+            "",
+            "jute.maxbuffer.extrasize=x is wrong, and the default counts",
+        ),
         ("clientPortAddress=", "", "clientPortAddress is empty, which Java takes for 127.0.0.1"),
-        ("admin.serverAddress=", "", "admin.serverAddress is empty, which Java takes for 127.0.0.1"),
+        (
+            "admin.serverAddress=",
+            "",
+            "admin.serverAddress is empty, which Java takes for 127.0.0.1",
+        ),
         (
             "enforce.auth.enabled=false\nenforce.auth.schemes=digest",
             "",
             "enforce.auth.schemes has no effect without enforce.auth.enabled=true",
         ),
-        ("ssl.keyStore.location=/k", "", "ssl.keyStore.location has no effect without secureClientPort"),
-        ("metricsProvider.ssl.foo=1", "", "metricsProvider.ssl.foo is not an option that ZooKeeper knows"),
+        (
+            "ssl.keyStore.location=/k",
+            "",
+            "ssl.keyStore.location has no effect without secureClientPort",
+        ),
+        (
+            "metricsProvider.ssl.foo=1",
+            "",
+            "metricsProvider.ssl.foo is not an option that ZooKeeper knows",
+        ),
         ("ensembleAuthName=a", "", "ensembleAuthName has no effect without authProvider"),
         ("ssl.some.new.thing=x", "", "ssl.some.new.thing is not an option that ZooKeeper knows"),
         ("ssl.truststore.location=x", "", "is ssl.trustStore.location meant?"),
@@ -372,7 +544,11 @@ fn what_is_odd_is_warned_of() {
         ("datadir=/x", "", "is dataDir meant?"),
         ("snaCpount=5", "", "is snapCount meant?"),
         ("frobnicate=5", "", "zoo.cfg:3: frobnicate is not an option that ZooKeeper knows"),
-        ("", "-Dzookeeper.snapcount=5", "zookeeper.snapcount is not an option that ZooKeeper knows; is snapCount"),
+        (
+            "",
+            "-Dzookeeper.snapcount=5",
+            "zookeeper.snapcount is not an option that ZooKeeper knows; is snapCount",
+        ),
         ("", "-Dzookeeper.tickTime=5", "tickTime is read from zoo.cfg only"),
         ("", "-DtickTime=5", "tickTime has no effect"),
         ("", "-DsnapCount=5", "its name is zookeeper.snapCount"),
@@ -392,7 +568,10 @@ fn what_is_odd_is_warned_of() {
         ("DigestAuthenticationProvider.superDigest=hunter2", "", "is not user:hash"),
     ] {
         let found = warnings(lines, flags);
-        assert!(found.iter().any(|warning| warning.contains(part)), "{lines:?} {flags:?}: {found:?}");
+        assert!(
+            found.iter().any(|warning| warning.contains(part)),
+            "{lines:?} {flags:?}: {found:?}"
+        );
         assert!(!found.iter().any(|warning| warning.contains("hunter2")), "{found:?}");
     }
 }
@@ -403,10 +582,18 @@ fn what_is_ordinary_is_not_warned_of() {
         ("tickTime=2000\ninitLimit=10\nsyncLimit=5\n", ""),
         ("admin.enableServer=false\nadmin.serverPort=8081\nadmin.forceHttps=true", ""),
         ("admin.serverPort=8081\nadmin.commandURL=/zk/\naudit.enable=true", ""),
-        ("audit.enable=false\nmetricsProvider.className=org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", ""),
+        (
+            "audit.enable=false\nmetricsProvider.className=org.apache.zookeeper.metrics.impl.\
+             DefaultMetricsProvider",
+            "",
+        ),
         ("fips-mode=true\nmaxResponseCacheSize=0", ""),
         ("4lw.commands.whitelist=*", ""),
-        ("", "-Xmx1g -Dzookeeper.log.dir=/l -Dzookeeper.log.file=f -Djava.net.preferIPv4Stack=true -Dcom.sun.x=y"),
+        (
+            "",
+            "-Xmx1g -Dzookeeper.log.dir=/l -Dzookeeper.log.file=f -Djava.net.preferIPv4Stack=true \
+             -Dcom.sun.x=y",
+        ),
         ("clientPort=2181", ""),
     ] {
         assert_eq!(warnings(lines, flags), Vec::<String>::new(), "{lines:?} {flags:?}");
@@ -471,7 +658,10 @@ fn every_known_option_does_what_its_status_says() {
     for row in rows().filter(|row| !row.name.starts_with("server")) {
         let name = row.name.replace('*', "example");
         let text = example(row);
-        if matches!(row.name, "dynamicConfigFile" | "minSessionTimeout" | "maxSessionTimeout" | "group*" | "weight*") {
+        if matches!(
+            row.name,
+            "dynamicConfigFile" | "minSessionTimeout" | "maxSessionTimeout" | "group*" | "weight*"
+        ) {
             continue;
         }
         let (lines, flags) = match row.place {
@@ -515,16 +705,27 @@ fn every_known_option_does_what_its_status_says() {
 fn doors_for_operators_are_read() {
     let operator = load("", "").unwrap().config.operator;
     let admin = operator.admin.expect("on by default");
-    assert_eq!((admin.address, admin.port, admin.command_url.as_str(), admin.idle_timeout_ms), (None, 8080, "/commands", 30_000));
+    assert_eq!(
+        (admin.address, admin.port, admin.command_url.as_str(), admin.idle_timeout_ms),
+        (None, 8080, "/commands", 30_000)
+    );
     assert!(admin.console_enabled && !admin.console_edit && !operator.audit);
     assert_eq!((operator.metrics, operator.log_file_bytes), (MetricsProvider::Default, 256 << 20));
     assert_eq!(load("admin.enableServer=false", "").unwrap().config.operator.admin, None);
-    let lines = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\nmetricsProvider.exportJvmInfo=false\n\
-                 admin.serverAddress=127.0.0.1\nadmin.serverPort=0x50\nadmin.commandURL=/zk/\nlog.maxfilesize=10 kb\nauditlog.file=a.log\nlog.dir=/l";
+    let lines = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\
+                 PrometheusMetricsProvider\nmetricsProvider.exportJvmInfo=false\nadmin.\
+                 serverAddress=127.0.0.1\nadmin.serverPort=0x50\nadmin.commandURL=/zk/\nlog.\
+                 maxfilesize=10 kb\nauditlog.file=a.log\nlog.dir=/l";
     let operator = load(lines, "").unwrap().config.operator;
-    assert_eq!(operator.metrics, MetricsProvider::Prometheus { address: None, port: 7000, process_info: false });
+    assert_eq!(
+        operator.metrics,
+        MetricsProvider::Prometheus { address: None, port: 7000, process_info: false }
+    );
     let admin = operator.admin.expect("on");
-    assert_eq!((admin.address, admin.port, admin.command_url.as_str()), (Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), 80, "/zk"));
+    assert_eq!(
+        (admin.address, admin.port, admin.command_url.as_str()),
+        (Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), 80, "/zk")
+    );
     assert_eq!((operator.log_file_bytes, operator.audit_file), (10 << 10, Some("/l/a.log".into())));
 }
 
@@ -533,7 +734,8 @@ fn the_own_line_gives_the_client_port() {
     let sandbox = Sandbox::new();
     sandbox.write("myid", "3\n");
     let dynamic = sandbox.write("zoo.cfg.dynamic", "server.3=localhost:2888:3888;127.0.0.1:2199\n");
-    let text = format!("dataDir={}\ndynamicConfigFile={}\n", sandbox.0.display(), dynamic.display());
+    let text =
+        format!("dataDir={}\ndynamicConfigFile={}\n", sandbox.0.display(), dynamic.display());
     let config = load_whole(&text, "").unwrap().config;
     assert_eq!((config.clients.client_port, config.my_id), (2199, Some(3)));
     assert_eq!(config.clients.client_port_address, Some(IpAddr::V4(Ipv4Addr::LOCALHOST)));
@@ -554,11 +756,15 @@ fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<Loaded, Co
         sandbox.write(name, text);
     }
     let lines = lines.replace("{D}", &sandbox.0.display().to_string());
-    let file = sandbox.write("zoo.cfg", &format!("dataDir={}\ninitLimit=5\nsyncLimit=2\n{lines}", sandbox.0.display()));
+    let file = sandbox.write(
+        "zoo.cfg",
+        &format!("dataDir={}\ninitLimit=5\nsyncLimit=2\n{lines}", sandbox.0.display()),
+    );
     run(&[file.display().to_string()], "")
 }
 
-const THREE: &str = "server.1=a:2888:3888\nserver.2=b:2888:3888;2182\nserver.3=c:2888:3888:observer;127.0.0.1:2183\n";
+const THREE: &str = "server.1=a:2888:3888\nserver.2=b:2888:3888;2182\nserver.3=c:2888:3888:\
+                     observer;127.0.0.1:2183\n";
 
 #[test]
 fn a_member_is_told_its_ensemble() {
@@ -566,68 +772,125 @@ fn a_member_is_told_its_ensemble() {
     let ensemble = config.ensemble.unwrap();
     assert_eq!((config.my_id, ensemble.my_id, config.clients.client_port), (Some(2), Sid(2), 2182));
     assert!(!ensemble.is_observer && ensemble.takes_clients);
-    assert_eq!((ensemble.options.init_limit, ensemble.options.sync_limit, ensemble.options.connect_to_learner_master_limit), (5, 2, 0));
     assert_eq!(
-        (ensemble.options.election_port_bind_retry, ensemble.options.cnx_timeout_ms, ensemble.options.quorum_cnxn_timeout_ms),
+        (
+            ensemble.options.init_limit,
+            ensemble.options.sync_limit,
+            ensemble.options.connect_to_learner_master_limit
+        ),
+        (5, 2, 0)
+    );
+    assert_eq!(
+        (
+            ensemble.options.election_port_bind_retry,
+            ensemble.options.cnx_timeout_ms,
+            ensemble.options.quorum_cnxn_timeout_ms
+        ),
         (3, 5000, 6000)
     );
     assert_eq!(ensemble.options.election, oxkeeper_zab::ElectionOptions::default());
     assert!(ensemble.options.leader_serves);
     assert!(
-        !ensemble.options.quorum_listen_on_all_ips && !ensemble.options.local_sessions_enabled && !ensemble.options.multi_address_enabled
+        !ensemble.options.quorum_listen_on_all_ips
+            && !ensemble.options.local_sessions_enabled
+            && !ensemble.options.multi_address_enabled
     );
     assert_eq!(
-        (ensemble.options.observer_master_port, ensemble.options.max_time_to_wait_for_epoch_ms, &ensemble.options.oracle_path),
+        (
+            ensemble.options.observer_master_port,
+            ensemble.options.max_time_to_wait_for_epoch_ms,
+            &ensemble.options.oracle_path
+        ),
         (None, None, &None)
     );
-    assert_eq!((ensemble.options.commit_log_count, ensemble.options.snapshot_size_factor), (500, None));
+    assert_eq!(
+        (ensemble.options.commit_log_count, ensemble.options.snapshot_size_factor),
+        (500, None)
+    );
     assert_eq!((ensemble.dynamic_config_file, ensemble.last_seen), (None, None));
     assert_eq!(
         ensemble.config.to_text(),
-        "server.1=a:2888:3888:participant\nserver.2=b:2888:3888:participant;0.0.0.0:2182\n\
-         server.3=c:2888:3888:observer;127.0.0.1:2183\nversion=0"
+        "server.1=a:2888:3888:participant\nserver.2=b:2888:3888:participant;0.0.0.0:2182\nserver.\
+         3=c:2888:3888:observer;127.0.0.1:2183\nversion=0"
     );
     type Holds = fn(&ServerConfig, &EnsembleConfig) -> bool;
     let cases: &[(&str, &str, Holds)] = &[
-        ("3", "", |c, e| e.is_observer && c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))),
-        // Without a port it serves no clients; one in the file is not part of the configuration that others see.
+        ("3", "", |c, e| {
+            e.is_observer && c.clients.client_port_address == Some(IpAddr::V4(Ipv4Addr::LOCALHOST))
+        }),
+        // Without a port it serves no clients; one in the file is not part of the configuration
+        // that others see.
         ("1", "", |_, e| !e.takes_clients),
-        ("1", "clientPort=2181", |c, e| c.clients.client_port == 2181 && e.takes_clients && e.config.members[&Sid(1)].client.is_none()),
+        ("1", "clientPort=2181", |c, e| {
+            c.clients.client_port == 2181
+                && e.takes_clients
+                && e.config.members[&Sid(1)].client.is_none()
+        }),
         ("2", "tickTime=100\nconnectToLearnerMasterLimit=7", |_, e| {
-            (e.options.quorum_cnxn_timeout_ms, e.options.connect_to_learner_master_limit) == (200, 7)
+            (e.options.quorum_cnxn_timeout_ms, e.options.connect_to_learner_master_limit)
+                == (200, 7)
         }),
         ("2", "quorumCnxnTimeoutMs=77\ncnxTimeout=5\nelectionPortBindRetry=0", |_, e| {
-            (e.options.quorum_cnxn_timeout_ms, e.options.cnx_timeout_ms, e.options.election_port_bind_retry) == (77, 5, 0)
+            (
+                e.options.quorum_cnxn_timeout_ms,
+                e.options.cnx_timeout_ms,
+                e.options.election_port_bind_retry,
+            ) == (77, 5, 0)
         }),
         ("2", "electionPortBindRetry=-1", |_, e| e.options.election_port_bind_retry == 3),
         ("2", "leaderServes=no\nquorumListenOnAllIPs=true\ntcpKeepAlive=true", |_, e| {
-            !e.options.leader_serves && e.options.quorum_listen_on_all_ips && e.options.tcp_keep_alive
+            !e.options.leader_serves
+                && e.options.quorum_listen_on_all_ips
+                && e.options.tcp_keep_alive
         }),
         ("2", "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true", |_, e| {
             e.options.local_sessions_enabled && e.options.local_sessions_upgrading_enabled
         }),
-        ("3", "observerMasterPort=2191\nobserver.election.DelayMs=7\nobserver.reconnectDelayMs=8", |_, e| {
-            (e.options.observer_master_port, e.options.observer_election_delay_ms, e.options.observer_reconnect_delay_ms)
-                == (Some(2191), 7, 8)
-        }),
+        (
+            "3",
+            "observerMasterPort=2191\nobserver.election.DelayMs=7\nobserver.reconnectDelayMs=8",
+            |_, e| {
+                (
+                    e.options.observer_master_port,
+                    e.options.observer_election_delay_ms,
+                    e.options.observer_reconnect_delay_ms,
+                ) == (Some(2191), 7, 8)
+            },
+        ),
         ("2", "commitLogCount=5\nsnapshotSizeFactor=-1\nforceSnapshotSync=true", |_, e| {
-            e.options.commit_log_count == 500 && e.options.snapshot_size_factor == Some(-1.0) && e.options.force_snapshot_sync
+            e.options.commit_log_count == 500
+                && e.options.snapshot_size_factor == Some(-1.0)
+                && e.options.force_snapshot_sync
         }),
-        ("2", "fastleader.minNotificationInterval=10\nfastleader.maxNotificationInterval=20", |_, e| {
-            (e.options.election.min_notification_ms, e.options.election.max_notification_ms, e.options.election.finalize_wait_ms)
-                == (10, 20, 200)
-        }),
+        (
+            "2",
+            "fastleader.minNotificationInterval=10\nfastleader.maxNotificationInterval=20",
+            |_, e| {
+                (
+                    e.options.election.min_notification_ms,
+                    e.options.election.max_notification_ms,
+                    e.options.election.finalize_wait_ms,
+                ) == (10, 20, 200)
+            },
+        ),
         ("2", "leader.maxTimeToWaitForEpoch=9\noraclePath=/o", |_, e| {
-            e.options.max_time_to_wait_for_epoch_ms == Some(9) && e.options.oracle_path.as_deref() == Some(Path::new("/o"))
+            e.options.max_time_to_wait_for_epoch_ms == Some(9)
+                && e.options.oracle_path.as_deref() == Some(Path::new("/o"))
         }),
-        ("1", "group.1=1\ngroup.2=2\nweight.1=5", |_, e| e.config.is_hierarchical() && e.config.quorum().weight(Sid(1)) == 5),
+        ("1", "group.1=1\ngroup.2=2\nweight.1=5", |_, e| {
+            e.config.is_hierarchical() && e.config.quorum().weight(Sid(1)) == 5
+        }),
         ("1", "multiAddress.enabled=true\nserver.1=a:1:2|b:3:4", |_, e| {
             e.options.multi_address_enabled && e.config.members[&Sid(1)].addresses.len() == 2
         }),
-        ("2", "standaloneEnabled=false\nserver.1=a:1:2:observer", |_, e| e.config.voters().count() == 1 && !e.options.standalone_enabled),
+        ("2", "standaloneEnabled=false\nserver.1=a:1:2:observer", |_, e| {
+            e.config.voters().count() == 1 && !e.options.standalone_enabled
+        }),
     ];
     for (my_id, lines, holds) in cases {
-        let config = member(my_id, &format!("{THREE}{lines}"), &[]).unwrap_or_else(|error| panic!("{lines}: {error}")).config;
+        let config = member(my_id, &format!("{THREE}{lines}"), &[])
+            .unwrap_or_else(|error| panic!("{lines}: {error}"))
+            .config;
         let ensemble = config.ensemble.clone().unwrap_or_else(|| panic!("{lines}: standalone"));
         assert!(holds(&config, &ensemble), "{lines}: {ensemble:?}");
     }
@@ -642,7 +905,11 @@ fn one_server_is_standalone_unless_told_otherwise() {
         ("clientPort=1\nserver.1=a:1:2\nserver.2=a:1:2:observer\nstandaloneEnabled=false\n", true),
         ("clientPort=1\nserver.1=a:1:2\nserver.2=a:1:2\n", true),
     ] {
-        assert_eq!(member("1", lines, &[]).unwrap().config.ensemble.is_some(), is_member, "{lines}");
+        assert_eq!(
+            member("1", lines, &[]).unwrap().config.ensemble.is_some(),
+            is_member,
+            "{lines}"
+        );
     }
 }
 
@@ -657,7 +924,11 @@ fn the_dynamic_files_give_members_and_versions() {
     let last_seen = ensemble.last_seen.unwrap();
     assert_eq!((last_seen.version, last_seen.members.len()), (0x2_0000_000b, 4));
     for (file, text, part) in [
-        ("zoo.cfg.dynamic.10000000a", "server.1=a:1:2\nversion=5", "version is not allowed in a dynamic configuration"),
+        (
+            "zoo.cfg.dynamic.10000000a",
+            "server.1=a:1:2\nversion=5",
+            "version is not allowed in a dynamic configuration",
+        ),
         ("zoo.cfg.dynamic.10000000a", "server.1=a:1:2\nclientPort=5", "clientPort is not allowed"),
         ("zoo.cfg.dynamic.next", "server.1=a", "zoo.cfg.dynamic.next: server.1=a is wrong"),
     ] {
@@ -666,7 +937,14 @@ fn the_dynamic_files_give_members_and_versions() {
         let error = member("1", lines, &files).unwrap_err();
         assert!(error.message.contains(part), "{error}");
     }
-    for (name, version) in [("x.dynamic", 0), ("x", 0), ("a.b/c", 0), ("x.dynamic.0", 0), ("x.dynamic.1001", 0x1001), ("x.-1", 0)] {
+    for (name, version) in [
+        ("x.dynamic", 0),
+        ("x", 0),
+        ("a.b/c", 0),
+        ("x.dynamic.0", 0),
+        ("x.dynamic.1001", 0x1001),
+        ("x.-1", 0),
+    ] {
         assert_eq!(config::ensemble::version_of(Path::new(name)), version, "{name}");
     }
 }
@@ -682,8 +960,18 @@ fn a_member_that_cannot_be_one_does_not_start() {
         ("1", "syncLimit=-1", 2, "syncLimit is not set"),
         ("9", "syncLimit=0", 2, "syncLimit is not set"),
         ("2", "clientPort=2181", 2, "differ from those of this server's server.N line"),
-        ("1", "quorum.auth.learnerRequireSasl=true", 2, "enableSasl is disabled, so cannot enable quorum.auth.learnerRequireSasl"),
-        ("1", "quorum.auth.serverRequireSasl=true", 2, "enableSasl is disabled, so cannot enable quorum.auth.serverRequireSasl"),
+        (
+            "1",
+            "quorum.auth.learnerRequireSasl=true",
+            2,
+            "enableSasl is disabled, so cannot enable quorum.auth.learnerRequireSasl",
+        ),
+        (
+            "1",
+            "quorum.auth.serverRequireSasl=true",
+            2,
+            "enableSasl is disabled, so cannot enable quorum.auth.serverRequireSasl",
+        ),
         (
             "1",
             "quorum.auth.enableSasl=true\nquorum.auth.serverRequireSasl=true",
@@ -704,23 +992,44 @@ fn a_member_that_cannot_be_one_does_not_start() {
 fn what_is_odd_about_an_ensemble_is_warned_of() {
     for (my_id, lines, part) in [
         ("1", "", "2 servers that vote: none of them may fail"),
-        ("1", "server.4=d:1:2\nserver.5=e:1:2", "4 servers that vote tolerate no more failures than 3"),
-        ("1", "peerType=observer", "peerType=observer does not fit the list of servers, by which this is a participant"),
-        ("3", "", "peerType=participant does not fit the list of servers, by which this is a observer"),
+        (
+            "1",
+            "server.4=d:1:2\nserver.5=e:1:2",
+            "4 servers that vote tolerate no more failures than 3",
+        ),
+        (
+            "1",
+            "peerType=observer",
+            "peerType=observer does not fit the list of servers, by which this is a participant",
+        ),
+        (
+            "3",
+            "",
+            "peerType=participant does not fit the list of servers, by which this is a observer",
+        ),
         ("1000", "server.1000=a:1:2", "myid 1000 is not from 0 to 255"),
         ("1", "electionPortBindRetry=-5", "taken as 3"),
         ("1", "oraclePath=/o\ngroup.1=1:2", "with groups it has no effect"),
-        ("1", "audit.impl.class=org.example.Log", "audit.impl.class=org.example.Log is not supported yet"),
+        (
+            "1",
+            "audit.impl.class=org.example.Log",
+            "audit.impl.class=org.example.Log is not supported yet",
+        ),
     ] {
         let notices = member(my_id, &format!("{THREE}{lines}"), &[]).unwrap().notices;
-        assert!(notices.iter().any(|one| one.level == Level::Warn && one.message.contains(part)), "{lines}: {notices:?}");
+        assert!(
+            notices.iter().any(|one| one.level == Level::Warn && one.message.contains(part)),
+            "{lines}: {notices:?}"
+        );
     }
 }
 
 #[test]
 fn secrets_are_not_shown() {
-    let lines = "DigestAuthenticationProvider.superDigest=super:hunter2=\nmy.own.password=hunter2\n";
-    let loaded = load(lines, "-Dzookeeper.SASLAuthenticationProvider.superPassword=hunter2").unwrap();
+    let lines =
+        "DigestAuthenticationProvider.superDigest=super:hunter2=\nmy.own.password=hunter2\n";
+    let loaded =
+        load(lines, "-Dzookeeper.SASLAuthenticationProvider.superPassword=hunter2").unwrap();
     assert!(!format!("{loaded:?}").contains("hunter2"));
     let config = loaded.config;
     assert!(!config.initial_config.unwrap().reveal().contains("hunter2"));
@@ -730,18 +1039,31 @@ fn secrets_are_not_shown() {
 
 #[test]
 fn a_secret_behind_a_misspelled_key_is_not_shown() {
-    let lines = "ssl.trustStore.pasword=hunter2\nssl.keyStore.pass=hunter2\nssl.quorum.keyStore.pwd=hunter2\nssl.keyStore.passwordhunter2\n\
-                 ssl.keyStore.paswordhunter2\n";
+    let lines = "ssl.trustStore.pasword=hunter2\nssl.keyStore.pass=hunter2\nssl.quorum.keyStore.\
+                 pwd=hunter2\nssl.keyStore.passwordhunter2\nssl.keyStore.paswordhunter2\n";
     let loaded = load(lines, "-Dzookeeper.ssl.keyStore.pasword=hunter2").unwrap();
     let shown: Vec<_> = loaded.config.raw.shown().collect();
     assert!(shown.len() == 6 && shown.iter().all(|(_, value)| *value == "***"), "{shown:?}");
-    let text = format!("{shown:?}{:?}{}", loaded.notices, loaded.config.initial_config.as_ref().unwrap().reveal());
+    let text = format!(
+        "{shown:?}{:?}{}",
+        loaded.notices,
+        loaded.config.initial_config.as_ref().unwrap().reveal()
+    );
     assert!(!text.contains("hunter2"), "{text}");
     assert!(
-        text.contains("ssl.keyStore.password... is not an option that ZooKeeper knows; is = missing behind ssl.keyStore.password?"),
+        text.contains(
+            "ssl.keyStore.password... is not an option that ZooKeeper knows; is = missing behind \
+             ssl.keyStore.password?"
+        ),
         "{text}"
     );
-    assert!(text.contains("ssl.trustStore.pasword is not an option that ZooKeeper knows; is ssl.trustStore.password meant?"), "{text}");
+    assert!(
+        text.contains(
+            "ssl.trustStore.pasword is not an option that ZooKeeper knows; is \
+             ssl.trustStore.password meant?"
+        ),
+        "{text}"
+    );
 }
 
 #[test]
@@ -750,22 +1072,43 @@ fn a_protection_under_a_wrong_name_ends_the_start() {
         (
             "quorum.auth.enableSASL=true",
             "",
-            "zoo.cfg:3: quorum.auth.enableSASL is not an option that ZooKeeper knows; is quorum.auth.enableSasl meant?",
+            "zoo.cfg:3: quorum.auth.enableSASL is not an option that ZooKeeper knows; is \
+             quorum.auth.enableSasl meant?",
         ),
         ("sessionRequireClientSaslAuth=TRUE", "", "is sessionRequireClientSASLAuth meant?"),
-        ("zookeeper.enforce.auth.enabled=true", "", "has no effect in zoo.cfg; its name there is enforce.auth.enabled"),
-        ("", "-Dzookeeper.quorum.auth.enableSasl=true", "has no effect: quorum.auth.enableSasl is read from zoo.cfg only"),
+        (
+            "zookeeper.enforce.auth.enabled=true",
+            "",
+            "has no effect in zoo.cfg; its name there is enforce.auth.enabled",
+        ),
+        (
+            "",
+            "-Dzookeeper.quorum.auth.enableSasl=true",
+            "has no effect: quorum.auth.enableSasl is read from zoo.cfg only",
+        ),
         ("", "-DsslQuorum=true", "has no effect: it is read from zoo.cfg only"),
     ] {
         let error = load(lines, flags).unwrap_err();
         assert!(error.exit_code == 2 && error.message.contains(part), "{lines} {flags}: {error}");
-        assert!(error.message.contains("; correct it, or remove it to start without this protection"), "{error}");
-        let (lines, flags) = (lines.replace("=true", "=false").replace("=TRUE", "=false"), flags.replace("=true", "=false"));
-        assert!(warnings(&lines, &flags).iter().any(|warning| warning.contains(part)), "{lines} {flags}");
+        assert!(
+            error.message.contains("; correct it, or remove it to start without this protection"),
+            "{error}"
+        );
+        let (lines, flags) = (
+            lines.replace("=true", "=false").replace("=TRUE", "=false"),
+            flags.replace("=true", "=false"),
+        );
+        assert!(
+            warnings(&lines, &flags).iter().any(|warning| warning.contains(part)),
+            "{lines} {flags}"
+        );
     }
     // The right key beside it gives the protection.
     let found = warnings("sslQuorum=true", "-DsslQuorum=true");
-    assert!(found.iter().any(|warning| warning.contains("has no effect: it is read from zoo.cfg only")), "{found:?}");
+    assert!(
+        found.iter().any(|warning| warning.contains("has no effect: it is read from zoo.cfg only")),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -774,11 +1117,13 @@ fn a_wrong_port_causes_one_message() {
         "secureClientPort=99999\nssl.keyStore.location=/k",
         "secureClientPort=tls\nsecureClientPortAddress=127.0.0.1",
         "clientPort=99999",
-        "clientPort=2181\ninitLimit=x\nsyncLimit=5\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6",
+        "clientPort=2181\ninitLimit=x\nsyncLimit=5\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:\
+         4\nserver.3=127.0.0.1:5:6",
     ] {
         let sandbox = Sandbox::new();
         sandbox.write("myid", "1");
-        let error = load_whole(&format!("dataDir={}\n{lines}", sandbox.0.display()), "").unwrap_err();
+        let error =
+            load_whole(&format!("dataDir={}\n{lines}", sandbox.0.display()), "").unwrap_err();
         assert!(error.exit_code == 2 && error.message.lines().count() == 1, "{lines}: {error}");
     }
 }
@@ -787,15 +1132,24 @@ fn a_wrong_port_causes_one_message() {
 fn one_port_cannot_be_plain_and_secured() {
     let error = load("secureClientPort=2181", "").unwrap_err();
     // Java fails when it binds the second one.
-    assert!(error.exit_code == 1 && error.message.contains("secureClientPort=2181 is the port of clientPort, too"), "{error}");
-    load("clientPortAddress=127.0.0.1\nsecureClientPort=2181\nsecureClientPortAddress=127.0.0.2", "").unwrap();
+    assert!(
+        error.exit_code == 1
+            && error.message.contains("secureClientPort=2181 is the port of clientPort, too"),
+        "{error}"
+    );
+    load(
+        "clientPortAddress=127.0.0.1\nsecureClientPort=2181\nsecureClientPortAddress=127.0.0.2",
+        "",
+    )
+    .unwrap();
 }
 
 #[test]
 fn directories_that_cannot_be_used_give_exit_code_3() {
     let sandbox = Sandbox::new();
     let base = sandbox.0.display().to_string();
-    let configured = |lines: &str| load_whole(&format!("clientPort=2181\n{lines}"), "").unwrap().config;
+    let configured =
+        |lines: &str| load_whole(&format!("clientPort=2181\n{lines}"), "").unwrap().config;
     let prepare = |lines: &str| configured(lines).prepare_directories();
     configured(&format!("dataDir={base}/a\n")).check_directories().unwrap();
     assert!(!sandbox.0.join("a").exists(), "a check makes nothing");
@@ -814,7 +1168,11 @@ fn directories_that_cannot_be_used_give_exit_code_3() {
         ("dataDir=/proc/none\n".to_owned(), "cannot be made"),
     ] {
         // Only an attempt shows that /proc takes no directory of ours.
-        assert!(lines.contains("/proc") || configured(&lines).check_directories().is_err_and(|error| error.exit_code == 3), "{lines}");
+        assert!(
+            lines.contains("/proc")
+                || configured(&lines).check_directories().is_err_and(|error| error.exit_code == 3),
+            "{lines}"
+        );
         let error = prepare(&lines).unwrap_err();
         assert_eq!(error.exit_code, 3, "{lines}");
         assert!(error.message.contains(part), "{lines}: {error}");

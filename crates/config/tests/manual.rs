@@ -13,5 +13,9 @@ fn the_manual_is_that_of_the_table() {
         std::fs::write(&page, &rendered).expect("write the manual");
     }
     let written = std::fs::read_to_string(&page).expect("docs/configuration.md");
-    assert!(written == rendered, "docs/configuration.md is stale: run OXKEEPER_BLESS=1 cargo test -p oxkeeper-config --test manual");
+    assert!(
+        written == rendered,
+        "docs/configuration.md is stale: run OXKEEPER_BLESS=1 cargo test -p oxkeeper-config \
+         --test manual"
+    );
 }

@@ -1,4 +1,5 @@
-//! The files of `compat-tests/vectors/config`, which Java's reader of properties was asked about, as a configuration.
+//! The files of `compat-tests/vectors/config`, which Java's reader of properties was asked about,
+//! as a configuration.
 
 use std::path::PathBuf;
 
@@ -8,7 +9,8 @@ use oxkeeper_config::args::{Request, Source};
 /// None of these files is a configuration for us, and none may be more than an error with a reason.
 #[test]
 fn no_vector_is_more_than_an_error() {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
+    let directory =
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     for file in std::fs::read_dir(&directory).expect("vectors") {
         let path = file.expect("directory entry").path();
         if path.extension().is_none_or(|extension| extension != "properties") {

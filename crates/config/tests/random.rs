@@ -1,4 +1,5 @@
-//! Files that nobody thought of, made by a seeded generator: what is read ourselves never panics, and means what the judge says.
+//! Files that nobody thought of, made by a seeded generator: what is read ourselves never panics,
+//! and means what the judge says.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -52,8 +53,12 @@ fn properties_come_back_as_they_were_written() {
             let escaped = |text: &str, random: &mut Random| {
                 text.encode_utf16().fold(String::new(), |mut out, unit| {
                     match char::from_u32(u32::from(unit)) {
-                        Some(letter) if letter.is_ascii_alphanumeric() && random.below(4) > 0 => out.push(letter),
-                        Some(letter @ (' ' | '=' | ':' | '#' | '\\')) if random.below(2) == 0 => out.extend(['\\', letter]),
+                        Some(letter) if letter.is_ascii_alphanumeric() && random.below(4) > 0 => {
+                            out.push(letter)
+                        }
+                        Some(letter @ (' ' | '=' | ':' | '#' | '\\')) if random.below(2) == 0 => {
+                            out.extend(['\\', letter])
+                        }
                         _ => write!(out, "\\u{unit:04x}").unwrap(),
                     }
                     // A continuation may stand anywhere between two characters.
@@ -64,13 +69,17 @@ fn properties_come_back_as_they_were_written() {
                 })
             };
             let line = 1 + text.replace("\r\n", "\n").matches(['\n', '\r']).count();
-            let (key, value, between) =
-                (escaped(&key, &mut random) + "k", escaped(&value, &mut random), random.of(&["=", ":", " = ", "\t:", "="]));
+            let (key, value, between) = (
+                escaped(&key, &mut random) + "k",
+                escaped(&value, &mut random),
+                random.of(&["=", ":", " = ", "\t:", "="]),
+            );
             // What is written stands for itself: unescaped again by the plain rules.
             expected.push((key.clone(), value.clone(), line));
             text += &format!("{key}{between}{value}{}", random.of(&["\n", "\r\n", "\r"]));
         }
-        let found = properties::parse(text.as_bytes()).unwrap_or_else(|error| panic!("round {round}: {error}: {text:?}"));
+        let found = properties::parse(text.as_bytes())
+            .unwrap_or_else(|error| panic!("round {round}: {error}: {text:?}"));
         let plain = |escaped: &str| {
             let joined = escaped.replace("\\\r\n  ", "").replace("\\\r\t", "").replace("\\\n", "");
             let mut units = Vec::new();
@@ -79,7 +88,9 @@ fn properties_come_back_as_they_were_written() {
                 match (unit, (unit == 0x5c).then(|| rest.next()).flatten()) {
                     (0x5c, Some(0x75)) => {
                         let digits: Vec<u16> = rest.by_ref().take(4).collect();
-                        units.push(u16::from_str_radix(&String::from_utf16(&digits).unwrap(), 16).unwrap());
+                        units.push(
+                            u16::from_str_radix(&String::from_utf16(&digits).unwrap(), 16).unwrap(),
+                        );
                     }
                     (0x5c, Some(other)) => units.push(other),
                     _ => units.push(unit),
@@ -87,13 +98,16 @@ fn properties_come_back_as_they_were_written() {
             }
             String::from_utf16_lossy(&units)
         };
-        let found: Vec<_> = found.into_iter().map(|entry| (entry.key, entry.value, entry.line)).collect();
-        let expected: Vec<_> = expected.iter().map(|(key, value, line)| (plain(key), plain(value), *line)).collect();
+        let found: Vec<_> =
+            found.into_iter().map(|entry| (entry.key, entry.value, entry.line)).collect();
+        let expected: Vec<_> =
+            expected.iter().map(|(key, value, line)| (plain(key), plain(value), *line)).collect();
         assert_eq!(found, expected, "round {round}: {text:?}");
     }
 }
 
-/// Any option with any value in any order: a configuration or a reason that names the file, and no panic.
+/// Any option with any value in any order: a configuration or a reason that names the file, and no
+/// panic.
 #[test]
 fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
     const VALUES: &[&str] = &[
@@ -135,14 +149,25 @@ fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
     let mut random = Random(2);
     let mut started = 0;
     for round in 0..800 {
-        let mut text = format!("dataDir={}\nclientPort=2181\ninitLimit=5\nsyncLimit=2\n", directory.display());
+        let mut text =
+            format!("dataDir={}\nclientPort=2181\ninitLimit=5\nsyncLimit=2\n", directory.display());
         for _ in 0..random.below(5) {
             let key = match random.below(4) {
-                0 => random.of(&["server.1", "server.2", "server.3", "group.1", "weight.1", "server.", "server.x"]).to_owned(),
-                _ => rows().nth(random.below(rows().count())).expect("a row").name.replace('*', "1"),
+                0 => random
+                    .of(&[
+                        "server.1", "server.2", "server.3", "group.1", "weight.1", "server.",
+                        "server.x",
+                    ])
+                    .to_owned(),
+                _ => {
+                    rows().nth(random.below(rows().count())).expect("a row").name.replace('*', "1")
+                }
             };
             // Names that are no hosts would ask a name server.
-            if !key.to_lowercase().contains("address") && !key.contains("httpHost") && key != "dynamicConfigFile" {
+            if !key.to_lowercase().contains("address")
+                && !key.contains("httpHost")
+                && key != "dynamicConfigFile"
+            {
                 text += &format!("{key}={}\n", random.of(VALUES));
             }
         }
@@ -150,12 +175,18 @@ fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
         match config::load(&Request { source: Source::File(file.clone()), ..Request::default() }) {
             Ok(_) => started += 1,
             Err(error) => {
-                assert!(matches!(error.exit_code, 1 | 2) && !error.message.trim().is_empty(), "round {round}: {error}: {text}");
+                assert!(
+                    matches!(error.exit_code, 1 | 2) && !error.message.trim().is_empty(),
+                    "round {round}: {error}: {text}"
+                );
             }
         }
     }
     std::fs::remove_dir_all(directory).unwrap();
-    assert!((100..750).contains(&started), "{started} of 800 start: the generator makes too few of one kind");
+    assert!(
+        (100..750).contains(&started),
+        "{started} of 800 start: the generator makes too few of one kind"
+    );
 }
 
 /// Files of variables beside bash, which sources the same texts.
@@ -190,24 +221,46 @@ fn environment_files_mean_what_bash_makes_of_them() {
     let mut expected = Vec::new();
     let mut script = String::from("set +e\n");
     for round in 0..400 {
-        let mut text = random.text(&["# comment $(x)\n", "\n", "  ", "ulimit -S -n 64 2>/dev/null\n"], 2);
+        let mut text =
+            random.text(&["# comment $(x)\n", "\n", "  ", "ulimit -S -n 64 2>/dev/null\n"], 2);
         for _ in 0..=random.below(3) {
             let name = random.of(&["A", "B", "V"]);
             let value: String = (0..random.below(5)).map(|_| random.of(&pieces)).collect();
             // Blanks outside of quotes would begin a command.
-            let value = if value.contains([' ', '#']) { format!("\"{}\"", value.replace(['"', '\\'], "")) } else { value };
-            text += &format!("{}{name}={value}{}", random.of(&["", "export ", "  "]), random.of(&["\n", ";\n", "; ", " # x\n"]));
+            let value = if value.contains([' ', '#']) {
+                format!("\"{}\"", value.replace(['"', '\\'], ""))
+            } else {
+                value
+            };
+            text += &format!(
+                "{}{name}={value}{}",
+                random.of(&["", "export ", "  "]),
+                random.of(&["\n", ";\n", "; ", " # x\n"])
+            );
         }
         text.push('\n');
-        let mut set = BTreeMap::from([("V", "v  w"), ("E", "")].map(|(name, value)| (name.to_owned(), value.to_owned())));
-        environment::read(&text, |_| None, &mut set).unwrap_or_else(|error| panic!("round {round}: {error}: {text:?}"));
+        let mut set = BTreeMap::from(
+            [("V", "v  w"), ("E", "")].map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
+        environment::read(&text, |_| None, &mut set)
+            .unwrap_or_else(|error| panic!("round {round}: {error}: {text:?}"));
         let of = |name: &str| set.get(name).cloned().unwrap_or_default();
         expected.push((format!("{}|{}|{}", of("A"), of("B"), of("V")), text.clone()));
         let file = directory.join(round.to_string());
         std::fs::write(&file, text).unwrap();
-        writeln!(script, "(V='v  w' E= A= B=; . {}; printf '%s|%s|%s\\0' \"$A\" \"$B\" \"$V\")", file.display()).unwrap();
+        writeln!(
+            script,
+            "(V='v  w' E= A= B=; . {}; printf '%s|%s|%s\\0' \"$A\" \"$B\" \"$V\")",
+            file.display()
+        )
+        .unwrap();
     }
-    let output = Command::new("bash").args(["--norc", "-c", &script]).env_clear().env("PATH", "/usr/bin:/bin").output().expect("bash runs");
+    let output = Command::new("bash")
+        .args(["--norc", "-c", &script])
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .output()
+        .expect("bash runs");
     std::fs::remove_dir_all(directory).unwrap();
     let judged = String::from_utf8(output.stdout).unwrap();
     let judged: Vec<&str> = judged.split_terminator('\0').collect();

@@ -1,11 +1,13 @@
 //! Copies the files of a running server to another directory, continuously.
 //!
-//! The target is a data directory, on which a server can start and which all tools can read. A snapshot counts only when its copy
-//! was read back. Records of logs are appended as they appear, and reported only when they are durable. The process may be killed at
-//! any time: the backup stays usable, and the next run continues it.
+//! The target is a data directory, on which a server can start and which all tools can read. A
+//! snapshot counts only when its copy was read back. Records of logs are appended as they appear,
+//! and reported only when they are durable. The process may be killed at any time: the backup stays
+//! usable, and the next run continues it.
 //!
-//! A backup follows one history (`backup-follows-one-history`). If the source abandons it, the backup keeps it in another directory:
-//! see [`earlier`]. [`crate::restore`] creates a state from a backup.
+//! A backup follows one history (`backup-follows-one-history`). If the source abandons it, the
+//! backup keeps it in another directory: see [`earlier`]. [`crate::restore`] creates a state from a
+//! backup.
 
 use crate::purge::purge;
 use crate::{Calendar, Failure, earlier};
@@ -76,12 +78,14 @@ impl Backup {
     /// Opens and locks a target, which may be empty or contain an earlier backup of this source.
     ///
     /// # Errors
-    /// The source is no data directory, or has its logs elsewhere. The target is the source, in use, or cannot be written.
+    /// The source is no data directory, or has its logs elsewhere. The target is the source, in
+    /// use, or cannot be written.
     pub fn open(source: Directories, target: &Path) -> Result<Self, Failure> {
         for directory in [source.snapshots(), source.logs()] {
             if !directory.is_dir() {
                 return Err(Failure::unexpected(format!(
-                    "{} is no data directory: there is no version-2 in it. Name the dataDir of zoo.cfg.",
+                    "{} is no data directory: there is no version-2 in it. Name the dataDir of \
+                     zoo.cfg.",
                     directory.parent().unwrap_or(&directory).display()
                 )));
             }
@@ -91,13 +95,17 @@ impl Backup {
         let target = backup.join(names::VERSION_DIRECTORY);
         let made = |error: io::Error| Failure::of_file(&target, &error);
         fs::create_dir_all(&target).map_err(made)?;
-        let same = |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
+        let same =
+            |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
         if same(source.snapshots()) || same(source.logs()) {
             return Err(Failure::usage("the target of a backup cannot be its source"));
         }
         let disk = RealDisk::shared();
         let Some(lock) = disk.lock(&target.join(names::LOCK)).map_err(made)? else {
-            return Err(Failure::unexpected(format!("{} is in use by another backup or server", target.display())));
+            return Err(Failure::unexpected(format!(
+                "{} is in use by another backup or server",
+                target.display()
+            )));
         };
         earlier::finish(&backup)?;
         let mut logs = BTreeMap::new();
@@ -119,15 +127,31 @@ impl Backup {
                 }
                 logs.insert(
                     zxid,
-                    Shipped { end, last_record, last_zxid: scanned.last, is_compared: false, finished: None, complaint: None },
+                    Shipped {
+                        end,
+                        last_record,
+                        last_zxid: scanned.last,
+                        is_compared: false,
+                        finished: None,
+                        complaint: None,
+                    },
                 );
             }
         }
-        Ok(Self { disk, source, backup, target, logs, snapshots: BTreeMap::new(), bad: BTreeMap::new(), _lock: lock })
+        Ok(Self {
+            disk,
+            source,
+            backup,
+            target,
+            logs,
+            snapshots: BTreeMap::new(),
+            bad: BTreeMap::new(),
+            _lock: lock,
+        })
     }
 
-    /// Copies what is new in the source. With `retain`, files that [`Backup::retain`] would delete are left out, since the source may
-    /// keep them for ever.
+    /// Copies what is new in the source. With `retain`, files that [`Backup::retain`] would delete
+    /// are left out, since the source may keep them for ever.
     ///
     /// # Errors
     /// A file cannot be read or written. The backup stays usable.
@@ -143,13 +167,15 @@ impl Backup {
                 break;
             }
         }
-        let of_snapshots = self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
+        let of_snapshots =
+            self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
         let of_logs = self.logs.values().filter_map(|shipped| shipped.last_zxid).max();
         pass.through = of_snapshots.max(of_logs);
         Ok(pass)
     }
 
-    /// Deletes all but the newest `retain` snapshots of the target, and the logs that only older ones need.
+    /// Deletes all but the newest `retain` snapshots of the target, and the logs that only older
+    /// ones need.
     ///
     /// # Errors
     /// The target cannot be read.
@@ -177,9 +203,13 @@ impl Backup {
 
     fn ship_logs(&mut self, retain: Option<usize>, pass: &mut Pass) -> Result<(), Failure> {
         let directory = self.source.logs();
-        let entries = self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
-        let mut found: Vec<Zxid> =
-            entries.iter().filter(|entry| names::is_plain_log(&entry.name)).filter_map(|entry| names::log_zxid(&entry.name)).collect();
+        let entries =
+            self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
+        let mut found: Vec<Zxid> = entries
+            .iter()
+            .filter(|entry| names::is_plain_log(&entry.name))
+            .filter_map(|entry| names::log_zxid(&entry.name))
+            .collect();
         found.sort();
         match self.compare_histories(&found)? {
             History::Same => {}
@@ -193,14 +223,21 @@ impl Backup {
     }
 
     /// Returns the first log of the source to copy, or `None` to copy all.
-    fn first_needed_log(&self, logs: &[Zxid], retain: Option<usize>) -> Result<Option<Zxid>, Failure> {
+    fn first_needed_log(
+        &self,
+        logs: &[Zxid],
+        retain: Option<usize>,
+    ) -> Result<Option<Zxid>, Failure> {
         let Some(retain) = retain else { return Ok(None) };
         let snapshots = self.wanted_snapshots(Some(retain))?;
-        let Some((oldest, _)) = snapshots.last().filter(|_| snapshots.len() == retain) else { return Ok(None) };
+        let Some((oldest, _)) = snapshots.last().filter(|_| snapshots.len() == retain) else {
+            return Ok(None);
+        };
         // The last log that begins at or before the snapshot may contain transactions behind it.
         let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
         // The logs in the target must continue without a gap, however long the backup was stopped.
-        Ok(needed.map(|needed| self.logs.keys().next().map_or(needed, |shipped| needed.min(*shipped))))
+        Ok(needed
+            .map(|needed| self.logs.keys().next().map_or(needed, |shipped| needed.min(*shipped))))
     }
 
     fn ship_log(&mut self, zxid: Zxid, is_followed: bool, pass: &mut Pass) -> Result<(), Failure> {
@@ -233,7 +270,14 @@ impl Backup {
             tail.at = header.len() as u64;
             self.logs.insert(
                 zxid,
-                Shipped { end: tail.at, last_record: 0, last_zxid: None, is_compared: true, finished: None, complaint: None },
+                Shipped {
+                    end: tail.at,
+                    last_record: 0,
+                    last_zxid: None,
+                    is_compared: true,
+                    finished: None,
+                    complaint: None,
+                },
             );
         }
         let target = self.disk.open(&target_path, OpenMode::ReadWrite).map_err(written)?;
@@ -256,12 +300,17 @@ impl Backup {
         if is_unsynced {
             target.sync_data().map_err(written)?;
         }
-        shipped.finished = (is_followed && matches!(end, LogEnd::Clean | LogEnd::Torn { .. })).then_some(changed);
+        shipped.finished =
+            (is_followed && matches!(end, LogEnd::Clean | LogEnd::Torn { .. })).then_some(changed);
         if let LogEnd::Damaged(reason) = end
             && is_followed
             && shipped.complaint.as_ref() != Some(&reason)
         {
-            pass.notes.push(format!("{} is damaged behind offset {}: {reason}", path.display(), shipped.end));
+            pass.notes.push(format!(
+                "{} is damaged behind offset {}: {reason}",
+                path.display(),
+                shipped.end
+            ));
             shipped.complaint = Some(reason);
         }
         Ok(())
@@ -287,11 +336,16 @@ impl Backup {
         }
         let last = self.logs.values().filter_map(|shipped| shipped.last_zxid).max();
         let Some(last) = last.filter(|_| !is_shared) else { return Ok(History::Same) };
-        // A purge keeps the log that was written when the oldest snapshot was taken. Without such a log, the snapshot was restored.
+        // A purge keeps the log that was written when the oldest snapshot was taken. Without such a
+        // log, the snapshot was restored.
         let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
-        let was_restored = oldest.is_some_and(|oldest| last >= oldest && found.first().is_none_or(|first| *first > oldest));
-        // Without a common transaction, logs that seem to follow may be of another history. A restore could not tell them apart.
-        let seems_to_follow = found.first().is_some_and(|first| last >= *first || follows(last, *first));
+        let was_restored = oldest.is_some_and(|oldest| {
+            last >= oldest && found.first().is_none_or(|first| *first > oldest)
+        });
+        // Without a common transaction, logs that seem to follow may be of another history. A
+        // restore could not tell them apart.
+        let seems_to_follow =
+            found.first().is_some_and(|first| last >= *first || follows(last, *first));
         Ok(if was_restored || seems_to_follow { History::Fork(None) } else { History::Same })
     }
 
@@ -306,20 +360,29 @@ impl Backup {
             return Ok(Common::Through(shipped.last_zxid));
         }
         let Some(source) = self.open_source(&path)? else { return Ok(Common::Purged) };
-        let target = self.disk.open(&self.target.join(&name), OpenMode::Read).map_err(|error| self.failed(&name, &error))?;
+        let target = self
+            .disk
+            .open(&self.target.join(&name), OpenMode::Read)
+            .map_err(|error| self.failed(&name, &error))?;
         // A finished log changes only if a new leader truncates it, so all of it is compared.
-        let from = if shipped.finished.is_some() || !shipped.is_compared { 0 } else { shipped.last_record };
+        let from = if shipped.finished.is_some() || !shipped.is_compared {
+            0
+        } else {
+            shipped.last_record
+        };
         if equal(&source, &target, from, shipped.end).map_err(read)? {
             let shipped = self.logs.get_mut(&zxid).expect("the log was looked up above");
             shipped.is_compared = true;
             return Ok(Common::Through(shipped.last_zxid));
         }
         let (theirs, _) = read_without_trailing_hole(&*source).map_err(read)?;
-        let (ours, _) = read_without_trailing_hole(&*target).map_err(|error| self.failed(&name, &error))?;
+        let (ours, _) =
+            read_without_trailing_hole(&*target).map_err(|error| self.failed(&name, &error))?;
         let mut last = None;
         let mut is_common = true;
         scan(&ours, |record| {
-            is_common &= theirs.get(record.offset..record.end()) == Some(&ours[record.offset..record.end()]);
+            is_common &=
+                theirs.get(record.offset..record.end()) == Some(&ours[record.offset..record.end()]);
             if is_common {
                 last = Some(record.zxid);
             }
@@ -327,28 +390,42 @@ impl Backup {
         Ok(Common::Through(last))
     }
 
-    /// Moves what the source's history does not contain into another directory, with all that its restore needs.
+    /// Moves what the source's history does not contain into another directory, with all that its
+    /// restore needs.
     fn set_history_aside(&mut self, common: Option<Zxid>, pass: &mut Pass) -> Result<(), Failure> {
         let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
-        let listed = self.disk.list(&self.target).map_err(|error| Failure::of_file(&self.target, &error))?;
+        let listed =
+            self.disk.list(&self.target).map_err(|error| Failure::of_file(&self.target, &error))?;
         let snapshots = listed.into_iter().filter(|entry| names::is_plain_snapshot(&entry.name));
-        let snapshots: Vec<(Zxid, String)> = snapshots.filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name))).collect();
-        let (common_logs, other_logs): (Vec<_>, Vec<_>) =
-            self.logs.iter().map(|(zxid, shipped)| (*zxid, shipped.last_zxid.unwrap_or(*zxid))).partition(|(_, last)| is_common(*last));
+        let snapshots: Vec<(Zxid, String)> = snapshots
+            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
+            .collect();
+        let (common_logs, other_logs): (Vec<_>, Vec<_>) = self
+            .logs
+            .iter()
+            .map(|(zxid, shipped)| (*zxid, shipped.last_zxid.unwrap_or(*zxid)))
+            .partition(|(_, last)| is_common(*last));
         let base = snapshots.iter().filter(|(zxid, _)| is_common(*zxid)).max();
         let mut copied: Vec<String> = base.iter().map(|(_, name)| name.clone()).collect();
         if let Some((base, _)) = base {
             let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
             copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
         }
-        let mut moved: Vec<String> = snapshots.iter().filter(|(zxid, _)| !is_common(*zxid)).map(|(_, name)| name.clone()).collect();
+        let mut moved: Vec<String> = snapshots
+            .iter()
+            .filter(|(zxid, _)| !is_common(*zxid))
+            .map(|(_, name)| name.clone())
+            .collect();
         moved.extend(other_logs.iter().map(|(zxid, _)| names::log_name(*zxid)));
         let directory = earlier::set_aside(&self.backup, &copied, &moved)?;
         let of_snapshots = snapshots.iter().map(|(zxid, _)| *zxid).max();
-        let last = other_logs.iter().map(|(_, last)| *last).max().max(of_snapshots).unwrap_or(Zxid::ZERO);
-        let since = common.map_or("from its beginning".to_owned(), |common| format!("since zxid {common}"));
+        let last =
+            other_logs.iter().map(|(_, last)| *last).max().max(of_snapshots).unwrap_or(Zxid::ZERO);
+        let since =
+            common.map_or("from its beginning".to_owned(), |common| format!("since zxid {common}"));
         pass.notes.push(format!(
-            "the source has another history {since}: it was restored, or a new leader has cut its log. What it had up to zxid {last} is kept in {}",
+            "the source has another history {since}: it was restored, or a new leader has cut its \
+             log. What it had up to zxid {last} is kept in {}",
             directory.display()
         ));
         for (zxid, _) in other_logs {
@@ -358,17 +435,22 @@ impl Backup {
         Ok(())
     }
 
-    /// Returns the snapshots of the source that seem to be complete, the newest first: all, or `retain` of them.
+    /// Returns the snapshots of the source that seem to be complete, the newest first: all, or
+    /// `retain` of them.
     fn wanted_snapshots(&self, retain: Option<usize>) -> Result<Vec<(Zxid, String)>, Failure> {
         let directory = self.source.snapshots();
-        let entries = self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
+        let entries =
+            self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
         let mut found: Vec<(Zxid, String)> = entries
             .into_iter()
             .filter(|entry| names::is_plain_snapshot(&entry.name))
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
             .collect();
         found.sort();
-        let wanted = found.into_iter().rev().filter(|(_, name)| self.may_be_whole(&directory.join(name), name));
+        let wanted = found
+            .into_iter()
+            .rev()
+            .filter(|(_, name)| self.may_be_whole(&directory.join(name), name));
         Ok(wanted.take(retain.unwrap_or(usize::MAX)).collect())
     }
 
@@ -376,7 +458,8 @@ impl Backup {
         let Some(state) = state_of(path) else { return false };
         // Java writes a snapshot under its final name, so that it may still be incomplete.
         self.snapshots.get(name) == Some(&state)
-            || self.bad.get(name) != Some(&state) && snapshot::looks_complete(&self.disk, path).unwrap_or(false)
+            || self.bad.get(name) != Some(&state)
+                && snapshot::looks_complete(&self.disk, path).unwrap_or(false)
     }
 
     fn ship_snapshots(&mut self, retain: Option<usize>, pass: &mut Pass) -> Result<(), Failure> {
@@ -403,11 +486,15 @@ impl Backup {
                 if state.1.elapsed().is_ok_and(|age| age < SETTLED_AFTER) {
                     continue;
                 }
-                pass.notes.push(format!("{} is damaged and was not shipped: {error}", path.display()));
+                pass.notes
+                    .push(format!("{} is damaged and was not shipped: {error}", path.display()));
                 self.bad.insert(name, state);
                 continue;
             }
-            let renamed = self.disk.rename(&temporary, &target).and_then(|()| self.disk.sync_directory(&self.target));
+            let renamed = self
+                .disk
+                .rename(&temporary, &target)
+                .and_then(|()| self.disk.sync_directory(&self.target));
             renamed.map_err(|error| self.failed(&name, &error))?;
             self.snapshots.insert(name.clone(), state);
             pass.snapshots.push(name);
@@ -462,13 +549,17 @@ fn check_for_logs(source: &Directories) -> Result<(), Failure> {
         return Ok(());
     }
     let directory = source.snapshots();
-    let entries = RealDisk::shared().list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
-    let snapshots: BTreeSet<Zxid> = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).collect();
+    let entries = RealDisk::shared()
+        .list(&directory)
+        .map_err(|error| Failure::of_file(&directory, &error))?;
+    let snapshots: BTreeSet<Zxid> =
+        entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).collect();
     if snapshots.len() < 2 || entries.iter().any(|entry| names::log_zxid(&entry.name).is_some()) {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "{} has snapshots and no transaction log: the server has a dataLogDir. Name its zoo.cfg with --config, or that directory with --log-dir",
+        "{} has snapshots and no transaction log: the server has a dataLogDir. Name its zoo.cfg \
+         with --config, or that directory with --log-dir",
         directory.display()
     )))
 }
@@ -537,7 +628,10 @@ fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool
     let (mut a, mut b) = (vec![0; 1 << 20], vec![0; 1 << 20]);
     while at < to {
         let n = usize::try_from(to - at).unwrap_or(usize::MAX).min(a.len());
-        if read_full(&**left, &mut a[..n], at)? != n || read_full(&**right, &mut b[..n], at)? != n || a[..n] != b[..n] {
+        if read_full(&**left, &mut a[..n], at)? != n
+            || read_full(&**right, &mut b[..n], at)? != n
+            || a[..n] != b[..n]
+        {
             return Ok(false);
         }
         at += n as u64;
@@ -568,14 +662,21 @@ mod tests {
         }
     }
 
-    /// Writes a data directory with a snapshot at each zxid, and behind each a log with one transaction.
+    /// Writes a data directory with a snapshot at each zxid, and behind each a log with one
+    /// transaction.
     fn write_history(directory: &Path, zxids: impl Iterator<Item = i64>) {
         let directory = directory.join(names::VERSION_DIRECTORY);
         fs::create_dir_all(&directory).unwrap();
         for zxid in zxids {
             let mut tree = Tree::new(TreeOptions::default());
             let mut view = tree.begin_view().unwrap();
-            let mut writer = SnapshotWriter::create(&RealDisk::shared(), &directory, Zxid(zxid), Compression::None).unwrap();
+            let mut writer = SnapshotWriter::create(
+                &RealDisk::shared(),
+                &directory,
+                Zxid(zxid),
+                Compression::None,
+            )
+            .unwrap();
             let mut chunk = Vec::new();
             while !view.next_chunk(&tree, &mut chunk, 1 << 20) {}
             writer.write_all(&chunk).unwrap();
@@ -591,7 +692,8 @@ mod tests {
     /// Returns the names of the snapshots and logs in a data directory.
     fn history(directory: &Path) -> Vec<String> {
         let entries = fs::read_dir(directory.join(names::VERSION_DIRECTORY)).unwrap();
-        let mut found: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        let mut found: Vec<String> =
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         found.retain(|name| names::is_plain_snapshot(name) || names::is_plain_log(name));
         found.sort();
         found
@@ -600,16 +702,20 @@ mod tests {
     /// By default ZooKeeper purges nothing, so the source keeps what the target has deleted.
     #[test]
     fn what_is_not_retained_is_not_shipped_again() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-backup-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-backup-{}", std::process::id()));
         let (source, target) = (directory.join("source"), directory.join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));
-        let mut backup = Backup::open(Directories { log: source.clone(), data: source.clone() }, &target).unwrap();
+        let mut backup =
+            Backup::open(Directories { log: source.clone(), data: source.clone() }, &target)
+                .unwrap();
 
         let first = backup.pass(Some(3)).unwrap();
         assert_eq!(first.snapshots, ["snapshot.50", "snapshot.40", "snapshot.30"]);
         backup.retain(3, &NoCalendar).unwrap();
         // The log that begins before the oldest snapshot may continue behind it.
-        let kept = ["log.21", "log.31", "log.41", "log.51", "snapshot.30", "snapshot.40", "snapshot.50"];
+        let kept =
+            ["log.21", "log.31", "log.41", "log.51", "snapshot.30", "snapshot.40", "snapshot.50"];
         assert_eq!(history(&target), kept);
 
         let second = backup.pass(Some(3)).unwrap();
@@ -622,15 +728,23 @@ mod tests {
 
     #[test]
     fn older_snapshots_take_the_place_of_those_that_are_not_whole() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-backup-not-whole-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-backup-not-whole-{}", std::process::id()));
         let (source, target) = (directory.join("source"), directory.join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));
-        let open = |name| File::options().write(true).open(source.join(names::VERSION_DIRECTORY).join(name)).unwrap();
+        let open = |name| {
+            File::options()
+                .write(true)
+                .open(source.join(names::VERSION_DIRECTORY).join(name))
+                .unwrap()
+        };
         let (damaged, torn) = (open("snapshot.50"), open("snapshot.40"));
         damaged.write_all_at(b"?", FILE_HEADER.len() as u64 + 8).unwrap();
         damaged.set_modified(SystemTime::now() - 2 * SETTLED_AFTER).unwrap();
         torn.set_len(torn.metadata().unwrap().len() - 1).unwrap();
-        let mut backup = Backup::open(Directories { log: source.clone(), data: source.clone() }, &target).unwrap();
+        let mut backup =
+            Backup::open(Directories { log: source.clone(), data: source.clone() }, &target)
+                .unwrap();
 
         let pass = backup.pass(Some(3)).unwrap();
         assert_eq!(pass.snapshots, ["snapshot.30", "snapshot.20", "snapshot.10"]);

@@ -1,7 +1,8 @@
-//! Parses options as Java's tools do: by the rules of commons-cli's DefaultParser, and with its messages.
+//! Parses options as Java's tools do: by the rules of commons-cli's DefaultParser, and with its
+//! messages.
 //!
-//! `-dv` equals `-d -v`; `-z5` and `-z=5` equal `-z 5`; `--rec` equals `--recover` if no other option begins with it; `--` ends the
-//! options. Arguments may come before options.
+//! `-dv` equals `-d -v`; `-z5` and `-z=5` equal `-z 5`; `--rec` equals `--recover` if no other
+//! option begins with it; `--` ends the options. Arguments may come before options.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -49,7 +50,9 @@ pub fn parse(options: &[CliOption], arguments: &[String]) -> Result<Parsed, Stri
     let mut parser = Parser { options, parsed: Parsed::default(), open: None };
     let mut rest = arguments.iter();
     while let Some(token) = rest.next() {
-        if let Some(option) = parser.open.filter(|_| !parser.is_option(token) || is_negative_number(token)) {
+        if let Some(option) =
+            parser.open.filter(|_| !parser.is_option(token) || is_negative_number(token))
+        {
             parser.set_value(option, unquoted(token));
         } else if token == "--" {
             parser.parsed.arguments.extend(rest.by_ref().cloned());
@@ -114,10 +117,14 @@ impl<'a> Parser<'a> {
     }
 
     fn is_option(&self, token: &str) -> bool {
-        let Some(name) = token.strip_prefix('-').filter(|name| !name.is_empty()) else { return false };
+        let Some(name) = token.strip_prefix('-').filter(|name| !name.is_empty()) else {
+            return false;
+        };
         let name = name.strip_prefix('-').unwrap_or(name);
         let before = name.split('=').next().unwrap_or(name);
-        !self.matching(before).is_empty() || (!token.starts_with("--") && name.chars().next().is_some_and(|c| self.of_letter(c).is_some()))
+        !self.matching(before).is_empty()
+            || (!token.starts_with("--")
+                && name.chars().next().is_some_and(|c| self.of_letter(c).is_some()))
     }
 
     fn require_value(&self) -> Result<(), String> {
@@ -142,7 +149,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Handles an option with `=value`.
-    fn option_with_value(&mut self, token: &str, option: &'a CliOption, value: &str) -> Result<(), String> {
+    fn option_with_value(
+        &mut self,
+        token: &str,
+        option: &'a CliOption,
+        value: &str,
+    ) -> Result<(), String> {
         if option.value.is_none() {
             return self.unknown(token);
         }
@@ -159,12 +171,17 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn one_of(&self, token: &str, found: &[&'a CliOption]) -> Result<Option<&'a CliOption>, String> {
+    fn one_of(
+        &self,
+        token: &str,
+        found: &[&'a CliOption],
+    ) -> Result<Option<&'a CliOption>, String> {
         match found {
             [] => Ok(None),
             [one] => Ok(Some(one)),
             several => {
-                let names: Vec<String> = several.iter().map(|option| format!("'{}'", option.long)).collect();
+                let names: Vec<String> =
+                    several.iter().map(|option| format!("'{}'", option.long)).collect();
                 Err(format!("Ambiguous option: '{token}'  (could be: {})", names.join(", ")))
             }
         }
@@ -230,7 +247,11 @@ fn is_negative_number(token: &str) -> bool {
 }
 
 fn unquoted(token: &str) -> &str {
-    token.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|inner| !inner.contains('"')).unwrap_or(token)
+    token
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
+        .filter(|inner| !inner.contains('"'))
+        .unwrap_or(token)
 }
 
 #[cfg(test)]
@@ -245,16 +266,25 @@ mod tests {
     ];
 
     fn run(arguments: &[&str]) -> Result<(String, Option<String>, Vec<String>), String> {
-        let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+        let arguments: Vec<String> =
+            arguments.iter().map(|&argument| argument.to_owned()).collect();
         let parsed = parse(OPTIONS, &arguments)?;
-        let given = OPTIONS.iter().filter(|option| parsed.has(option.short)).map(|option| option.short).collect();
+        let given = OPTIONS
+            .iter()
+            .filter(|option| parsed.has(option.short))
+            .map(|option| option.short)
+            .collect();
         Ok((given, parsed.value('z').map(str::to_owned), parsed.arguments))
     }
 
     #[test]
     fn options_are_read_as_commons_cli_does() {
         let ok = |given: &str, value: Option<&str>, arguments: &[&str]| {
-            Ok((given.to_owned(), value.map(str::to_owned), arguments.iter().map(|&argument| argument.to_owned()).collect()))
+            Ok((
+                given.to_owned(),
+                value.map(str::to_owned),
+                arguments.iter().map(|&argument| argument.to_owned()).collect(),
+            ))
         };
         for (arguments, expected) in [
             (&["file"][..], ok("", None, &["file"])),

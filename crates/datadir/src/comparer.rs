@@ -40,20 +40,37 @@ pub struct Prepared {
 
 /// Compares UTF-16 units, as Java does.
 fn compare_paths(left: &str, right: &str) -> Ordering {
-    if left.is_ascii() && right.is_ascii() { left.cmp(right) } else { left.encode_utf16().cmp(right.encode_utf16()) }
+    if left.is_ascii() && right.is_ascii() {
+        left.cmp(right)
+    } else {
+        left.encode_utf16().cmp(right.encode_utf16())
+    }
 }
 
 /// Computes the sizes of all subtrees, and prints the times that Java prints.
 ///
 /// # Errors
 /// The output cannot be written.
-pub fn prepare(snapshot: &Snapshot, file_name: &str, reading: Duration, out: &mut dyn Write) -> Result<Prepared, Failure> {
+pub fn prepare(
+    snapshot: &Snapshot,
+    file_name: &str,
+    reading: Duration,
+    out: &mut dyn Write,
+) -> Result<Prepared, Failure> {
     writeln!(out, "Deserialized snapshot in {file_name} in {:.6} seconds", reading.as_secs_f64())?;
     let begun = Instant::now();
     let tree = &snapshot.tree;
-    let mut prepared = Prepared { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
-    let size = |path: &str| tree.get(path).and_then(|node| node.data()).map_or(0, |data| data.len() as i64);
-    prepared.subtrees.push(Subtree { path: String::new(), bytes: size(""), nodes: 0, children: Vec::new() });
+    let mut prepared =
+        Prepared { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
+    let size = |path: &str| {
+        tree.get(path).and_then(|node| node.data()).map_or(0, |data| data.len() as i64)
+    };
+    prepared.subtrees.push(Subtree {
+        path: String::new(),
+        bytes: size(""),
+        nodes: 0,
+        children: Vec::new(),
+    });
     prepared.by_depth.push(vec![0]);
     // Level by level, so that parents come before their children.
     for depth in 0.. {
@@ -69,13 +86,20 @@ pub fn prepare(snapshot: &Snapshot, file_name: &str, reading: Duration, out: &mu
                 let at = prepared.subtrees.len();
                 below.push(at);
                 prepared.subtrees[parent].children.push(at);
-                prepared.subtrees.push(Subtree { path: child, bytes, nodes: 0, children: Vec::new() });
+                prepared.subtrees.push(Subtree {
+                    path: child,
+                    bytes,
+                    nodes: 0,
+                    children: Vec::new(),
+                });
             }
         }
         if below.is_empty() {
             break;
         }
-        below.sort_by(|left, right| compare_paths(&prepared.subtrees[*left].path, &prepared.subtrees[*right].path));
+        below.sort_by(|left, right| {
+            compare_paths(&prepared.subtrees[*left].path, &prepared.subtrees[*right].path)
+        });
         prepared.by_depth.push(below);
     }
     for at in (0..prepared.subtrees.len()).rev() {
@@ -87,7 +111,12 @@ pub fn prepare(snapshot: &Snapshot, file_name: &str, reading: Duration, out: &mu
         prepared.subtrees[at].bytes += bytes;
         prepared.subtrees[at].nodes = nodes;
     }
-    prepared.by_path = prepared.subtrees.iter().enumerate().map(|(at, subtree)| (subtree.path.clone(), at)).collect();
+    prepared.by_path = prepared
+        .subtrees
+        .iter()
+        .enumerate()
+        .map(|(at, subtree)| (subtree.path.clone(), at))
+        .collect();
     writeln!(out, "Processed data tree in {:.6} seconds", begun.elapsed().as_secs_f64())?;
     Ok(prepared)
 }
@@ -95,8 +124,12 @@ pub fn prepare(snapshot: &Snapshot, file_name: &str, reading: Duration, out: &mu
 impl Prepared {
     /// Returns the number of nodes at each depth.
     fn table(&self) -> String {
-        let mut text =
-            format!("Node count: {}\nTotal size: {}\nMax depth: {}\n", self.subtrees.len(), self.subtrees[0].bytes, self.by_depth.len());
+        let mut text = format!(
+            "Node count: {}\nTotal size: {}\nMax depth: {}\n",
+            self.subtrees.len(),
+            self.subtrees[0].bytes,
+            self.by_depth.len()
+        );
         for (depth, nodes) in self.by_depth.iter().enumerate() {
             let _ = writeln!(text, "Count of nodes at depth {depth}: {}", nodes.len());
         }
@@ -108,15 +141,23 @@ impl Prepared {
     }
 }
 
-/// Prints the tables of both snapshots, and then the differences: for each depth, or as the user asks.
+/// Prints the tables of both snapshots, and then the differences: for each depth, or as the user
+/// asks.
 ///
 /// # Errors
 /// The output cannot be written, or standard input ends before the last answer.
-pub fn compare(left: &Prepared, right: &Prepared, options: Options, input: &mut dyn BufRead, out: &mut dyn Write) -> Result<(), Failure> {
+pub fn compare(
+    left: &Prepared,
+    right: &Prepared,
+    options: Options,
+    input: &mut dyn BufRead,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     writeln!(out, "{}\n{}", left.table(), right.table())?;
     let depths = left.by_depth.len().max(right.by_depth.len());
     let threshold = format!(
-        "Printing analysis for nodes difference larger than {} bytes or node count difference larger than {}.",
+        "Printing analysis for nodes difference larger than {} bytes or node count difference \
+         larger than {}.",
         options.bytes, options.nodes
     );
     let pair = Pair { left, right, options };
@@ -134,8 +175,9 @@ pub fn compare(left: &Prepared, right: &Prepared, options: Options, input: &mut 
         writeln!(out, "Current depth is {current}")?;
         writeln!(
             out,
-            "- Press enter to move to print current depth layer;\n- Type a number to jump to and print all nodes at a given depth;\n\
-             - Enter an ABSOLUTE path to print the immediate subtree of a node. Path must start with '/'."
+            "- Press enter to move to print current depth layer;\n- Type a number to jump to and \
+             print all nodes at a given depth;\n- Enter an ABSOLUTE path to print the immediate \
+             subtree of a node. Path must start with '/'."
         )?;
         out.flush()?;
         let mut answer = String::new();
@@ -155,7 +197,9 @@ pub fn compare(left: &Prepared, right: &Prepared, options: Options, input: &mut 
             if found == (None, None) {
                 writeln!(out, "Path {answer} is neither found in left tree nor right tree.")?;
             } else {
-                let children = |tree: &'_ Prepared, at: Option<&usize>| at.map_or(Vec::new(), |at| tree.subtrees[*at].children.clone());
+                let children = |tree: &'_ Prepared, at: Option<&usize>| {
+                    at.map_or(Vec::new(), |at| tree.subtrees[*at].children.clone())
+                };
                 pair.nodes(&children(left, found.0), &children(right, found.1), out)?;
             }
         } else {
@@ -173,7 +217,8 @@ pub fn compare(left: &Prepared, right: &Prepared, options: Options, input: &mut 
                 },
                 Err(_) => writeln!(
                     out,
-                    "Input {answer} is not valid. Depth must be in range [0, {last}]. Path must be an absolute path which starts with '/'."
+                    "Input {answer} is not valid. Depth must be in range [0, {last}]. Path must \
+                     be an absolute path which starts with '/'."
                 )?,
             }
         }
@@ -198,7 +243,11 @@ impl Pair<'_> {
         let only = |side: &str, subtree: &Subtree, out: &mut dyn Write| -> Result<(), Failure> {
             let Subtree { path, bytes, nodes, .. } = subtree;
             if is_large(*bytes, *nodes) {
-                writeln!(out, "Node {path} found only in {side} tree. Descendant size: {bytes}. Descendant count: {nodes}")?;
+                writeln!(
+                    out,
+                    "Node {path} found only in {side} tree. Descendant size: {bytes}. Descendant \
+                     count: {nodes}"
+                )?;
             } else if shows_all {
                 writeln!(out, "Filtered {side} node {path} of size {bytes}")?;
             }
@@ -206,7 +255,10 @@ impl Pair<'_> {
         };
         let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
         loop {
-            let (a, b) = (left.peek().map(|at| &self.left.subtrees[**at]), right.peek().map(|at| &self.right.subtrees[**at]));
+            let (a, b) = (
+                left.peek().map(|at| &self.left.subtrees[**at]),
+                right.peek().map(|at| &self.right.subtrees[**at]),
+            );
             match (a, b) {
                 (None, None) => return Ok(()),
                 (Some(a), None) => {
@@ -233,9 +285,18 @@ impl Pair<'_> {
                         Ordering::Equal => {
                             let (bytes, nodes) = (b.bytes - a.bytes, b.nodes - a.nodes);
                             if is_large(bytes.abs(), nodes.abs()) {
-                                writeln!(out, "Node {} found in both trees. Delta: {bytes} bytes, {nodes} descendants", a.path)?;
+                                writeln!(
+                                    out,
+                                    "Node {} found in both trees. Delta: {bytes} bytes, {nodes} \
+                                     descendants",
+                                    a.path
+                                )?;
                             } else if shows_all {
-                                writeln!(out, "Filtered node {} of left size {}, right size {}", a.path, a.bytes, b.bytes)?;
+                                writeln!(
+                                    out,
+                                    "Filtered node {} of left size {}, right size {}",
+                                    a.path, a.bytes, b.bytes
+                                )?;
                             }
                         }
                     }

@@ -1,5 +1,6 @@
-//! Keeps histories that the source of a backup has abandoned, through a restore or because a new leader has truncated its log. Each
-//! is a complete backup of its own, in a directory `earlier-1`, `earlier-2` and so on.
+//! Keeps histories that the source of a backup has abandoned, through a restore or because a new
+//! leader has truncated its log. Each is a complete backup of its own, in a directory `earlier-1`,
+//! `earlier-2` and so on.
 
 use crate::Failure;
 use oxkeeper_store::names;
@@ -17,14 +18,17 @@ const MOVING: &str = "oxkeeper.moving";
 #[must_use]
 pub fn directories(backup: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(backup).into_iter().flatten().flatten();
-    let number = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_prefix(PREFIX)?.parse::<u64>().ok();
-    let mut found: Vec<(u64, PathBuf)> = entries.filter_map(|entry| Some((number(&entry)?, entry.path()))).collect();
+    let number = |entry: &fs::DirEntry| {
+        entry.file_name().to_str()?.strip_prefix(PREFIX)?.parse::<u64>().ok()
+    };
+    let mut found: Vec<(u64, PathBuf)> =
+        entries.filter_map(|entry| Some((number(&entry)?, entry.path()))).collect();
     found.sort();
     found.into_iter().map(|(_, path)| path).collect()
 }
 
-/// Moves files from a backup's `version-2` into a new directory, together with copies of those that both histories need. Returns the
-/// directory.
+/// Moves files from a backup's `version-2` into a new directory, together with copies of those that
+/// both histories need. Returns the directory.
 ///
 /// # Errors
 /// A file cannot be written. [`finish`] completes an interrupted move.

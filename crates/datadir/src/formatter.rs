@@ -9,11 +9,17 @@ use oxkeeper_proto::Zxid;
 use std::fmt::Write as _;
 use std::io::Write;
 
-/// Prints nodes, sessions and the last zxid. With `with_data` nodes have their data in base64, otherwise only its length.
+/// Prints nodes, sessions and the last zxid. With `with_data` nodes have their data in base64,
+/// otherwise only its length.
 ///
 /// # Errors
 /// The output cannot be written.
-pub fn text(snapshot: &Snapshot, with_data: bool, calendar: &dyn Calendar, out: &mut dyn Write) -> Result<(), Failure> {
+pub fn text(
+    snapshot: &Snapshot,
+    with_data: bool,
+    calendar: &dyn Calendar,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let tree = &snapshot.tree;
     let mut last = snapshot.name_zxid.map_or(-1, |zxid| zxid.0);
     let mut buffer = format!("ZNode Details (count={}):\n", tree.node_count());
@@ -24,10 +30,21 @@ pub fn text(snapshot: &Snapshot, with_data: bool, calendar: &dyn Calendar, out: 
         let stat = node.persisted();
         last = last.max(stat.mzxid).max(stat.pzxid);
         let _ = writeln!(buffer, "----\n{path}");
-        let _ = writeln!(buffer, "  cZxid = {:#016x}\n  ctime = {}", stat.czxid, calendar.date(stat.ctime));
-        let _ = writeln!(buffer, "  mZxid = {:#016x}\n  mtime = {}", stat.mzxid, calendar.date(stat.mtime));
+        let _ = writeln!(
+            buffer,
+            "  cZxid = {:#016x}\n  ctime = {}",
+            stat.czxid,
+            calendar.date(stat.ctime)
+        );
+        let _ = writeln!(
+            buffer,
+            "  mZxid = {:#016x}\n  mtime = {}",
+            stat.mzxid,
+            calendar.date(stat.mtime)
+        );
         let _ = writeln!(buffer, "  pZxid = {:#016x}\n  cversion = {}", stat.pzxid, stat.cversion);
-        let _ = writeln!(buffer, "  dataVersion = {}\n  aclVersion = {}", stat.version, stat.aversion);
+        let _ =
+            writeln!(buffer, "  dataVersion = {}\n  aclVersion = {}", stat.version, stat.aversion);
         let _ = writeln!(buffer, "  ephemeralOwner = {:#016x}", stat.ephemeral_owner);
         let data = node.data().unwrap_or_default();
         if with_data {
@@ -42,8 +59,15 @@ pub fn text(snapshot: &Snapshot, with_data: bool, calendar: &dyn Calendar, out: 
     });
     result?;
     buffer.push_str("----\nSession Details (sid, timeout, ephemeralCount):\n");
-    for (session, timeout_ms) in java_order::longs(snapshot.sessions.clone(), |(session, _)| session.0) {
-        let _ = writeln!(buffer, "{:#016x}, {timeout_ms}, {}", session.0, tree.ephemerals(session).count());
+    for (session, timeout_ms) in
+        java_order::longs(snapshot.sessions.clone(), |(session, _)| session.0)
+    {
+        let _ = writeln!(
+            buffer,
+            "{:#016x}, {timeout_ms}, {}",
+            session.0,
+            tree.ephemerals(session).count()
+        );
     }
     let _ = writeln!(buffer, "----\nLast zxid: {}", Zxid(last));
     out.write_all(buffer.as_bytes())?;
@@ -57,13 +81,17 @@ pub fn text(snapshot: &Snapshot, with_data: bool, calendar: &dyn Calendar, out: 
 pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(), Failure> {
     // Java's first number. Each node has its own, so that ncdu does not take it for a hard link.
     let mut number = 1000;
-    let mut buffer = format!("[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}");
+    let mut buffer = format!(
+        "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":\
+         {now_ms}}}"
+    );
     let mut result = Ok(());
     let mut is_open = Vec::new();
     visit(&snapshot.tree, "/", |step| match step {
         Visit::Enter { path, depth, is_parent } => {
             let name = if path == "/" { path } else { path.rsplit('/').next().unwrap_or(path) };
-            let size = snapshot.tree.get(path).and_then(|node| node.data().map(<[u8]>::len)).unwrap_or(0);
+            let size =
+                snapshot.tree.get(path).and_then(|node| node.data().map(<[u8]>::len)).unwrap_or(0);
             number += 1;
             buffer.push(',');
             is_open.truncate(depth);
@@ -71,7 +99,11 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
             if is_parent {
                 buffer.push('[');
             }
-            let _ = write!(buffer, "{{\"name\":\"{}\",\"asize\":{size},\"dsize\":{size},\"dev\":0,\"ino\":{number}}}", quoted(name));
+            let _ = write!(
+                buffer,
+                "{{\"name\":\"{}\",\"asize\":{size},\"dsize\":{size},\"dev\":0,\"ino\":{number}}}",
+                quoted(name)
+            );
             if buffer.len() > 1 << 16 && result.is_ok() {
                 result = out.write_all(buffer.as_bytes());
                 buffer.clear();

@@ -24,19 +24,27 @@ pub struct Request<'a> {
 /// A directory contains data and `force` is not set, is in use, or cannot be written.
 pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Failure> {
     let Request { data, log, my_id, force } = request;
-    let places = || [(Some(*data), "data"), (*log, "txnlog")].into_iter().filter_map(|(path, kind)| Some((path?, kind)));
+    let places = || {
+        [(Some(*data), "data"), (*log, "txnlog")]
+            .into_iter()
+            .filter_map(|(path, kind)| Some((path?, kind)))
+    };
     if *force {
         writeln!(out, "Force enabled, data/txnlog directories will be re-initialized")?;
     } else if let Some((path, kind)) = places().find(|(path, _)| path.join("version-2").is_dir()) {
         let path = path.display();
         return Err(Failure::unexpected(format!(
-            "ZooKeeper {kind} directory already exists at {path} (or use --force to force re-initialization)"
+            "ZooKeeper {kind} directory already exists at {path} (or use --force to force \
+             re-initialization)"
         )));
     }
     for (path, _) in places() {
         let lock = path.join("version-2/oxkeeper.lock");
         if is_in_use(&lock) {
-            return Err(Failure::unexpected(format!("{} is in use by a running server: stop it first", path.display())));
+            return Err(Failure::unexpected(format!(
+                "{} is in use by a running server: stop it first",
+                path.display()
+            )));
         }
         for name in ["myid", "version-2"] {
             remove(&path.join(name))?;
@@ -48,14 +56,23 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
     match my_id {
         Some(id) => {
             writeln!(out, "Using myid of {id}")?;
-            fs::write(&my_id_file, format!("{id}\n")).map_err(|error| Failure::of_file(&my_id_file, &error))?;
+            fs::write(&my_id_file, format!("{id}\n"))
+                .map_err(|error| Failure::of_file(&my_id_file, &error))?;
         }
-        None => writeln!(out, "No myid provided, be sure to specify it in {} if using non-standalone", my_id_file.display())?,
+        None => writeln!(
+            out,
+            "No myid provided, be sure to specify it in {} if using non-standalone",
+            my_id_file.display()
+        )?,
     }
     // Java's script puts this file into dataDir only, while servers look for it beside the logs.
     for (path, _) in places() {
         let initialize = path.join("initialize");
-        fs::File::options().create(true).append(true).open(&initialize).map_err(|error| Failure::of_file(&initialize, &error))?;
+        fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&initialize)
+            .map_err(|error| Failure::of_file(&initialize, &error))?;
     }
     Ok(())
 }
@@ -65,9 +82,15 @@ fn is_in_use(lock: &Path) -> bool {
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
-    let done = if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    let done = if path.is_dir() && !path.is_symlink() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
+    };
     match done {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::of_file(path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(Failure::of_file(path, &error))
+        }
         _ => Ok(()),
     }
 }

@@ -1,12 +1,14 @@
-//! Sorts entries into the order of Java's hash tables, in which SnapshotFormatter prints children and sessions. Outputs of both
-//! programs can then be compared line by line.
+//! Sorts entries into the order of Java's hash tables, in which SnapshotFormatter prints children
+//! and sessions. Outputs of both programs can then be compared line by line.
 
-/// Sorts names as a `HashSet<String>` with this initial capacity does. They must be in the order of their insertion.
+/// Sorts names as a `HashSet<String>` with this initial capacity does. They must be in the order of
+/// their insertion.
 pub fn strings<T>(names: Vec<T>, capacity: usize, text: impl Fn(&T) -> &str) -> Vec<T> {
     order(names, capacity, |name| string_hash(text(name)))
 }
 
-/// Sorts entries as a `HashMap` with keys of type `Long` does. They must be in the order of their insertion.
+/// Sorts entries as a `HashMap` with keys of type `Long` does. They must be in the order of their
+/// insertion.
 pub fn longs<T>(entries: Vec<T>, key: impl Fn(&T) -> i64) -> Vec<T> {
     order(entries, 16, |entry| {
         let key = key(entry);
@@ -24,9 +26,10 @@ fn string_hash(text: &str) -> u32 {
     }
 }
 
-/// Sorts items by the bins of Java's table, and within a bin by insertion. The number of bins is a power of two, and doubles when
-/// the table is three quarters full, or when a bin of a table with less than 64 gets a ninth item. (In larger tables such a bin
-/// becomes a tree, whose order may differ. That needs nine colliding names, and is not reproduced here.)
+/// Sorts items by the bins of Java's table, and within a bin by insertion. The number of bins is a
+/// power of two, and doubles when the table is three quarters full, or when a bin of a table with
+/// less than 64 gets a ninth item. (In larger tables such a bin becomes a tree, whose order may
+/// differ. That needs nine colliding names, and is not reproduced here.)
 fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> {
     const LONGEST_LIST: usize = 8;
     const SMALLEST_WITH_TREES: usize = 64;
@@ -37,7 +40,10 @@ fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> 
         let hash = hash ^ hash >> 16;
         placed.push((hash, item));
         let bin = |hash: u32, bins: usize| hash as usize & (bins - 1);
-        if bins < SMALLEST_WITH_TREES && placed.iter().filter(|(other, _)| bin(*other, bins) == bin(hash, bins)).count() > LONGEST_LIST {
+        if bins < SMALLEST_WITH_TREES
+            && placed.iter().filter(|(other, _)| bin(*other, bins) == bin(hash, bins)).count()
+                > LONGEST_LIST
+        {
             bins *= 2;
         }
         if placed.len() > bins / 4 * 3 {

@@ -1,7 +1,8 @@
-//! Tools for the files of a server: they show, check, repair, compare, back up and restore transaction logs and snapshots.
+//! Tools for the files of a server: they show, check, repair, compare, back up and restore
+//! transaction logs and snapshots.
 //!
-//! Tools that Java has, too, print the same output and return the same exit codes. The program `oxkeeper` parses the options and
-//! supplies the time zone ([`Calendar`]).
+//! Tools that Java has, too, print the same output and return the same exit codes. The program
+//! `oxkeeper` parses the options and supplies the time zone ([`Calendar`]).
 
 #![forbid(unsafe_code)]
 
@@ -62,7 +63,8 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code is 0.
+/// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code
+/// is 0.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

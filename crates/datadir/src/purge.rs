@@ -1,5 +1,5 @@
-//! Deletes old snapshots and logs, as Java's PurgeTxnLog does. The server may be running. Only snapshots that were read completely
-//! count, while Java checks their last bytes only.
+//! Deletes old snapshots and logs, as Java's PurgeTxnLog does. The server may be running. Only
+//! snapshots that were read completely count, while Java checks their last bytes only.
 
 use crate::{Calendar, Failure};
 use oxkeeper_proto::Zxid;
@@ -11,8 +11,9 @@ use std::time::UNIX_EPOCH;
 /// The smallest number of snapshots to keep.
 pub const LEAST_RETAINED: i32 = 3;
 
-/// Deletes all but the newest `retain` healthy snapshots, and the logs that only older ones need. Prints the name of each deleted
-/// file. The directories are those of zoo.cfg, or the `version-2` in them.
+/// Deletes all but the newest `retain` healthy snapshots, and the logs that only older ones need.
+/// Prints the name of each deleted file. The directories are those of zoo.cfg, or the `version-2`
+/// in them.
 ///
 /// # Errors
 /// A directory cannot be read.
@@ -42,19 +43,33 @@ pub fn purge(
                 good += 1;
                 oldest_kept = Some(*zxid);
             }
-            Err(error) => writeln!(err, "{}: {error}: does not count", snapshots.join(name).display())?,
+            Err(error) => {
+                writeln!(err, "{}: {error}: does not count", snapshots.join(name).display())?
+            }
         }
     }
     let Some(oldest_kept) = oldest_kept else { return Ok(()) };
-    // Snapshots go first, so that none is ever left without the log behind it. (Java deletes logs first.)
-    let mut doomed: Vec<PathBuf> = found.iter().filter(|(zxid, _)| *zxid < oldest_kept).map(|(_, name)| snapshots.join(name)).collect();
+    // Snapshots go first, so that none is ever left without the log behind it. (Java deletes logs
+    // first.)
+    let mut doomed: Vec<PathBuf> = found
+        .iter()
+        .filter(|(zxid, _)| *zxid < oldest_kept)
+        .map(|(_, name)| snapshots.join(name))
+        .collect();
     let found = list(&disk, &logs, names::log_zxid)?;
     // The last log that begins at or before the snapshot may contain transactions behind it.
     let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
-    doomed.extend(found.iter().filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed).map(|(_, name)| logs.join(name)));
+    doomed.extend(
+        found
+            .iter()
+            .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
+            .map(|(_, name)| logs.join(name)),
+    );
     for path in doomed {
-        let modified = std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
-        let epoch_ms = modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+        let modified =
+            std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);
+        let epoch_ms =
+            modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         writeln!(out, "Removing file: {}\t{}", calendar.medium(epoch_ms), path.display())?;
         if std::fs::remove_file(&path).is_err() {
             writeln!(err, "Failed to remove {}", path.display())?;
@@ -63,8 +78,8 @@ pub fn purge(
     Ok(())
 }
 
-/// Returns the directory with the files: this one if it is a `version-2`, or else the `version-2` in it, which is created if it is
-/// missing (as in Java).
+/// Returns the directory with the files: this one if it is a `version-2`, or else the `version-2`
+/// in it, which is created if it is missing (as in Java).
 fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
     if directory.file_name().is_some_and(|name| name == names::VERSION_DIRECTORY) {
         return Ok(directory.to_owned());
@@ -77,9 +92,14 @@ fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Lists files with a zxid in their names, in the order of these.
-fn list(disk: &DiskRef, directory: &Path, zxid: fn(&str) -> Option<Zxid>) -> Result<Vec<(Zxid, String)>, Failure> {
+fn list(
+    disk: &DiskRef,
+    directory: &Path,
+    zxid: fn(&str) -> Option<Zxid>,
+) -> Result<Vec<(Zxid, String)>, Failure> {
     let entries = disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
-    let mut found: Vec<(Zxid, String)> = entries.into_iter().filter_map(|entry| Some((zxid(&entry.name)?, entry.name))).collect();
+    let mut found: Vec<(Zxid, String)> =
+        entries.into_iter().filter_map(|entry| Some((zxid(&entry.name)?, entry.name))).collect();
     found.sort();
     Ok(found)
 }

@@ -1,5 +1,5 @@
-//! Restores a state from a backup or data directory: the newest one, or that at a zxid or time. It is checked, and written as a
-//! snapshot on which a server can start, Java's too.
+//! Restores a state from a backup or data directory: the newest one, or that at a zxid or time. It
+//! is checked, and written as a snapshot on which a server can start, Java's too.
 
 use crate::snapshot::{Snapshot, exact_from, load_on, verify};
 use crate::{Calendar, Failure, earlier};
@@ -62,16 +62,28 @@ struct Log {
 /// Restores a state.
 ///
 /// # Errors
-/// The backup does not contain the state, or is damaged. The last digest does not match, and `ignore_digests` is not set.
-pub fn build(from: &Directories, point: Point, ignore_digests: bool, calendar: &dyn Calendar) -> Result<Restored, Failure> {
+/// The backup does not contain the state, or is damaged. The last digest does not match, and
+/// `ignore_digests` is not set.
+pub fn build(
+    from: &Directories,
+    point: Point,
+    ignore_digests: bool,
+    calendar: &dyn Calendar,
+) -> Result<Restored, Failure> {
     let disk = RealDisk::shared();
     if !from.snapshots().is_dir() {
-        return Err(Failure::unexpected(format!("{} is no backup and no dataDir: there is no version-2 in it", from.data.display())));
+        return Err(Failure::unexpected(format!(
+            "{} is no backup and no dataDir: there is no version-2 in it",
+            from.data.display()
+        )));
     }
     let snapshots = list(&disk, &from.snapshots(), names::is_plain_snapshot, names::snapshot_zxid)?;
     let logs = list(&disk, &from.logs(), names::is_plain_log, names::log_zxid)?;
     if snapshots.is_empty() {
-        return Err(Failure::unexpected(format!("there is no snapshot in {}", from.snapshots().display())));
+        return Err(Failure::unexpected(format!(
+            "there is no snapshot in {}",
+            from.snapshots().display()
+        )));
     }
     let earlier = earlier_histories(&disk, &from.data)?;
     let mut notes = Vec::new();
@@ -81,14 +93,20 @@ pub fn build(from: &Directories, point: Point, ignore_digests: bool, calendar: &
         Point::Time(time_ms) => {
             let found = find_time(&disk, from, (&snapshots, &logs), time_ms, calendar)?;
             if found.is_before_log && !earlier.is_empty() {
-                let reason = format!("{} is before the first transaction of this history", calendar.date(time_ms));
+                let reason = format!(
+                    "{} is before the first transaction of this history",
+                    calendar.date(time_ms)
+                );
                 return Err(Failure::unexpected(with_notes(
                     &reason,
                     &earlier.iter().map(|earlier| earlier.advice(calendar)).collect::<Vec<_>>(),
                 )));
             }
             if found.is_before_log && found.zxid == Some(Zxid::ZERO) {
-                let reason = format!("nothing was written before {}; --to-zxid 0 makes an empty database", calendar.date(time_ms));
+                let reason = format!(
+                    "nothing was written before {}; --to-zxid 0 makes an empty database",
+                    calendar.date(time_ms)
+                );
                 return Err(Failure::unexpected(with_notes(&reason, &found.notes)));
             }
             notes = found.notes;
@@ -97,11 +115,14 @@ pub fn build(from: &Directories, point: Point, ignore_digests: bool, calendar: &
     };
     if logs.is_empty() && snapshots.len() > 1 && from.data == from.log {
         notes.push(format!(
-            "there is no transaction log in {}: if it has a dataLogDir, name that with --from-log-dir",
+            "there is no transaction log in {}: if it has a dataLogDir, name that with \
+             --from-log-dir",
             from.logs().display()
         ));
     }
-    for file in snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted)) {
+    for file in
+        snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
+    {
         match restore_from(&disk, from, file, &logs, wanted, ignore_digests)? {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
@@ -109,9 +130,13 @@ pub fn build(from: &Directories, point: Point, ignore_digests: bool, calendar: &
                     Point::End => false,
                     Point::Zxid(zxid) => zxid <= earlier.last,
                     // The earlier history was in use until the first transaction of this one.
-                    Point::Time(_) => restored.time_ms.is_none_or(|time_ms| time_ms <= earlier.time_ms),
+                    Point::Time(_) => {
+                        restored.time_ms.is_none_or(|time_ms| time_ms <= earlier.time_ms)
+                    }
                 };
-                notes.extend(earlier.iter().filter(may_be_meant).map(|earlier| earlier.advice(calendar)));
+                notes.extend(
+                    earlier.iter().filter(may_be_meant).map(|earlier| earlier.advice(calendar)),
+                );
                 restored.notes = notes;
                 return Ok(*restored);
             }
@@ -119,11 +144,16 @@ pub fn build(from: &Directories, point: Point, ignore_digests: bool, calendar: &
         }
     }
     notes.extend(
-        earlier.iter().filter(|earlier| wanted.is_some_and(|wanted| wanted <= earlier.last)).map(|earlier| earlier.advice(calendar)),
+        earlier
+            .iter()
+            .filter(|earlier| wanted.is_some_and(|wanted| wanted <= earlier.last))
+            .map(|earlier| earlier.advice(calendar)),
     );
     let first = snapshots[0].zxid;
     let reason = match wanted {
-        Some(wanted) => format!("no usable snapshot is at or below zxid {wanted}; the oldest one is of zxid {first}"),
+        Some(wanted) => format!(
+            "no usable snapshot is at or below zxid {wanted}; the oldest one is of zxid {first}"
+        ),
         None => "no snapshot can be used".to_owned(),
     };
     Err(Failure::unexpected(with_notes(&reason, &notes)))
@@ -139,8 +169,13 @@ fn restore_from(
     ignore_digests: bool,
 ) -> Result<Attempt, Failure> {
     let path = from.snapshots().join(&file.name);
-    let fuzzy =
-        |exact: Zxid| format!("{} was taken while transactions went on and holds some up to {exact}: an older one is taken", file.name);
+    let fuzzy = |exact: Zxid| {
+        format!(
+            "{} was taken while transactions went on and holds some up to {exact}: an older one \
+             is taken",
+            file.name
+        )
+    };
     let snapshot = match load_on(disk, &path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Attempt::TryOlder(failure.message)),
@@ -153,32 +188,51 @@ fn restore_from(
         return Ok(Attempt::TryOlder(fuzzy(exact)));
     }
     let Snapshot { mut tree, end, .. } = snapshot;
-    let digest = end.ok().and_then(|end| end.digest).filter(|digest| digest.version == DIGEST_VERSION && digest.zxid >= base);
+    let digest = end
+        .ok()
+        .and_then(|end| end.digest)
+        .filter(|digest| digest.version == DIGEST_VERSION && digest.zxid >= base);
     let mut mismatch = None;
     match digest {
-        Some(digest) if digest.zxid > base => tree.expect_digest_at(digest.zxid, Some(digest.digest)),
+        Some(digest) if digest.zxid > base => {
+            tree.expect_digest_at(digest.zxid, Some(digest.digest))
+        }
         // A server that has applied no transaction writes a digest of zeros.
         Some(digest) if exact == base && base > Zxid::ZERO && digest.digest != tree.digest() => {
             mismatch = Some((base, digest.digest, tree.digest()));
         }
         _ => {}
     }
-    let mut restored =
-        Restored { tree, zxid: base, time_ms: None, snapshot: file.name.clone(), transactions: 0, digests_matched: 0, notes: Vec::new() };
+    let mut restored = Restored {
+        tree,
+        zxid: base,
+        time_ms: None,
+        snapshot: file.name.clone(),
+        transactions: 0,
+        digests_matched: 0,
+        notes: Vec::new(),
+    };
     replay(disk, from, logs, (wanted, exact), &mut restored, &mut mismatch)?;
     if restored.zxid < exact {
-        // Backups copy logs before snapshots, so the transactions that this snapshot contains may be missing in the log.
+        // Backups copy logs before snapshots, so the transactions that this snapshot contains may
+        // be missing in the log.
         return Ok(Attempt::TryOlder(fuzzy(exact)));
     }
     if let Some(wanted) = wanted.filter(|wanted| *wanted != restored.zxid) {
-        let reason = format!("zxid {wanted} is not there: the last one at or below it is {}", restored.zxid);
+        let reason =
+            format!("zxid {wanted} is not there: the last one at or below it is {}", restored.zxid);
         return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
     }
     if let Some((zxid, announced, actual)) = mismatch {
-        let reason = format!("the digest at zxid {zxid} should be {announced:#x} and is {actual:#x}");
+        let reason =
+            format!("the digest at zxid {zxid} should be {announced:#x} and is {actual:#x}");
         if !ignore_digests {
-            let remedy = "Restore to an earlier zxid; or use --ignore-digests if it was written by a Java server and all else is well";
-            return Err(Failure::unexpected(with_notes(&format!("{reason}. {remedy}"), &restored.notes)));
+            let remedy = "Restore to an earlier zxid; or use --ignore-digests if it was written \
+                          by a Java server and all else is well";
+            return Err(Failure::unexpected(with_notes(
+                &format!("{reason}. {remedy}"),
+                &restored.notes,
+            )));
         }
         restored.notes.push(reason);
     }
@@ -218,20 +272,28 @@ fn replay(
                 return;
             }
             if !follows(restored.zxid, record.zxid) {
-                wrong = Some(format!("there is nothing between zxid {} and {} ({})", restored.zxid, record.zxid, log.name));
+                wrong = Some(format!(
+                    "there is nothing between zxid {} and {} ({})",
+                    restored.zxid, record.zxid, log.name
+                ));
                 return;
             }
             let logged = match LoggedTxn::read(record.payload) {
                 Ok(logged) => logged,
                 Err(error) => {
-                    wrong = Some(format!("the transaction {} in {} cannot be read: {error}", record.zxid, log.name));
+                    wrong = Some(format!(
+                        "the transaction {} in {} cannot be read: {error}",
+                        record.zxid, log.name
+                    ));
                     return;
                 }
             };
             let applied = restored.tree.apply(&logged, &mut NoopSink);
             match applied.digest_mismatch {
                 Some(found) => *mismatch = Some((found.zxid, found.announced, found.actual)),
-                None if record.zxid > exact && logged.digest.is_some_and(|digest| digest.version == DIGEST_VERSION) => {
+                None if record.zxid > exact
+                    && logged.digest.is_some_and(|digest| digest.version == DIGEST_VERSION) =>
+                {
                     // The tree is right, so the earlier digest was wrong.
                     *mismatch = None;
                     restored.digests_matched += 1;
@@ -243,7 +305,8 @@ fn replay(
             restored.transactions += 1;
         });
         if let Some(wrong) = wrong {
-            let reason = format!("{wrong}. What can be restored from here ends with zxid {}", restored.zxid);
+            let reason =
+                format!("{wrong}. What can be restored from here ends with zxid {}", restored.zxid);
             return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
         }
         if is_done {
@@ -252,14 +315,20 @@ fn replay(
         let is_followed = logs.get(index + 1).is_some_and(|next| follows(restored.zxid, next.zxid));
         match scanned.end {
             LogEnd::Damaged(reason) if !is_followed => {
-                let reason = format!("{} is damaged: {reason}. What can be restored from here ends with zxid {}", log.name, restored.zxid);
+                let reason = format!(
+                    "{} is damaged: {reason}. What can be restored from here ends with zxid {}",
+                    log.name, restored.zxid
+                );
                 // The state may be complete all the same.
                 if wanted != Some(restored.zxid) {
                     return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
                 }
             }
             LogEnd::Torn { .. } if index + 1 == logs.len() => {
-                restored.notes.push(format!("{} ends with an interrupted write, which does not count", log.name));
+                restored.notes.push(format!(
+                    "{} ends with an interrupted write, which does not count",
+                    log.name
+                ));
             }
             _ => {}
         }
@@ -278,7 +347,8 @@ impl Earlier {
     fn advice(&self, calendar: &dyn Calendar) -> String {
         let (last, at) = (self.last, calendar.date(self.time_ms));
         format!(
-            "{} holds the history that was given up, to zxid {last} of {at}: name it with --from for a state of that",
+            "{} holds the history that was given up, to zxid {last} of {at}: name it with --from \
+             for a state of that",
             self.directory.display()
         )
     }
@@ -289,8 +359,11 @@ fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<Earlier>, Fail
     for directory in earlier::directories(backup) {
         let places = Directories::one(&directory);
         let mut last = None;
-        if let Some(log) = list(disk, &places.logs(), names::is_plain_log, names::log_zxid)?.last() {
-            scan(&read_log(disk, &places, log)?, |record| last = Some((record.zxid, time_of(record))));
+        if let Some(log) = list(disk, &places.logs(), names::is_plain_log, names::log_zxid)?.last()
+        {
+            scan(&read_log(disk, &places, log)?, |record| {
+                last = Some((record.zxid, time_of(record)))
+            });
         }
         found.extend(last.map(|(last, time_ms)| Earlier { directory, last, time_ms }));
     }
@@ -301,7 +374,8 @@ fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<Earlier>, Fail
 struct AtTime {
     /// Last transaction at that time; `None` if there is no later one.
     zxid: Option<Zxid>,
-    /// Whether all transactions are later. The state is then that of the snapshot before them, which may be much older.
+    /// Whether all transactions are later. The state is then that of the snapshot before them,
+    /// which may be much older.
     is_before_log: bool,
     notes: Vec<String>,
 }
@@ -309,8 +383,8 @@ struct AtTime {
 /// Number of wrong clocks to report.
 const MOST_STEPS_REPORTED: usize = 5;
 
-/// Finds the last transaction up to a time. If a clock was wrong, times go back, and other transactions may be meant: they are
-/// reported.
+/// Finds the last transaction up to a time. If a clock was wrong, times go back, and other
+/// transactions may be meant: they are reported.
 fn find_time(
     disk: &DiskRef,
     from: &Directories,
@@ -333,44 +407,69 @@ fn find_time(
             end = Some(record.zxid);
         });
     }
-    let Some((first, first_time)) = first else { return Ok(AtTime { zxid: None, is_before_log: false, notes: Vec::new() }) };
+    let Some((first, first_time)) = first else {
+        return Ok(AtTime { zxid: None, is_before_log: false, notes: Vec::new() });
+    };
     let Some(last) = last else {
-        let before = snapshots.iter().rfind(|snapshot| snapshot.zxid < first && follows(snapshot.zxid, first));
+        let before = snapshots
+            .iter()
+            .rfind(|snapshot| snapshot.zxid < first && follows(snapshot.zxid, first));
         let at = calendar.date(first_time);
         let Some(before) = before else {
-            return Err(Failure::unexpected(format!("the first transaction that is there, {first}, was made at {at}, which is later")));
+            return Err(Failure::unexpected(format!(
+                "the first transaction that is there, {first}, was made at {at}, which is later"
+            )));
         };
-        let note =
-            format!("the first transaction that is there, {first}, was made at {at}: this is the state before it, of {}", before.name);
+        let note = format!(
+            "the first transaction that is there, {first}, was made at {at}: this is the state \
+             before it, of {}",
+            before.name
+        );
         return Ok(AtTime { zxid: Some(before.zxid), is_before_log: true, notes: vec![note] });
     };
     ends.retain(|(zxid, _)| *zxid != last);
     let steps = ends.iter().take(MOST_STEPS_REPORTED);
     let mut notes: Vec<String> = steps
         .map(|(zxid, time)| {
-            format!("a clock was wrong: zxid {zxid} is followed by one of {}, and that by earlier ones", calendar.date(*time))
+            format!(
+                "a clock was wrong: zxid {zxid} is followed by one of {}, and that by earlier ones",
+                calendar.date(*time)
+            )
         })
         .collect();
     if !notes.is_empty() {
-        notes.push(format!("the last one of that time, {last}, is taken; name another one with --to-zxid if it is meant"));
+        notes.push(format!(
+            "the last one of that time, {last}, is taken; name another one with --to-zxid if it \
+             is meant"
+        ));
     }
     Ok(AtTime { zxid: (Some(last) != end).then_some(last), is_before_log: false, notes })
 }
 
 fn time_of(record: &Record<'_>) -> i64 {
-    i64::from_be_bytes(record.payload[20..28].try_into().expect("records have a transaction header"))
+    i64::from_be_bytes(
+        record.payload[20..28].try_into().expect("records have a transaction header"),
+    )
 }
 
 fn read_log(disk: &DiskRef, from: &Directories, log: &Log) -> Result<Vec<u8>, Failure> {
     let path = from.logs().join(&log.name);
-    let bytes = disk.open(&path, OpenMode::Read).and_then(|file| read_without_trailing_hole(&*file));
+    let bytes =
+        disk.open(&path, OpenMode::Read).and_then(|file| read_without_trailing_hole(&*file));
     Ok(bytes.map_err(|error| Failure::of_file(&path, &error))?.0)
 }
 
-fn list(disk: &DiskRef, directory: &Path, is_plain: fn(&str) -> bool, zxid: fn(&str) -> Option<Zxid>) -> Result<Vec<Log>, Failure> {
+fn list(
+    disk: &DiskRef,
+    directory: &Path,
+    is_plain: fn(&str) -> bool,
+    zxid: fn(&str) -> Option<Zxid>,
+) -> Result<Vec<Log>, Failure> {
     let entries = disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
     let found = entries.into_iter().filter(|entry| is_plain(&entry.name));
-    let mut found: Vec<Log> = found.filter_map(|entry| Some(Log { zxid: zxid(&entry.name)?, name: entry.name })).collect();
+    let mut found: Vec<Log> = found
+        .filter_map(|entry| Some(Log { zxid: zxid(&entry.name)?, name: entry.name }))
+        .collect();
     found.sort_by_key(|log| log.zxid);
     Ok(found)
 }
@@ -378,7 +477,8 @@ fn list(disk: &DiskRef, directory: &Path, is_plain: fn(&str) -> bool, zxid: fn(&
 /// What the target of [`write`] may contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// Epoch files of a member. They stay, so that the next leader's zxids are above all that clients have seen.
+    /// Epoch files of a member. They stay, so that the next leader's zxids are above all that
+    /// clients have seen.
     pub epochs: bool,
     /// Another state, which is moved aside.
     pub state: bool,
@@ -387,8 +487,13 @@ pub struct Found {
 /// Writes a state into data directories, reads it back, and returns the path of the snapshot.
 ///
 /// # Errors
-/// A directory contains something else, is in use, or cannot be written. Its content is then unchanged.
-pub fn write(restored: &mut Restored, to: &Directories, may_hold: Found) -> Result<PathBuf, Failure> {
+/// A directory contains something else, is in use, or cannot be written. Its content is then
+/// unchanged.
+pub fn write(
+    restored: &mut Restored,
+    to: &Directories,
+    may_hold: Found,
+) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
@@ -396,22 +501,30 @@ pub fn write(restored: &mut Restored, to: &Directories, may_hold: Found) -> Resu
         disk.create_directories(&directory).map_err(made)?;
         if locks.is_empty() || to.snapshots() != to.logs() {
             let Some(lock) = disk.lock(&directory.join(names::LOCK)).map_err(made)? else {
-                return Err(Failure::unexpected(format!("{} is in use by a running server: stop it first", directory.display())));
+                return Err(Failure::unexpected(format!(
+                    "{} is in use by a running server: stop it first",
+                    directory.display()
+                )));
             };
             locks.push(lock);
         }
         let entries = disk.list(&directory).map_err(made)?;
-        let is_state = |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
+        let is_state =
+            |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
         if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !may_hold.state) {
             return Err(Failure::unexpected(format!(
-                "{} holds a state already ({}): use --move-aside, which keeps it there under other names, or restore to another directory",
+                "{} holds a state already ({}): use --move-aside, which keeps it there under \
+                 other names, or restore to another directory",
                 directory.display(),
                 entry.name
             )));
         }
-        if let Some(entry) = entries.iter().find(|entry| entry.name.ends_with("Epoch") && !may_hold.epochs) {
+        if let Some(entry) =
+            entries.iter().find(|entry| entry.name.ends_with("Epoch") && !may_hold.epochs)
+        {
             return Err(Failure::unexpected(format!(
-                "{} holds a state already ({}) of a member of an ensemble: use --member, or restore to another directory",
+                "{} holds a state already ({}) of a member of an ensemble: use --member, or \
+                 restore to another directory",
                 directory.display(),
                 entry.name
             )));
@@ -431,11 +544,16 @@ pub fn write(restored: &mut Restored, to: &Directories, may_hold: Found) -> Resu
     replaced
 }
 
-fn write_snapshot(restored: &mut Restored, disk: &DiskRef, directory: &Path) -> Result<PathBuf, Failure> {
+fn write_snapshot(
+    restored: &mut Restored,
+    disk: &DiskRef,
+    directory: &Path,
+) -> Result<PathBuf, Failure> {
     let failed = |error: std::io::Error| Failure::of_file(directory, &error);
     let mut view = restored.tree.begin_view().expect("a restored tree has no other view");
     let digest = restored.tree.digest();
-    let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None).map_err(failed)?;
+    let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None)
+        .map_err(failed)?;
     let mut chunk = Vec::new();
     loop {
         chunk.clear();

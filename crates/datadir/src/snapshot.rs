@@ -21,8 +21,8 @@ pub struct Snapshot {
     pub end: Result<SnapshotEnd, String>,
 }
 
-/// Loads a snapshot, which may be compressed. Damage behind the nodes is reported in [`Snapshot::end`] only, since Java's tools ignore
-/// it.
+/// Loads a snapshot, which may be compressed. Damage behind the nodes is reported in
+/// [`Snapshot::end`] only, since Java's tools ignore it.
 ///
 /// # Errors
 /// The file cannot be read, or is no snapshot.
@@ -30,17 +30,28 @@ pub fn load(path: &Path) -> Result<Snapshot, Failure> {
     load_on(&RealDisk::shared(), path, TreeOptions::default())
 }
 
-pub(crate) fn load_on(disk: &DiskRef, path: &Path, options: TreeOptions) -> Result<Snapshot, Failure> {
+pub(crate) fn load_on(
+    disk: &DiskRef,
+    path: &Path,
+    options: TreeOptions,
+) -> Result<Snapshot, Failure> {
     let refused = |error: io::Error| match error.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => damaged(path, &without_code(&error)),
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+            damaged(path, &without_code(&error))
+        }
         _ => Failure::of_file(path, &error),
     };
     if path.is_dir() {
-        return Err(Failure::unexpected(format!("{} is a directory; name one of the snapshot files in it", path.display())));
+        return Err(Failure::unexpected(format!(
+            "{} is a directory; name one of the snapshot files in it",
+            path.display()
+        )));
     }
-    let sessions = read_sessions(SnapshotReader::open(disk, path).map_err(refused)?).map_err(refused)?;
+    let sessions =
+        read_sessions(SnapshotReader::open(disk, path).map_err(refused)?).map_err(refused)?;
     let mut reader = SnapshotReader::open(disk, path).map_err(refused)?;
-    let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options).map_err(|error| damaged(path, &error.to_string()))?;
+    let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options)
+        .map_err(|error| damaged(path, &error.to_string()))?;
     let end = reader.finish().map_err(|error| without_code(&error));
     let name_zxid = path.file_name().and_then(|name| names::snapshot_zxid(&name.to_string_lossy()));
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
@@ -50,11 +61,16 @@ pub(crate) fn load_on(disk: &DiskRef, path: &Path, options: TreeOptions) -> Resu
 fn damaged(path: &Path, reason: &str) -> Failure {
     Failure {
         exit_code: EXIT_UNEXPECTED_ERROR,
-        message: format!("{} is no snapshot, or a damaged one: {reason}. Take another one; the server does so by itself.", path.display()),
+        message: format!(
+            "{} is no snapshot, or a damaged one: {reason}. Take another one; the server does so \
+             by itself.",
+            path.display()
+        ),
     }
 }
 
-/// Reads the sessions in the order of the file, which the tree does not keep. Java prints them in an order that depends on it.
+/// Reads the sessions in the order of the file, which the tree does not keep. Java prints them in
+/// an order that depends on it.
 fn read_sessions(mut reader: SnapshotReader) -> io::Result<Vec<(SessionId, i32)>> {
     let mut sessions: Vec<(SessionId, i32)> = Vec::new();
     for _ in 0..int(&mut reader)? {
@@ -90,7 +106,8 @@ pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> 
             skip(&mut reader, i64::from(length))?;
             let length = int(&mut reader)?;
             skip(&mut reader, i64::from(length))?;
-            // The id of the ACL. The Stat behind it has two zxids, two times, three versions, the owner and a third zxid.
+            // The id of the ACL. The Stat behind it has two zxids, two times, three versions, the
+            // owner and a third zxid.
             skip(&mut reader, 8)?;
             latest = latest.max(long(&mut reader)?).max(long(&mut reader)?);
             skip(&mut reader, 8 + 8 + 4 + 4 + 4 + 8)?;
@@ -118,7 +135,10 @@ fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
     while left > 0 {
         let ready = reader.fill_buf()?.len().min(left);
         if ready == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot ends too early"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the snapshot ends too early",
+            ));
         }
         reader.consume(ready);
         left -= ready;
@@ -135,7 +155,9 @@ pub fn require_file(name: &str) -> Result<(), Failure> {
     let shown = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let shown = shown.display();
     let message = match std::fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => format!("Read permission is denied on the file '{shown}'"),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            format!("Read permission is denied on the file '{shown}'")
+        }
         Err(_) => format!("File '{shown}' does not exist."),
         Ok(metadata) => match std::fs::File::open(path) {
             Err(_) => format!("Read permission is denied on the file '{shown}'"),
@@ -157,8 +179,8 @@ pub struct Verdict {
     pub zxid: Option<Zxid>,
     /// Digest in the file.
     pub digest: Option<SnapshotDigest>,
-    /// zxid up to which the log must be replayed before the state is exact. Java writes snapshots while transactions go on, so they
-    /// may contain changes behind the zxid in their name.
+    /// zxid up to which the log must be replayed before the state is exact. Java writes snapshots
+    /// while transactions go on, so they may contain changes behind the zxid in their name.
     pub exact_from: Zxid,
     /// Something unusual that does no harm.
     pub note: Option<String>,
@@ -175,7 +197,15 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
     if let Err(error) = std::fs::File::open(path) {
         return Err(Failure::of_file(path, &error));
     }
-    let none = Verdict { nodes: 0, sessions: 0, zxid: None, digest: None, exact_from: Zxid::ZERO, note: None, problem: None };
+    let none = Verdict {
+        nodes: 0,
+        sessions: 0,
+        zxid: None,
+        digest: None,
+        exact_from: Zxid::ZERO,
+        note: None,
+        problem: None,
+    };
     let snapshot = match load_on(&disk, path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Verdict { problem: Some(failure.message), ..none }),
@@ -195,21 +225,29 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         return Ok(verdict);
     };
     // A server that has applied no transaction writes a digest of zeros.
-    let is_known = |digest: &SnapshotDigest| digest.version == oxkeeper_proto::txn::DIGEST_VERSION && digest.zxid > Zxid::ZERO;
+    let is_known = |digest: &SnapshotDigest| {
+        digest.version == oxkeeper_proto::txn::DIGEST_VERSION && digest.zxid > Zxid::ZERO
+    };
     if let Some(digest) = end.digest.filter(is_known) {
         let actual = snapshot.tree.digest();
         if digest.digest == actual {
         } else if digest.zxid < zxid {
-            // Java updates the last zxid before the digest, and has no digest after loading a fuzzy snapshot until the log is replayed.
-            verdict.note = Some(format!("its digest is that of {}, before the last transaction, so it cannot be compared", digest.zxid));
+            // Java updates the last zxid before the digest, and has no digest after loading a fuzzy
+            // snapshot until the log is replayed.
+            verdict.note = Some(format!(
+                "its digest is that of {}, before the last transaction, so it cannot be compared",
+                digest.zxid
+            ));
         } else if verdict.exact_from > zxid || digest.zxid > zxid {
             verdict.note = Some(format!(
-                "it was taken while transactions went on (up to {}), so its digest can only be compared once the log has been replayed",
+                "it was taken while transactions went on (up to {}), so its digest can only be \
+                 compared once the log has been replayed",
                 verdict.exact_from.max(digest.zxid)
             ));
         } else {
             verdict.problem = verdict.problem.or(Some(format!(
-                "its digest is {:#x}, and the nodes have {actual:#x}: the writer's memory or the file was damaged",
+                "its digest is {:#x}, and the nodes have {actual:#x}: the writer's memory or the \
+                 file was damaged",
                 digest.digest
             )));
         }
@@ -218,7 +256,11 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
 }
 
 /// See [`Verdict::exact_from`].
-pub(crate) fn exact_from(disk: &DiskRef, path: &Path, snapshot: &Snapshot) -> Result<Zxid, Failure> {
+pub(crate) fn exact_from(
+    disk: &DiskRef,
+    path: &Path,
+    snapshot: &Snapshot,
+) -> Result<Zxid, Failure> {
     let end = snapshot.end.clone().unwrap_or_default();
     let named = snapshot.name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
     Ok(latest_zxid(disk, path)?.max(named).max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
@@ -237,11 +279,14 @@ pub(crate) enum Visit<'a> {
     Leave { depth: usize },
 }
 
-/// Visits the nodes of a subtree in the order of Java's tools. There is no recursion, since paths may be very deep.
+/// Visits the nodes of a subtree in the order of Java's tools. There is no recursion, since paths
+/// may be very deep.
 pub(crate) fn visit(tree: &Tree, from: &str, mut step: impl FnMut(Visit<'_>)) {
     let children = |path: &str| {
-        let names = tree.get(path).map(|node| node.children().collect::<Vec<&str>>()).unwrap_or_default();
-        // After loading, the names are in the order of the file, in which Java inserts them into its tables.
+        let names =
+            tree.get(path).map(|node| node.children().collect::<Vec<&str>>()).unwrap_or_default();
+        // After loading, the names are in the order of the file, in which Java inserts them into
+        // its tables.
         let mut names = crate::java_order::strings(names, 8, |name| name);
         names.reverse();
         names
@@ -282,11 +327,17 @@ mod tests {
 
     /// Verifies a snapshot of an empty tree with this digest, whose name has the zxid 0x57.
     fn snapshot_with(digest: SnapshotDigest) -> Verdict {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-verify-{}-{}", std::process::id(), digest.zxid.0));
+        let directory = std::env::temp_dir().join(format!(
+            "oxkeeper-verify-{}-{}",
+            std::process::id(),
+            digest.zxid.0
+        ));
         std::fs::create_dir_all(&directory).unwrap();
         let mut tree = Tree::new(TreeOptions::default());
         let mut view = tree.begin_view().unwrap();
-        let mut writer = SnapshotWriter::create(&RealDisk::shared(), &directory, Zxid(0x57), Compression::None).unwrap();
+        let mut writer =
+            SnapshotWriter::create(&RealDisk::shared(), &directory, Zxid(0x57), Compression::None)
+                .unwrap();
         let mut chunk = Vec::new();
         while !view.next_chunk(&tree, &mut chunk, 1 << 20) {}
         writer.write_all(&chunk).unwrap();
@@ -296,16 +347,30 @@ mod tests {
         verdict
     }
 
-    /// Java updates the last zxid before the digest, so a healthy snapshot may have the digest from before its last transaction.
+    /// Java updates the last zxid before the digest, so a healthy snapshot may have the digest from
+    /// before its last transaction.
     #[test]
     fn only_the_digest_of_the_last_transaction_convicts() {
-        let wrong = |zxid| SnapshotDigest { zxid: Zxid(zxid), version: oxkeeper_proto::txn::DIGEST_VERSION, digest: 1 };
+        let wrong = |zxid| SnapshotDigest {
+            zxid: Zxid(zxid),
+            version: oxkeeper_proto::txn::DIGEST_VERSION,
+            digest: 1,
+        };
         let same = snapshot_with(wrong(0x57));
-        assert!(same.problem.is_some_and(|problem| problem.contains("digest")), "another digest of the same zxid");
-        for (zxid, part) in [(0x56, "before the last transaction"), (0x58, "while transactions went on")] {
+        assert!(
+            same.problem.is_some_and(|problem| problem.contains("digest")),
+            "another digest of the same zxid"
+        );
+        for (zxid, part) in
+            [(0x56, "before the last transaction"), (0x58, "while transactions went on")]
+        {
             let verdict = snapshot_with(wrong(zxid));
             assert_eq!(verdict.problem, None, "{zxid:#x}");
-            assert!(verdict.note.as_deref().is_some_and(|note| note.contains(part)), "{zxid:#x}: {:?}", verdict.note);
+            assert!(
+                verdict.note.as_deref().is_some_and(|note| note.contains(part)),
+                "{zxid:#x}: {:?}",
+                verdict.note
+            );
         }
     }
 }

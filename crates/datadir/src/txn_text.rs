@@ -1,7 +1,7 @@
 //! Formats a transaction as a line of text, as Java's TxnLogToolkit does.
 //!
-//! The format is irregular: some records show their data as text, others use jute's text format, and each entry of an ACL ends with
-//! a newline.
+//! The format is irregular: some records show their data as text, others use jute's text format,
+//! and each entry of an ACL ends with a newline.
 
 use crate::Calendar;
 use oxkeeper_proto::java_string;
@@ -18,8 +18,11 @@ use std::fmt::Write as _;
 pub fn line(payload: &[u8], calendar: &dyn Calendar) -> Result<String, TxnError> {
     let logged = LoggedTxn::read(payload)?;
     let TxnHeader { client_id, cxid, zxid, time, kind } = logged.header;
-    let mut line =
-        format!("{} session {client_id:#x} cxid {cxid:#x} zxid {zxid:#x} {} ", calendar.short_date_long_time(time), name_of_type(kind));
+    let mut line = format!(
+        "{} session {client_id:#x} cxid {cxid:#x} zxid {zxid:#x} {} ",
+        calendar.short_date_long_time(time),
+        name_of_type(kind)
+    );
     write_txn(&mut line, &logged.txn, payload)?;
     if !line.ends_with('\n') {
         line.push('\n');
@@ -46,18 +49,42 @@ fn write_txn(line: &mut String, txn: &Txn<'_>, payload: &[u8]) -> Result<(), Txn
     let _ = match txn {
         Txn::Create(t) | Txn::Create2(t) => {
             let acl = list(t.acl.as_deref());
-            write!(line, "{},{},{acl},{},{}", path(&t.path), data(t.data), t.ephemeral, t.parent_c_version)
+            write!(
+                line,
+                "{},{},{acl},{},{}",
+                path(&t.path),
+                data(t.data),
+                t.ephemeral,
+                t.parent_c_version
+            )
         }
-        Txn::SetData(t) | Txn::Reconfig(t) => write!(line, "{},{},{}", path(&t.path), data(t.data), t.version),
+        Txn::SetData(t) | Txn::Reconfig(t) => {
+            write!(line, "{},{},{}", path(&t.path), data(t.data), t.version)
+        }
         Txn::CreateContainer(t) => {
-            write!(line, "{},{},{},{}", path(&t.path), data(t.data), list(t.acl.as_deref()), t.parent_c_version)
+            write!(
+                line,
+                "{},{},{},{}",
+                path(&t.path),
+                data(t.data),
+                list(t.acl.as_deref()),
+                t.parent_c_version
+            )
         }
         Txn::CreateTtl(t) => {
             let acl = list(t.acl.as_deref());
-            write!(line, "{},{},{acl},{},{}", path(&t.path), data(t.data), t.parent_c_version, t.ttl)
+            write!(
+                line,
+                "{},{},{acl},{},{}",
+                path(&t.path),
+                data(t.data),
+                t.parent_c_version,
+                t.ttl
+            )
         }
         Txn::Multi(_) => {
-            let multi = MultiTxn::read(&mut Reader::with_max_length(&payload[HEADER_LENGTH..], i32::MAX))?;
+            let multi =
+                MultiTxn::read(&mut Reader::with_max_length(&payload[HEADER_LENGTH..], i32::MAX))?;
             for (index, part) in multi.txns.unwrap_or_default().iter().enumerate() {
                 let separator = if index == 0 { "" } else { ";" };
                 // Java prints the encoded part as text.
@@ -65,15 +92,25 @@ fn write_txn(line: &mut String, txn: &Txn<'_>, payload: &[u8]) -> Result<(), Txn
             }
             Ok(())
         }
-        Txn::Delete(t) | Txn::DeleteContainer(t) => writeln!(line, "{}", escaped(t.path.as_deref())),
+        Txn::Delete(t) | Txn::DeleteContainer(t) => {
+            writeln!(line, "{}", escaped(t.path.as_deref()))
+        }
         Txn::SetAcl(t) => {
-            let entries: Vec<String> = t.acl.iter().flatten().map(|acl| format!("s{{{}}}", fields(acl))).collect();
-            writeln!(line, "{},v{{{}}},{}", escaped(t.path.as_deref()), entries.join(","), t.version)
+            let entries: Vec<String> =
+                t.acl.iter().flatten().map(|acl| format!("s{{{}}}", fields(acl))).collect();
+            writeln!(
+                line,
+                "{},v{{{}}},{}",
+                escaped(t.path.as_deref()),
+                entries.join(","),
+                t.version
+            )
         }
         Txn::Check(t) => writeln!(line, "{},{}", escaped(t.path.as_deref()), t.version),
         Txn::CreateSession(t) => writeln!(line, "{}", t.time_out),
         Txn::CloseSession(Some(t)) => {
-            let paths: Vec<String> = t.paths2_delete.iter().flatten().map(|path| escaped(path.as_deref())).collect();
+            let paths: Vec<String> =
+                t.paths2_delete.iter().flatten().map(|path| escaped(path.as_deref())).collect();
             writeln!(line, "v{{{}}}", paths.join(","))
         }
         Txn::CloseSession(None) => Ok(()),
@@ -87,7 +124,8 @@ fn list(entries: Option<&[Acl<'_>]>) -> String {
     match entries {
         None => "null".to_owned(),
         Some(entries) => {
-            let entries: Vec<String> = entries.iter().map(|acl| format!("{}\n", fields(acl))).collect();
+            let entries: Vec<String> =
+                entries.iter().map(|acl| format!("{}\n", fields(acl))).collect();
             format!("[{}]", entries.join(", "))
         }
     }
@@ -95,7 +133,12 @@ fn list(entries: Option<&[Acl<'_>]>) -> String {
 
 /// Formats the fields of an ACL entry in jute's text format.
 fn fields(acl: &Acl<'_>) -> String {
-    format!("{},s{{{},{}}}", acl.perms, escaped(acl.id.scheme.as_deref()), escaped(acl.id.id.as_deref()))
+    format!(
+        "{},s{{{},{}}}",
+        acl.perms,
+        escaped(acl.id.scheme.as_deref()),
+        escaped(acl.id.id.as_deref())
+    )
 }
 
 /// Formats a string in jute's text format.

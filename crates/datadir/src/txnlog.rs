@@ -1,4 +1,5 @@
-//! Prints, repairs and truncates transaction logs as Java's TxnLogToolkit does, and verifies them by stricter rules.
+//! Prints, repairs and truncates transaction logs as Java's TxnLogToolkit does, and verifies them
+//! by stricter rules.
 
 use crate::txn_text::line;
 use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
@@ -52,12 +53,18 @@ struct LogFile<'p> {
 impl<'p> LogFile<'p> {
     fn read(path: &'p Path) -> Result<Self, Failure> {
         // Java has one message for missing and for unreadable files.
-        let refused = |_| Failure::unexpected(format!("File doesn't exist or not readable: {}", path.display()));
+        let refused = |_| {
+            Failure::unexpected(format!("File doesn't exist or not readable: {}", path.display()))
+        };
         if path.is_dir() {
-            return Err(Failure::unexpected(format!("{} is a directory; name one of the log files in it", path.display())));
+            return Err(Failure::unexpected(format!(
+                "{} is a directory; name one of the log files in it",
+                path.display()
+            )));
         }
         let file = RealDisk.open(path, OpenMode::Read).map_err(refused)?;
-        let (bytes, size) = read_without_trailing_hole(&*file).map_err(|error| Failure::of_file(path, &error))?;
+        let (bytes, size) =
+            read_without_trailing_hole(&*file).map_err(|error| Failure::of_file(path, &error))?;
         Ok(Self { path, bytes, size })
     }
 
@@ -69,17 +76,26 @@ impl<'p> LogFile<'p> {
     fn records(&self, out: &mut dyn Write) -> Result<Records<'_>, Failure> {
         let Self { path, bytes, size } = self;
         if bytes.len() < FILE_HEADER.len() && *size < FILE_HEADER.len() as u64 {
-            return Err(Failure::unexpected(format!("{} has {size} bytes, which is no whole header of a log", path.display())));
+            return Err(Failure::unexpected(format!(
+                "{} has {size} bytes, which is no whole header of a log",
+                path.display()
+            )));
         }
         if !self.is_log() {
-            return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message: format!("Invalid magic number for {}", self.name()) });
+            return Err(Failure {
+                exit_code: EXIT_INVALID_INVOCATION,
+                message: format!("Invalid magic number for {}", self.name()),
+            });
         }
         let mut header = [0; FILE_HEADER.len()];
         let given = bytes.len().min(header.len());
         header[..given].copy_from_slice(&bytes[..given]);
         let version = i32::from_be_bytes(header[4..8].try_into().expect("four bytes"));
         let database = i64::from_be_bytes(header[8..].try_into().expect("eight bytes"));
-        writeln!(out, "ZooKeeper Transactional Log File with dbid {database} txnlog format version {version}")?;
+        writeln!(
+            out,
+            "ZooKeeper Transactional Log File with dbid {database} txnlog format version {version}"
+        )?;
         Ok(Records { bytes, offset: FILE_HEADER.len(), size: *size })
     }
 
@@ -107,7 +123,8 @@ impl<'a> Iterator for Records<'a> {
         }
         let Ok(length) = usize::try_from(length) else {
             return Some(Err(Failure::unexpected(format!(
-                "the record at offset {} has the length {length}: the log is damaged from there on. `oxkeeper txnlog --verify` tells more.",
+                "the record at offset {} has the length {length}: the log is damaged from there \
+                 on. `oxkeeper txnlog --verify` tells more.",
                 self.offset
             ))));
         };
@@ -127,14 +144,19 @@ impl<'a> Iterator for Records<'a> {
 }
 
 fn partial() -> Failure {
-    Failure { exit_code: EXIT_UNEXPECTED_ERROR, message: "Last transaction was partial.".to_owned() }
+    Failure {
+        exit_code: EXIT_UNEXPECTED_ERROR,
+        message: "Last transaction was partial.".to_owned(),
+    }
 }
 
 fn text(payload: &[u8], calendar: &dyn Calendar) -> Result<String, Failure> {
-    line(payload, calendar).map_err(|error| Failure::unexpected(format!("a record cannot be read: {error}")))
+    line(payload, calendar)
+        .map_err(|error| Failure::unexpected(format!("a record cannot be read: {error}")))
 }
 
-/// Prints all records, as `zkTxnLogToolkit.sh <file>` does. A record with a wrong checksum is marked, and printed twice.
+/// Prints all records, as `zkTxnLogToolkit.sh <file>` does. A record with a wrong checksum is
+/// marked, and printed twice.
 ///
 /// # Errors
 /// The file cannot be read, is no log (exit code 2), or has a record without end mark.
@@ -171,7 +193,12 @@ pub fn recover(
     let target = with_suffix(path, ".fixed");
     let mut file = match File::options().write(true).create_new(true).open(&target) {
         Ok(file) => file,
-        Err(_) => return Err(Failure::unexpected(format!("Recovery file {} already exists or not writable", target.display()))),
+        Err(_) => {
+            return Err(Failure::unexpected(format!(
+                "Recovery file {} already exists or not writable",
+                target.display()
+            )));
+        }
     };
     let mut words = Words { input, line: Vec::new() };
     let mut fixed = 0;
@@ -205,8 +232,11 @@ pub fn recover(
                 return Err(partial());
             }
             if position + PADDING_RESERVE_BYTES >= padded {
-                padded =
-                    if position > padded { (position + PADDING_BYTES) / PADDING_BYTES * PADDING_BYTES } else { padded + PADDING_BYTES };
+                padded = if position > padded {
+                    (position + PADDING_BYTES) / PADDING_BYTES * PADDING_BYTES
+                } else {
+                    padded + PADDING_BYTES
+                };
                 file.set_len(padded).map_err(written)?;
                 file.seek(SeekFrom::Start(position)).map_err(written)?;
             }
@@ -225,7 +255,11 @@ pub fn recover(
     })();
     // As in Java, an incomplete copy stays.
     result?;
-    writeln!(out, "Recovery file {} has been written with {fixed} fixed CRC error(s)", target.display())?;
+    writeln!(
+        out,
+        "Recovery file {} has been written with {fixed} fixed CRC error(s)",
+        target.display()
+    )?;
     Ok(())
 }
 
@@ -253,12 +287,16 @@ fn asks_for_fix(words: &mut Words<'_>, out: &mut dyn Write) -> Result<bool, Fail
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;
         let Some(word) = words.next() else {
-            return Err(Failure::unexpected("no answer: standard input has ended; -y repairs without asking"));
+            return Err(Failure::unexpected(
+                "no answer: standard input has ended; -y repairs without asking",
+            ));
         };
         match word.chars().next().map(|letter| letter.to_ascii_uppercase()) {
             Some('Y') => return Ok(true),
             Some('N') => return Ok(false),
-            Some('A') => return Err(Failure { exit_code: 0, message: "Recovery aborted.".to_owned() }),
+            Some('A') => {
+                return Err(Failure { exit_code: 0, message: "Recovery aborted.".to_owned() });
+            }
             _ => {}
         }
     }
@@ -274,12 +312,17 @@ enum ChopEnd {
     Damaged(String),
 }
 
-/// Writes a copy `<file>.chopped<zxid>` that ends with this transaction. Returns false if the log does not contain it; as in Java,
-/// the copy is written all the same.
+/// Writes a copy `<file>.chopped<zxid>` that ends with this transaction. Returns false if the log
+/// does not contain it; as in Java, the copy is written all the same.
 ///
 /// # Errors
 /// The file cannot be read.
-pub fn chop(path: &Path, zxid: Zxid, out: &mut dyn Write, err: &mut dyn Write) -> Result<bool, Failure> {
+pub fn chop(
+    path: &Path,
+    zxid: Zxid,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<bool, Failure> {
     let log = LogFile::read(path)?;
     let target = with_suffix(path, &format!(".chopped{}", zxid.0));
     let mut chopped = Vec::new();
@@ -323,7 +366,11 @@ fn copy_through(
             Err(failure) => return Ok(ChopEnd::Damaged(failure.message)),
         };
         if raw.sum != raw.actual_sum() {
-            return Ok(ChopEnd::Damaged(format!("CRC doesn't match {} vs {}", raw.sum as i64, raw.actual_sum())));
+            return Ok(ChopEnd::Damaged(format!(
+                "CRC doesn't match {} vs {}",
+                raw.sum as i64,
+                raw.actual_sum()
+            )));
         }
         let at = match LoggedTxn::read(raw.payload) {
             Ok(logged) => Zxid(logged.header.zxid),
@@ -357,21 +404,23 @@ fn copy_through(
     Ok(ChopEnd::Missing)
 }
 
-/// Parses a number as Java's `Long.decode` does: decimal, hexadecimal after `0x` or `#`, octal after `0`.
+/// Parses a number as Java's `Long.decode` does: decimal, hexadecimal after `0x` or `#`, octal
+/// after `0`.
 pub fn decode_long(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     };
-    let (radix, digits) = if let Some(rest) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
-        (16, rest)
-    } else if let Some(rest) = digits.strip_prefix('#') {
-        (16, rest)
-    } else if let Some(rest) = digits.strip_prefix('0').filter(|rest| !rest.is_empty()) {
-        (8, rest)
-    } else {
-        (10, digits)
-    };
+    let (radix, digits) =
+        if let Some(rest) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
+            (16, rest)
+        } else if let Some(rest) = digits.strip_prefix('#') {
+            (16, rest)
+        } else if let Some(rest) = digits.strip_prefix('0').filter(|rest| !rest.is_empty()) {
+            (8, rest)
+        } else {
+            (10, digits)
+        };
     if digits.is_empty() || digits.starts_with(['-', '+']) {
         return None;
     }
@@ -405,12 +454,13 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
             Some((_, last)) if record.zxid <= last && record.kind != log_format::ERROR_TYPE => {
                 Some(format!("zxid {} comes after {last} at offset {}", record.zxid, record.offset))
             }
-            Some((_, last)) if record.zxid > last && !follows(last, record.zxid) => {
-                Some(format!("zxid {} comes after {last} at offset {}: what lies between is missing", record.zxid, record.offset))
-            }
-            _ => {
-                LoggedTxn::read(record.payload).err().map(|error| format!("the record at offset {} cannot be read: {error}", record.offset))
-            }
+            Some((_, last)) if record.zxid > last && !follows(last, record.zxid) => Some(format!(
+                "zxid {} comes after {last} at offset {}: what lies between is missing",
+                record.zxid, record.offset
+            )),
+            _ => LoggedTxn::read(record.payload).err().map(|error| {
+                format!("the record at offset {} cannot be read: {error}", record.offset)
+            }),
         };
         verdict.problem = verdict.problem.or(problem);
         verdict.records += 1;
@@ -418,19 +468,29 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         verdict.zxids = Some((first, record.zxid));
     }
     match scan.end {
-        LogEnd::Clean if !scan.has_header => verdict.note = Some("it is empty: no record was ever written".to_owned()),
+        LogEnd::Clean if !scan.has_header => {
+            verdict.note = Some("it is empty: no record was ever written".to_owned())
+        }
         LogEnd::Clean => {}
         LogEnd::Torn { .. } => {
             let lost = scan.data_end.saturating_sub(scan.good_end);
-            verdict.note = Some(format!("it ends with an interrupted write at offset {}; {lost} bytes do not count", scan.good_end));
+            verdict.note = Some(format!(
+                "it ends with an interrupted write at offset {}; {lost} bytes do not count",
+                scan.good_end
+            ));
         }
         LogEnd::MarkMissing { zxid, end } => {
             let at = end - 1;
-            verdict.note = Some(format!("the end mark of the last record, zxid {zxid}, is missing at offset {at}"));
+            verdict.note = Some(format!(
+                "the end mark of the last record, zxid {zxid}, is missing at offset {at}"
+            ));
         }
         LogEnd::Damaged(reason) => verdict.problem = verdict.problem.or(Some(reason)),
     }
-    debug_assert!(scan.good_end == 0 || scan.good_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES);
+    debug_assert!(
+        scan.good_end == 0
+            || scan.good_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES
+    );
     Ok(verdict)
 }
 

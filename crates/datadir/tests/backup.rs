@@ -1,5 +1,5 @@
-//! Backups and restores of a server that is restored, truncated or purged, whose clock is wrong, or whose logs are on another disk.
-//! The server is a tree with its files, without sockets.
+//! Backups and restores of a server that is restored, truncated or purged, whose clock is wrong, or
+//! whose logs are on another disk. The server is a tree with its files, without sockets.
 
 use oxkeeper_datadir::backup::{Backup, Pass};
 use oxkeeper_datadir::restore::{self, Found, Point, Restored};
@@ -37,7 +37,11 @@ struct Scratch(PathBuf);
 impl Scratch {
     fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        let path = std::env::temp_dir().join(format!("oxkeeper-datadir-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)));
+        let path = std::env::temp_dir().join(format!(
+            "oxkeeper-datadir-{}-{}",
+            std::process::id(),
+            COUNT.fetch_add(1, Ordering::Relaxed)
+        ));
         fs::create_dir_all(&path).unwrap();
         Self(path)
     }
@@ -53,7 +57,8 @@ impl Drop for Scratch {
     }
 }
 
-/// The files of a running server. Its clock shows 1000 times the number of transactions, plus an error.
+/// The files of a running server. Its clock shows 1000 times the number of transactions, plus an
+/// error.
 struct Server {
     store: Store,
     log: TxnLog,
@@ -65,17 +70,27 @@ struct Server {
 impl Server {
     fn start(places: &Directories, made: i64) -> Self {
         let load = |reader: &mut oxkeeper_store::snapshot::SnapshotReader| {
-            oxkeeper_tree::snapshot::load(reader, TreeOptions::default()).map_err(|error| error.to_string())
+            oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
+                .map_err(|error| error.to_string())
         };
-        let opened = Store::open(&RealDisk::shared(), places, &OpenOptions::default(), load).unwrap();
-        let mut tree = opened.snapshot.map_or_else(|| Tree::new(TreeOptions::default()), |loaded| loaded.state);
+        let opened =
+            Store::open(&RealDisk::shared(), places, &OpenOptions::default(), load).unwrap();
+        let mut tree = opened
+            .snapshot
+            .map_or_else(|| Tree::new(TreeOptions::default()), |loaded| loaded.state);
         let mut records = opened.log.records();
         while let Some(record) = records.read_next().unwrap() {
             tree.apply(&LoggedTxn::read(record.payload).unwrap(), &mut NoopSink);
         }
         tree.set_last_zxid(opened.last_zxid);
         let options = LogOptions { pre_alloc_bytes: 0, reserve_bytes: 0, ..LogOptions::default() };
-        let mut server = Self { log: opened.store.txn_log(options).unwrap(), store: opened.store, tree, made, clock_error_ms: 0 };
+        let mut server = Self {
+            log: opened.store.txn_log(options).unwrap(),
+            store: opened.store,
+            tree,
+            made,
+            clock_error_ms: 0,
+        };
         if opened.needs_snapshot {
             server.snapshot();
         }
@@ -87,8 +102,13 @@ impl Server {
             self.made += 1;
             let zxid = self.tree.last_zxid().next();
             let time = self.made * 1000 + self.clock_error_ms;
-            let txn =
-                CreateTxn { path: Some(format!("/n{}", self.made).into()), data: None, acl: None, ephemeral: false, parent_c_version: -1 };
+            let txn = CreateTxn {
+                path: Some(format!("/n{}", self.made).into()),
+                data: None,
+                acl: None,
+                ephemeral: false,
+                parent_c_version: -1,
+            };
             let mut header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time, kind: 0 };
             let txn = Txn::Create(txn);
             header.kind = txn.op().0;
@@ -126,8 +146,10 @@ fn build(backup: &Path, point: Point) -> Result<Restored, Failure> {
 }
 
 fn files(backup: &Path) -> Vec<String> {
-    let mut names: Vec<String> =
-        fs::read_dir(backup.join("version-2")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    let mut names: Vec<String> = fs::read_dir(backup.join("version-2"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
     names.retain(|name| names::log_zxid(name).or(names::snapshot_zxid(name)).is_some());
     names.sort();
     names
@@ -148,22 +170,35 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     back_up(&data, &backup);
     let mut restored = build(&backup, Point::Zxid(Zxid(30))).unwrap();
     let refused = restore::write(&mut restored, &data, Found::default()).unwrap_err().message;
-    assert!(refused.contains("holds a state already") && refused.contains("--move-aside"), "{refused}");
-    let written = restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
-    assert_eq!((written, files(&data.data)), (data.snapshots().join("snapshot.1e"), vec!["snapshot.1e".to_owned()]));
+    assert!(
+        refused.contains("holds a state already") && refused.contains("--move-aside"),
+        "{refused}"
+    );
+    let written =
+        restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
+    assert_eq!(
+        (written, files(&data.data)),
+        (data.snapshots().join("snapshot.1e"), vec!["snapshot.1e".to_owned()])
+    );
     let mut server = Server::start(&data, 100);
     server.create(20);
 
     let pass = back_up(&data, &backup);
     assert_eq!(pass.through, Some(Zxid(50)));
-    assert!(pass.notes.len() == 1 && pass.notes[0].contains("up to zxid 0x64") && pass.notes[0].contains("earlier-1"), "{pass:?}");
+    assert!(
+        pass.notes.len() == 1
+            && pass.notes[0].contains("up to zxid 0x64")
+            && pass.notes[0].contains("earlier-1"),
+        "{pass:?}"
+    );
     let newest = build(&backup, Point::End).unwrap();
     assert_eq!((newest.tree.digest(), newest.zxid), (server.tree.digest(), Zxid(50)));
     assert_eq!(build(&backup.join("earlier-1"), Point::End).unwrap().tree.node_count(), given_up);
     // A zxid of both histories gives a note, and a time of the old history an error.
     let of_both = build(&backup, Point::Zxid(Zxid(40))).unwrap();
     assert!(of_both.notes.iter().any(|note| note.contains("earlier-1")), "{:?}", of_both.notes);
-    let before = build(&backup, Point::Time(90_000)).err().expect("that state was given up").message;
+    let before =
+        build(&backup, Point::Time(90_000)).err().expect("that state was given up").message;
     assert!(before.contains("earlier-1") && before.contains("0x64"), "{before}");
     assert_eq!(build(&backup.join("earlier-1"), Point::Time(90_000)).unwrap().zxid, Zxid(90));
     // Later times are in one history again.
@@ -190,7 +225,12 @@ fn a_backup_follows_a_restore_in_place() {
     let directory = data.snapshots();
     let staged = directory.join(format!("{}snapshot.12c", names::STAGED_PREFIX));
     fs::copy(directory.join(names::snapshot_name(old, Compression::None)), &staged).unwrap();
-    let store = Store::open_with(&RealDisk::shared(), &data, &OpenOptions::default(), oxkeeper_store::recovery::read_opaque_body);
+    let store = Store::open_with(
+        &RealDisk::shared(),
+        &data,
+        &OpenOptions::default(),
+        oxkeeper_store::recovery::read_opaque_body,
+    );
     let mut store = store.unwrap().store;
     // A start removes staged files.
     fs::copy(directory.join(names::snapshot_name(old, Compression::None)), &staged).unwrap();
@@ -218,14 +258,23 @@ fn only_the_truncated_transactions_leave_the_backup() {
     server.create(5);
     drop(server);
     back_up(&data, &backup);
-    let mut store =
-        Store::open_with(&RealDisk::shared(), &data, &OpenOptions::default(), oxkeeper_store::recovery::read_opaque_body).unwrap().store;
+    let mut store = Store::open_with(
+        &RealDisk::shared(),
+        &data,
+        &OpenOptions::default(),
+        oxkeeper_store::recovery::read_opaque_body,
+    )
+    .unwrap()
+    .store;
     store.truncate(Milestone::unmarked(Zxid(30))).unwrap();
     drop(store);
     let mut server = Server::start(&data, 100);
     server.create(30);
     let pass = back_up(&data, &backup);
-    assert!(pass.notes[0].contains("since zxid 0x1e") && pass.notes[0].contains("up to zxid 0x2d"), "{pass:?}");
+    assert!(
+        pass.notes[0].contains("since zxid 0x1e") && pass.notes[0].contains("up to zxid 0x2d"),
+        "{pass:?}"
+    );
     assert_eq!(build(&backup, Point::End).unwrap().tree.digest(), server.tree.digest());
     assert_eq!(
         build(&backup, Point::Zxid(Zxid(7))).unwrap().tree.node_count(),
@@ -235,8 +284,15 @@ fn only_the_truncated_transactions_leave_the_backup() {
     assert_eq!((given_up.zxid, given_up.snapshot.as_str()), (Zxid(45), "snapshot.28"));
     // A second pass changes nothing, and an interrupted move is completed.
     assert_eq!(back_up(&data, &backup).notes, [""; 0]);
-    let moved = files(&backup.join("earlier-1")).into_iter().find(|name| name.starts_with("snapshot.28")).unwrap();
-    fs::rename(backup.join("earlier-1/version-2").join(&moved), backup.join("version-2").join(&moved)).unwrap();
+    let moved = files(&backup.join("earlier-1"))
+        .into_iter()
+        .find(|name| name.starts_with("snapshot.28"))
+        .unwrap();
+    fs::rename(
+        backup.join("earlier-1/version-2").join(&moved),
+        backup.join("version-2").join(&moved),
+    )
+    .unwrap();
     fs::write(backup.join("earlier-1/oxkeeper.moving"), &moved).unwrap();
     assert_eq!(back_up(&data, &backup).notes, [""; 0]);
     assert!(files(&backup.join("earlier-1")).contains(&moved) && !files(&backup).contains(&moved));
@@ -276,7 +332,9 @@ fn a_time_is_found_despite_a_wrong_clock() {
     let now = at(221_000);
     assert_eq!(now.zxid, Zxid(221));
     assert!(
-        now.notes[0].contains("0x14") && now.notes[0].contains("[18021000]") && now.notes.last().unwrap().contains("0xdd"),
+        now.notes[0].contains("0x14")
+            && now.notes[0].contains("[18021000]")
+            && now.notes.last().unwrap().contains("0xdd"),
         "{:?}",
         now.notes
     );
@@ -302,7 +360,11 @@ fn the_time_before_the_first_transaction_is_that_of_the_snapshot() {
     fs::remove_file(data.logs().join("log.1")).unwrap();
     let found = build(&data.data, Point::Time(7_500)).unwrap();
     assert_eq!(found.zxid, Zxid(7));
-    assert!(found.notes[0].contains("0x100000001") && found.notes[0].contains("snapshot.7"), "{:?}", found.notes);
+    assert!(
+        found.notes[0].contains("0x100000001") && found.notes[0].contains("snapshot.7"),
+        "{:?}",
+        found.notes
+    );
 }
 
 #[test]
@@ -312,8 +374,15 @@ fn a_source_without_its_log_directory_is_refused() {
     let mut server = Server::start(&data, 0);
     server.create(5);
     server.snapshot();
-    let refused = Backup::open(Directories::one(&data.data), &scratch.at("backup")).err().expect("its logs are elsewhere");
-    assert!(refused.exit_code == 2 && refused.message.contains("--config") && refused.message.contains("dataLogDir"), "{refused:?}");
+    let refused = Backup::open(Directories::one(&data.data), &scratch.at("backup"))
+        .err()
+        .expect("its logs are elsewhere");
+    assert!(
+        refused.exit_code == 2
+            && refused.message.contains("--config")
+            && refused.message.contains("dataLogDir"),
+        "{refused:?}"
+    );
     assert_eq!(back_up(&data, &scratch.at("backup")).transactions, 5);
 }
 
@@ -329,9 +398,15 @@ fn a_restore_handles_a_separate_log_directory() {
     restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
     assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
     let set_aside = |directory: PathBuf, begin: &str| {
-        fs::read_dir(directory).unwrap().flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(begin))
+        fs::read_dir(directory)
+            .unwrap()
+            .flatten()
+            .any(|entry| entry.file_name().to_string_lossy().starts_with(begin))
     };
-    assert!(set_aside(data.logs(), "oxkeeper.aside.log.1.") && set_aside(data.snapshots(), "oxkeeper.aside.snapshot.0."));
+    assert!(
+        set_aside(data.logs(), "oxkeeper.aside.log.1.")
+            && set_aside(data.snapshots(), "oxkeeper.aside.snapshot.0.")
+    );
 }
 
 /// The AdminServer returns compressed snapshots under a name without the suffix.
@@ -347,10 +422,14 @@ fn compressed_snapshots_are_detected_by_content() {
         let mut bytes = Vec::new();
         while !view.next_chunk(&server.tree, &mut bytes, 1 << 20) {}
         writer.write_all(&bytes).unwrap();
-        let written = writer.finish(SnapshotEnd { digest: None, last_zxid: Some(Zxid(9)) }).unwrap();
+        let written =
+            writer.finish(SnapshotEnd { digest: None, last_zxid: Some(Zxid(9)) }).unwrap();
         let place = scratch.at("given/version-2");
         fs::create_dir_all(&place).unwrap();
         fs::copy(data.snapshots().join(written.name), place.join("snapshot.9")).unwrap();
-        assert_eq!(build(&scratch.at("given"), Point::End).unwrap().tree.node_count(), server.nodes());
+        assert_eq!(
+            build(&scratch.at("given"), Point::End).unwrap().tree.node_count(),
+            server.nodes()
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Logs in to a server with TLS or SASL, as the properties of Java's client say, and prints who it takes us for:
+//! Logs in to a server with TLS or SASL, as the properties of Java's client say, and prints who it
+//! takes us for:
 //!
 //!     cargo run -p oxkeeper-driver --example secured -- localhost:2281 -Dzookeeper.client.secure=true \
 //!         -Dzookeeper.ssl.trustStore.location=ca.pem -Dzookeeper.ssl.keyStore.location=client.pem
@@ -9,12 +10,19 @@ use std::time::Duration;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (servers, definitions) = arguments.split_first().ok_or("usage: secured HOST:PORT [-Dname=value ...]")?;
+    let (servers, definitions) =
+        arguments.split_first().ok_or("usage: secured HOST:PORT [-Dname=value ...]")?;
     let mut properties = Properties::default();
-    definitions.iter().filter_map(|word| word.strip_prefix("-D")).for_each(|definition| properties.define(definition));
+    definitions
+        .iter()
+        .filter_map(|word| word.strip_prefix("-D"))
+        .for_each(|definition| properties.define(definition));
     let security = Security::from_properties(&properties)?;
     security.remarks().iter().for_each(|remark| eprintln!("{remark}"));
-    let client = Builder::new(servers, 10_000)?.security(security).on_log(|level, line| eprintln!("{level:?}: {line}")).start()?;
+    let client = Builder::new(servers, 10_000)?
+        .security(security)
+        .on_log(|level, line| eprintln!("{level:?}: {line}"))
+        .start()?;
     if client.wait_connected(Duration::from_secs(10)) != State::Connected {
         return Err(format!("no session with {servers}").into());
     }

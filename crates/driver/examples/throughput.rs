@@ -1,6 +1,7 @@
 //! Measures pipelined and sequential requests over one handle.
 //!
-//! `throughput HOST:PORT [REQUESTS] [WINDOW]` prints requests a second and microseconds of this process's CPU for each.
+//! `throughput HOST:PORT [REQUESTS] [WINDOW]` prints requests a second and microseconds of this
+//! process's CPU for each.
 
 use oxkeeper_driver::client::{ConnectString, Operation, Options, PendingRequests};
 use oxkeeper_driver::{Batch, Builder, Delivery, Handle, Sink, StartOptions};
@@ -35,8 +36,10 @@ impl Sink for Counter {
 /// Returns the CPU time of this process.
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
-    let fields: Vec<&str> = stat.rsplit(')').next().expect("a name in brackets").split_whitespace().collect();
-    let ticks: u64 = fields[11].parse::<u64>().expect("a number") + fields[12].parse::<u64>().expect("a number");
+    let fields: Vec<&str> =
+        stat.rsplit(')').next().expect("a name in brackets").split_whitespace().collect();
+    let ticks: u64 =
+        fields[11].parse::<u64>().expect("a number") + fields[12].parse::<u64>().expect("a number");
     Duration::from_millis(ticks * 10)
 }
 
@@ -60,7 +63,11 @@ fn main() {
     let options = StartOptions::new(Options::new(parsed.hosts, parsed.chroot, 30_000, 1));
     let ended: Arc<(Mutex<u64>, Condvar)> = Arc::default();
     let bytes = Arc::new(AtomicU64::new(0));
-    let handle = Handle::start(options, Box::new(Counter { ended: Arc::clone(&ended), bytes: Arc::clone(&bytes) })).expect("a thread");
+    let handle = Handle::start(
+        options,
+        Box::new(Counter { ended: Arc::clone(&ended), bytes: Arc::clone(&bytes) }),
+    )
+    .expect("a thread");
     while !handle.state().is_connected() {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -73,11 +80,21 @@ fn main() {
         for tag in 0..requests {
             if tag.is_multiple_of(64) {
                 let count = ended.0.lock().expect("no panic");
-                drop(ended.1.wait_while(count, |count| tag.saturating_sub(*count) >= window).expect("no panic"));
+                drop(
+                    ended
+                        .1
+                        .wait_while(count, |count| tag.saturating_sub(*count) >= window)
+                        .expect("no panic"),
+                );
             }
             handle.submit(tag, &operation).expect("it is open");
         }
-        drop(ended.1.wait_while(ended.0.lock().expect("no panic"), |count| *count < requests).expect("no panic"));
+        drop(
+            ended
+                .1
+                .wait_while(ended.0.lock().expect("no panic"), |count| *count < requests)
+                .expect("no panic"),
+        );
         report(what, requests, begun, cpu_before);
         println!("    {} bytes of body each", bytes.swap(0, Ordering::Relaxed) / requests);
     }
@@ -95,6 +112,10 @@ fn main() {
     }
     report("one by one", 20_000, begun, cpu_before);
     times.sort();
-    println!("round trip: p50 {:?}, p99 {:?}", times[times.len() / 2], times[times.len() * 99 / 100]);
+    println!(
+        "round trip: p50 {:?}, p99 {:?}",
+        times[times.len() / 2],
+        times[times.len() * 99 / 100]
+    );
     zookeeper.close();
 }

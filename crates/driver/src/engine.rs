@@ -1,4 +1,5 @@
-//! Connects the state machine of a client to its sockets. All of this runs under the handle's lock, and never blocks.
+//! Connects the state machine of a client to its sockets. All of this runs under the handle's lock,
+//! and never blocks.
 
 use crate::Security;
 use crate::handle::{Inbox, Resolve};
@@ -24,7 +25,8 @@ const READS_PER_TURN: usize = 4;
 const PROBE_MS: u64 = 1000;
 
 /// Logged in place of what happens to the connection meanwhile.
-const SILENT_KDC: &str = "SASL authentication failed: the login took too long; does the KDC answer?";
+const SILENT_KDC: &str =
+    "SASL authentication failed: the login took too long; does the KDC answer?";
 
 /// One turn of the handle's thread: readiness of the sockets, and what is to be delivered.
 pub(crate) struct Turn {
@@ -133,7 +135,13 @@ enum Action {
 }
 
 impl Engine {
-    pub fn new(client: Client, registry: Registry, resolver: Arc<dyn Resolve>, security: Security, inbox: Arc<Inbox>) -> Self {
+    pub fn new(
+        client: Client,
+        registry: Registry,
+        resolver: Arc<dyn Resolve>,
+        security: Security,
+        inbox: Arc<Inbox>,
+    ) -> Self {
         Self {
             client,
             registry,
@@ -194,7 +202,12 @@ impl Engine {
     }
 
     /// See [`Client::set_resolved_servers`].
-    pub fn set_resolved_servers(&mut self, now_ms: u64, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
+    pub fn set_resolved_servers(
+        &mut self,
+        now_ms: u64,
+        hosts: Vec<HostPort>,
+        addresses: Vec<Vec<SocketAddr>>,
+    ) {
         self.note_names(&hosts, &addresses);
         self.client.set_resolved_servers(now_ms, hosts, addresses);
     }
@@ -202,8 +215,9 @@ impl Engine {
     /// Notes the hosts of the addresses that the client gets.
     fn note_names(&mut self, hosts: &[HostPort], addresses: &[Vec<SocketAddr>]) {
         if self.security.has_tls() || self.security.has_login() {
-            let pairs =
-                hosts.iter().zip(addresses).flat_map(|(host, addresses)| addresses.iter().map(|address| (*address, host.host.clone())));
+            let pairs = hosts.iter().zip(addresses).flat_map(|(host, addresses)| {
+                addresses.iter().map(|address| (*address, host.host.clone()))
+            });
             self.names = pairs.collect();
         }
     }
@@ -233,8 +247,8 @@ impl Engine {
                     self.link_failed(now_ms, &io::Error::from_raw_os_error(libc::EHOSTDOWN));
                 }
                 Ok(count) => {
-                    // After a short read the socket is empty, and the poll will report more. It does not report the end again if it
-                    // has done so together with these bytes.
+                    // After a short read the socket is empty, and the poll will report more. It
+                    // does not report the end again if it has done so together with these bytes.
                     turn.is_link_readable = count == turn.buffer.len() || turn.is_link_ended;
                     if link.tls.is_none() {
                         self.client.handle(now_ms, Input::Received(&turn.buffer[..count]));
@@ -243,7 +257,9 @@ impl Engine {
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => turn.is_link_readable = false,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    turn.is_link_readable = false
+                }
                 Err(error) => {
                     turn.is_link_readable = false;
                     self.link_failed(now_ms, &error);
@@ -259,9 +275,12 @@ impl Engine {
         let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link else { return };
         let was_open = tls.is_open();
         let received = tls.receive(&mut turn.buffer[..count], &mut turn.plain);
-        // The rest of a handshake, or the alert that tells the server why it is refused. What does not fit is written later.
+        // The rest of a handshake, or the alert that tells the server why it is refused. What does
+        // not fit is written later.
         let flushed = tls.flush(stream);
-        let outcome = received.and(flushed.or_else(|error| if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) }));
+        let outcome = received.and(flushed.or_else(|error| {
+            if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) }
+        }));
         let (is_open, has_ended) = (tls.is_open(), tls.has_ended());
         if let Err(error) = outcome {
             turn.plain.clear();
@@ -299,15 +318,20 @@ impl Engine {
         }
     }
 
-    /// Returns whether a caller may write its requests itself: the session is open, and the socket has room.
+    /// Returns whether a caller may write its requests itself: the session is open, and the socket
+    /// has room.
     pub fn can_write(&self) -> bool {
         self.client.state().is_connected()
-            && self.link.as_ref().is_some_and(|link| link.is_up && link.is_writable && link.failure.is_none())
+            && self
+                .link
+                .as_ref()
+                .is_some_and(|link| link.is_up && link.is_writable && link.failure.is_none())
     }
 
     /// Writes to the socket. Returns false if bytes are left, or the write has failed.
     pub fn write(&mut self, now_ms: u64) -> bool {
-        let Some(link) = self.link.as_mut().filter(|link| link.is_up && link.failure.is_none()) else {
+        let Some(link) = self.link.as_mut().filter(|link| link.is_up && link.failure.is_none())
+        else {
             return self.client.unsent().is_empty();
         };
         if let Some(tls) = &mut link.tls
@@ -346,9 +370,11 @@ impl Engine {
             let Some(output) = turn.batch.take_output(output) else { continue };
             let action = match output {
                 Output::Log(level, text) => {
-                    let is_kdc_silent = level == Level::Error && std::mem::take(&mut self.login.waits_for_kdc);
+                    let is_kdc_silent =
+                        level == Level::Error && std::mem::take(&mut self.login.waits_for_kdc);
                     // The connection has failed because the server has waited for us.
-                    turn.log.push((level, if is_kdc_silent { SILENT_KDC.to_owned() } else { text }));
+                    turn.log
+                        .push((level, if is_kdc_silent { SILENT_KDC.to_owned() } else { text }));
                     continue;
                 }
                 Output::Resolve(hosts) => Action::Resolve(hosts.to_vec()),
@@ -359,7 +385,9 @@ impl Engine {
                 Output::SaslStart(address) => Action::StartLogin(address),
                 Output::SaslToken(token) => Action::GoOnWithLogin(token.to_vec()),
                 Output::Closed => Action::Closed,
-                Output::Completed(_) | Output::Watch(_) | Output::Session(_) => unreachable!("the batch takes outputs for the user"),
+                Output::Completed(_) | Output::Watch(_) | Output::Session(_) => {
+                    unreachable!("the batch takes outputs for the user")
+                }
             };
             self.act(now_ms, action, turn);
         }
@@ -383,7 +411,15 @@ impl Engine {
                 turn.is_link_writable = false;
                 self.login.waits_for_kdc = false;
                 match self.connect(address, LINK) {
-                    Ok(stream) => self.link = Some(Link { stream, is_up: false, is_writable: false, failure: None, tls: None }),
+                    Ok(stream) => {
+                        self.link = Some(Link {
+                            stream,
+                            is_up: false,
+                            is_writable: false,
+                            failure: None,
+                            tls: None,
+                        })
+                    }
                     Err(error) => self.link_failed(now_ms, &error),
                 }
             }
@@ -396,7 +432,14 @@ impl Engine {
                     turn.is_probe_ready = false;
                     let tls = self.dial(address, turn);
                     let deadline_ms = now_ms + PROBE_MS;
-                    self.probe = Some(Probe { stream, is_up: false, tls, deadline_ms, is_asked: false, answer: Vec::new() });
+                    self.probe = Some(Probe {
+                        stream,
+                        is_up: false,
+                        tls,
+                        deadline_ms,
+                        is_asked: false,
+                        answer: Vec::new(),
+                    });
                 }
                 Err(_) => self.client.handle(now_ms, Input::Probed { is_read_write: false }),
             },
@@ -420,7 +463,9 @@ impl Engine {
 
     /// Begins TLS with the server at this address. `None` without TLS.
     fn dial(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
-        let session = self.security.dial(&self.host_of(address), address, |complaint| turn.log.push((Level::Error, complaint)))?;
+        let session = self.security.dial(&self.host_of(address), address, |complaint| {
+            turn.log.push((Level::Error, complaint))
+        })?;
         Some(Box::new(TlsLayer::new(session)))
     }
 
@@ -431,7 +476,8 @@ impl Engine {
         let login = self.security.login().cloned();
         self.login.waits_for_kdc = login.as_ref().is_some_and(|login| login.is_kerberos());
         let work = move || {
-            let outcome = login.map_or_else(|| Err("no login is configured".to_owned()), |login| step(&login));
+            let outcome = login
+                .map_or_else(|| Err("no login is configured".to_owned()), |login| step(&login));
             inbox.push(Incoming::Login(number, outcome));
         };
         if let Err(error) = std::thread::Builder::new().name("zk-login".to_string()).spawn(work) {
@@ -482,7 +528,8 @@ impl Engine {
     fn link_failed(&mut self, now_ms: u64, error: &io::Error) {
         self.drop_link();
         let (errno, reason) = (error.raw_os_error().unwrap_or(0), tls::reason(error));
-        self.client.handle(now_ms, Input::LinkDown { errno, reason: &reason, tls: tls::is_tls(error) });
+        self.client
+            .handle(now_ms, Input::LinkDown { errno, reason: &reason, tls: tls::is_tls(error) });
     }
 
     /// Handles an event of the poll: at first the end of the connect, later room for further bytes.
@@ -511,7 +558,8 @@ impl Engine {
         let resolver = Arc::clone(&self.resolver);
         let unresolved = vec![Vec::new(); hosts.len()];
         let work = move || {
-            let addresses = hosts.iter().map(|host| resolver.resolve(host).unwrap_or_default()).collect();
+            let addresses =
+                hosts.iter().map(|host| resolver.resolve(host).unwrap_or_default()).collect();
             inbox.push(Incoming::Resolved(hosts, addresses));
         };
         if std::thread::Builder::new().name("zk-dns".to_string()).spawn(work).is_err() {
@@ -536,7 +584,8 @@ impl Engine {
 }
 
 impl Probe {
-    /// Continues without blocking. Returns whether the server is read-write, as soon as that is known.
+    /// Continues without blocking. Returns whether the server is read-write, as soon as that is
+    /// known.
     fn step(&mut self, buffer: &mut [u8]) -> Option<bool> {
         if !self.is_up {
             match connect_outcome(&self.stream)? {

@@ -1,13 +1,14 @@
 //! A client on its own thread.
 //!
-//! Callers encode their requests into an outbox, which has its own lock. In each turn, the handle's thread takes all of them at
-//! once, reads all bytes of the socket, and writes once. Between turns it waits in a poll, and callers wake it only then.
+//! Callers encode their requests into an outbox, which has its own lock. In each turn, the handle's
+//! thread takes all of them at once, reads all bytes of the socket, and writes once. Between turns
+//! it waits in a poll, and callers wake it only then.
 
 use crate::engine::{Engine, Incoming, LINK, PROBE, Turn, WAKE};
 use crate::{Batch, Security};
 use oxkeeper_client::{
-    Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests, RequestBatch, State, SubmitError, TableKind, WatcherId,
-    WatchesToRemove,
+    Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests, RequestBatch,
+    State, SubmitError, TableKind, WatcherId, WatchesToRemove,
 };
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll};
@@ -19,11 +20,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::{Duration, Instant};
 
-/// Receives replies and events on the handle's thread. No lock is held, so a sink may call all methods of the handle, except that
-/// [`Handle::join`] does not wait there.
+/// Receives replies and events on the handle's thread. No lock is held, so a sink may call all
+/// methods of the handle, except that [`Handle::join`] does not wait there.
 pub trait Sink: Send {
-    /// Handles a batch of at least one delivery. The batch is cleared and reused afterwards; to keep it, take it with
-    /// `std::mem::take`.
+    /// Handles a batch of at least one delivery. The batch is cleared and reused afterwards; to
+    /// keep it, take it with `std::mem::take`.
     fn deliver(&mut self, batch: &mut Batch);
 
     /// Writes a line to the log. It comes before the deliveries that it explains.
@@ -42,7 +43,8 @@ pub(crate) fn to_log_crate(level: Level, text: &str) {
     log::log!(target: "oxkeeper::client", level, "{text}");
 }
 
-/// Resolves names. It may block, since it runs on its own thread, and is not called if all hosts are addresses.
+/// Resolves names. It may block, since it runs on its own thread, and is not called if all hosts
+/// are addresses.
 pub trait Resolve: Send + Sync {
     /// Returns the addresses of a host, each with its port.
     ///
@@ -79,12 +81,18 @@ pub struct StartOptions {
 impl StartOptions {
     /// Creates options with the system's resolver.
     pub fn new(client: Options) -> Self {
-        Self { client, thread_name: "zk-io".to_string(), resolver: Arc::new(SystemResolver), resolved: None, security: Security::default() }
+        Self {
+            client,
+            thread_name: "zk-io".to_string(),
+            resolver: Arc::new(SystemResolver),
+            resolved: None,
+            security: Security::default(),
+        }
     }
 }
 
-/// A client on its own thread. Clones refer to the same client. Without [`Handle::close`], dropping the last one drops the connection
-/// and leaves the session to time out.
+/// A client on its own thread. Clones refer to the same client. Without [`Handle::close`], dropping
+/// the last one drops the connection and leaves the session to time out.
 #[derive(Clone)]
 pub struct Handle {
     shared: Arc<Shared>,
@@ -153,7 +161,8 @@ impl Shared {
         self.begin.elapsed().as_millis() as u64
     }
 
-    /// Calls the state machine after all earlier requests, and wakes the thread for the consequences.
+    /// Calls the state machine after all earlier requests, and wakes the thread for the
+    /// consequences.
     fn with_client<T>(&self, work: impl FnOnce(&mut Client, u64) -> T) -> T {
         self.with_engine(|engine, now_ms| work(engine.client(), now_ms))
     }
@@ -192,7 +201,9 @@ impl Shared {
     }
 
     fn has_work(&self) -> bool {
-        self.attention.load(Ordering::SeqCst) || !lock(&self.outbox).batch.is_empty() || !lock(&self.inbox.items).is_empty()
+        self.attention.load(Ordering::SeqCst)
+            || !lock(&self.outbox).batch.is_empty()
+            || !lock(&self.inbox.items).is_empty()
     }
 
     fn is_own_thread(&self) -> bool {
@@ -204,10 +215,14 @@ impl Handle {
     /// Starts the thread, which connects to a server.
     ///
     /// # Errors
-    /// The system cannot create a poll or a thread, or `client` asks for TLS or SASL and `security` has none.
+    /// The system cannot create a poll or a thread, or `client` asks for TLS or SASL and `security`
+    /// has none.
     pub fn start(mut options: StartOptions, sink: Box<dyn Sink>) -> io::Result<Self> {
-        if options.client.tls && !options.security.has_tls() || options.client.sasl && !options.security.has_login() {
-            let text = "client.tls or client.sasl is set, but security has no such settings; make them with Security::from_properties";
+        if options.client.tls && !options.security.has_tls()
+            || options.client.sasl && !options.security.has_login()
+        {
+            let text = "client.tls or client.sasl is set, but security has no such settings; make \
+                        them with Security::from_properties";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let poll = Poll::new()?;
@@ -215,10 +230,12 @@ impl Handle {
         let inbox = Arc::new(Inbox { items: Mutex::default(), wakeup: Arc::clone(&wakeup) });
         let chroot = options.client.chroot.clone();
         let hosts = options.client.hosts.clone();
-        (options.client.tls, options.client.sasl) = (options.security.has_tls(), options.security.has_login());
+        (options.client.tls, options.client.sasl) =
+            (options.security.has_tls(), options.security.has_login());
         let client = Client::new(0, options.client);
         let registry = poll.registry().try_clone()?;
-        let mut engine = Engine::new(client, registry, options.resolver, options.security, Arc::clone(&inbox));
+        let mut engine =
+            Engine::new(client, registry, options.resolver, options.security, Arc::clone(&inbox));
         if let Some(resolved) = options.resolved {
             engine.set_resolved_servers(0, hosts, resolved);
         }
@@ -231,7 +248,12 @@ impl Handle {
             attention: AtomicBool::new(true),
             state: AtomicI32::new(State::NotConnected.code()),
             begin: Instant::now(),
-            end: End { thread: Mutex::default(), id: Mutex::default(), is_over: Mutex::new(false), over: Condvar::new() },
+            end: End {
+                thread: Mutex::default(),
+                id: Mutex::default(),
+                is_over: Mutex::new(false),
+                over: Condvar::new(),
+            },
         });
         let on_thread = Arc::clone(&shared);
         let thread = thread::Builder::new().name(options.thread_name).spawn(move || {
@@ -244,7 +266,8 @@ impl Handle {
         Ok(Self { _owners: Arc::new(Owner(Arc::clone(&shared))), shared })
     }
 
-    /// Submits a request. Its completion is delivered exactly once, with the tag. Requests of one thread complete in order.
+    /// Submits a request. Its completion is delivered exactly once, with the tag. Requests of one
+    /// thread complete in order.
     ///
     /// # Errors
     /// The request was refused, and has no completion.
@@ -261,8 +284,9 @@ impl Handle {
         Ok(())
     }
 
-    /// Submits a request for whose completion the caller will wait. If possible, the caller's thread writes it to the socket, which
-    /// saves waking the handle's thread. For many requests in a row [`Self::submit`] is cheaper.
+    /// Submits a request for whose completion the caller will wait. If possible, the caller's
+    /// thread writes it to the socket, which saves waking the handle's thread. For many requests in
+    /// a row [`Self::submit`] is cheaper.
     ///
     /// # Errors
     /// As [`Self::submit`].
@@ -302,7 +326,9 @@ impl Handle {
         watcher: Option<WatcherId>,
         is_local: bool,
     ) -> Result<(), SubmitError> {
-        self.shared.with_client(|client, now_ms| client.remove_watches(now_ms, tag, path, which, watcher, is_local))
+        self.shared.with_client(|client, now_ms| {
+            client.remove_watches(now_ms, tag, path, which, watcher, is_local)
+        })
     }
 
     /// See [`Client::watched`].
@@ -318,14 +344,16 @@ impl Handle {
         self.shared.with_client(|client, now_ms| client.add_auth(now_ms, tag, scheme, credentials))
     }
 
-    /// Begins to close the session, and refuses further requests. The thread ends after delivering `Delivery::Closed`; see
-    /// [`Client::close`] for how long that may take. Further calls have no effect.
+    /// Begins to close the session, and refuses further requests. The thread ends after delivering
+    /// `Delivery::Closed`; see [`Client::close`] for how long that may take. Further calls have no
+    /// effect.
     pub fn close(&self, pending: PendingRequests) {
         lock(&self.shared.outbox).refusal = Some(SubmitError::Closing);
         self.shared.with_client(|client, now_ms| client.close(now_ms, pending));
     }
 
-    /// Waits for the end of the thread, and returns whether it has ended. From the sink it returns false at once.
+    /// Waits for the end of the thread, and returns whether it has ended. From the sink it returns
+    /// false at once.
     pub fn join(&self, at_most: Duration) -> bool {
         let end = &self.shared.end;
         if self.shared.is_own_thread() {
@@ -348,7 +376,8 @@ impl Handle {
 
     /// See [`Client::set_resolved_servers`].
     pub fn set_resolved_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
-        self.shared.with_engine(|engine, now_ms| engine.set_resolved_servers(now_ms, hosts, addresses));
+        self.shared
+            .with_engine(|engine, now_ms| engine.set_resolved_servers(now_ms, hosts, addresses));
     }
 
     /// See [`Options::resolution_delay_ms`].
@@ -399,8 +428,8 @@ impl Handle {
         pending + lock(&self.shared.outbox).batch.len()
     }
 
-    /// Drops the connection and stops the thread without closing the session, which the server keeps until it times out. Requests
-    /// in flight complete with [`SubmitError::CLOSING`].
+    /// Drops the connection and stops the thread without closing the session, which the server
+    /// keeps until it times out. Requests in flight complete with [`SubmitError::CLOSING`].
     pub fn abandon(&self) {
         lock(&self.shared.outbox).refusal = Some(SubmitError::Closing);
         self.shared.with_client(|client, _| client.abandon());

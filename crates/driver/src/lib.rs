@@ -1,8 +1,8 @@
 //! Runs a client on a thread, with sockets, a clock and a resolver.
 //!
 //! - [`ZooKeeper`] is the interface for Rust programs: blocking calls, and a callback for events.
-//! - [`Handle`] is the asynchronous interface below it, which the C library and the load generator use: any thread submits
-//!   requests, and a [`Sink`] gets all replies and events in batches.
+//! - [`Handle`] is the asynchronous interface below it, which the C library and the load generator
+//!   use: any thread submits requests, and a [`Sink`] gets all replies and events in batches.
 //! - [`Security`] is TLS and SASL for both, made from the [`Properties`] of Java's client.
 //! - [`ask`] asks a server a four-letter word.
 

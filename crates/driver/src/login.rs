@@ -44,21 +44,28 @@ pub enum LoginError {
     Fips,
     /// Kerberos cannot be used.
     Kerberos(KerberosError),
-    /// The file of `java.security.krb5.conf`, of which the system's library cannot be told any more.
+    /// The file of `java.security.krb5.conf`, of which the system's library cannot be told any
+    /// more.
     Configuration(String),
 }
 
 impl fmt::Display for LoginError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoUser => f.write_str("the login module has no username and password; add both (user_NAME is for servers)"),
-            Self::Fips => f.write_str("zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or log in with Kerberos"),
+            Self::NoUser => f.write_str(
+                "the login module has no username and password; add both (user_NAME is for \
+                 servers)",
+            ),
+            Self::Fips => f.write_str(
+                "zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or log in with Kerberos",
+            ),
             Self::Kerberos(error) => error.fmt(f),
             Self::Configuration(file) => {
                 write!(
                     f,
-                    "java.security.krb5.conf={file} comes too late, since this process has threads; read the properties before they start, or \
-                     set the variable KRB5_CONFIG={file}"
+                    "java.security.krb5.conf={file} comes too late, since this process has \
+                     threads; read the properties before they start, or set the variable \
+                     KRB5_CONFIG={file}"
                 )
             }
         }
@@ -74,7 +81,8 @@ impl Login {
     pub fn new(login: &oxkeeper_sasl::Login, properties: &Properties) -> Result<Self, LoginError> {
         let mechanism = match login {
             oxkeeper_sasl::Login::Digest(users) => {
-                // The default is true in Java's client, too, and would forbid what this section asks for.
+                // The default is true in Java's client, too, and would forbid what this section
+                // asks for.
                 if properties.is_true("zookeeper.fips-mode", false) {
                     return Err(LoginError::Fips);
                 }
@@ -87,8 +95,13 @@ impl Login {
                 {
                     return Err(LoginError::Configuration(file.to_owned()));
                 }
-                let tickets = Kerberos::load().and_then(|kerberos| kerberos.initiator(login)).map_err(LoginError::Kerberos)?;
-                Mechanism::Kerberos { tickets, principal: login.principal.clone().unwrap_or_default() }
+                let tickets = Kerberos::load()
+                    .and_then(|kerberos| kerberos.initiator(login))
+                    .map_err(LoginError::Kerberos)?;
+                Mechanism::Kerberos {
+                    tickets,
+                    principal: login.principal.clone().unwrap_or_default(),
+                }
             }
         };
         Ok(Self { server: ServerName::new(properties, &mechanism), mechanism })
@@ -102,9 +115,13 @@ impl Login {
     /// Begins a login to the server at a host. May wait for a KDC.
     pub fn begin(&self, host: &str) -> Step {
         let initiator: Box<dyn Initiator> = match &self.mechanism {
-            Mechanism::Digest { user, password } => {
-                Box::new(DigestInitiator::new(Service::Clients, user, password, None, oxkeeper_tls::random()))
-            }
+            Mechanism::Digest { user, password } => Box::new(DigestInitiator::new(
+                Service::Clients,
+                user,
+                password,
+                None,
+                oxkeeper_tls::random(),
+            )),
             Mechanism::Kerberos { tickets, .. } => {
                 let ServerName { service, host: fixed, realm } = &self.server;
                 let host = fixed.as_deref().unwrap_or(host);
@@ -121,8 +138,11 @@ impl Login {
     /// Continues with the server's token. May wait for a KDC.
     pub fn go_on(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
-            // What servers without SASL answer, and those that go on without a login that has failed.
-            return Err("the server has no login to offer, or has refused ours; check the section Server of its JAAS file".to_owned());
+            // What servers without SASL answer, and those that go on without a login that has
+            // failed.
+            return Err("the server has no login to offer, or has refused ours; check the \
+                        section Server of its JAAS file"
+                .to_owned());
         }
         advance(initiator, token)
     }
@@ -145,13 +165,21 @@ impl ServerName {
             None => (properties.get("zookeeper.sasl.client.username").unwrap_or("zookeeper"), None),
         };
         let own_realm = || match mechanism {
-            Mechanism::Kerberos { principal, .. } => principal.split_once('@').map(|(_, realm)| realm),
+            Mechanism::Kerberos { principal, .. } => {
+                principal.split_once('@').map(|(_, realm)| realm)
+            }
             Mechanism::Digest { .. } => None,
         };
-        // Without a realm the library asks name servers for the host's own name, as `krb5.conf` allows, and finds the realm there.
+        // Without a realm the library asks name servers for the host's own name, as `krb5.conf`
+        // allows, and finds the realm there.
         let is_literal = !properties.is_true("zookeeper.sasl.client.canonicalize.hostname", true);
-        let given = properties.get("zookeeper.server.realm").filter(|_| is_literal || host.is_some());
+        let given =
+            properties.get("zookeeper.server.realm").filter(|_| is_literal || host.is_some());
         let realm = named_realm.or(given).or_else(|| own_realm().filter(|_| is_literal));
-        Self { service: service.to_owned(), host: host.map(str::to_owned), realm: realm.map(str::to_owned) }
+        Self {
+            service: service.to_owned(),
+            host: host.map(str::to_owned),
+            realm: realm.map(str::to_owned),
+        }
     }
 }

@@ -1,11 +1,13 @@
-//! The properties of a client, from where ZooKeeper's tools take them: `-D` flags, the variables of the scripts, and a file.
+//! The properties of a client, from where ZooKeeper's tools take them: `-D` flags, the variables of
+//! the scripts, and a file.
 
 use oxkeeper_java_text::properties::{self, trim};
 use std::fmt;
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// Properties by their full names, such as `zookeeper.client.secure`. The last value of a name counts.
+/// Properties by their full names, such as `zookeeper.client.secure`. The last value of a name
+/// counts.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(Vec<(String, String)>);
 
@@ -17,17 +19,28 @@ impl fmt::Debug for Properties {
 }
 
 impl Properties {
-    /// Returns the properties in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where ZooKeeper's scripts have them, and in the variables that a JVM
-    /// reads by itself, in its order. Other flags are ignored.
+    /// Returns the properties in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where ZooKeeper's scripts have
+    /// them, and in the variables that a JVM reads by itself, in its order. Other flags are
+    /// ignored.
     pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let flags = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "CLIENT_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS"]
-            .into_iter()
-            .filter_map(variable)
-            .collect::<Vec<_>>()
-            .join(" ");
+        let flags = [
+            "JAVA_TOOL_OPTIONS",
+            "JDK_JAVA_OPTIONS",
+            "CLIENT_JVMFLAGS",
+            "JVMFLAGS",
+            "_JAVA_OPTIONS",
+        ]
+        .into_iter()
+        .filter_map(variable)
+        .collect::<Vec<_>>()
+        .join(" ");
         let mut properties = Self::default();
-        let words = flags.split_whitespace().map(|word| if word.starts_with(QUOTES) { word.trim_matches(QUOTES) } else { word });
-        words.filter_map(|word| word.strip_prefix("-D")).for_each(|definition| properties.define(definition));
+        let words = flags
+            .split_whitespace()
+            .map(|word| if word.starts_with(QUOTES) { word.trim_matches(QUOTES) } else { word });
+        words
+            .filter_map(|word| word.strip_prefix("-D"))
+            .for_each(|definition| properties.define(definition));
         properties
     }
 
@@ -43,28 +56,47 @@ impl Properties {
     /// The file cannot be read. The message names it.
     pub fn add_file(&mut self, file: &str) -> Result<(), String> {
         let complain = |reason: &str| format!("Error while processing {file}: {reason}");
-        let bytes = std::fs::read(file).map_err(|error| complain(crate::system_text(&error.to_string())))?;
+        let bytes = std::fs::read(file)
+            .map_err(|error| complain(crate::system_text(&error.to_string())))?;
         if properties::is_utf16(&bytes) {
-            return Err(complain("the file is saved as UTF-16, in which no property is recognised; save it as UTF-8"));
+            return Err(complain(
+                "the file is saved as UTF-16, in which no property is recognised; save it as UTF-8",
+            ));
         }
         // A byte order mark would become a part of the first name.
-        let entries = properties::parse(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
-            .map_err(|error| complain(&format!("line {}: {error}", error.line)))?;
-        self.0.extend(entries.iter().map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned())));
+        let entries =
+            properties::parse(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
+                .map_err(|error| complain(&format!("line {}: {error}", error.line)))?;
+        self.0.extend(
+            entries
+                .iter()
+                .map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned())),
+        );
         Ok(())
     }
 
-    /// Returns the name of a property that seems to ask for TLS, as `client.secure` or Kafka's `zookeeper.ssl.client.enable` do.
+    /// Returns the name of a property that seems to ask for TLS, as `client.secure` or Kafka's
+    /// `zookeeper.ssl.client.enable` do.
     pub(crate) fn asks_for_tls(&self) -> Option<&str> {
         let is_meant = |name: &str| {
-            ["clientsecure", "sslclientenable"].iter().any(|end| name.to_ascii_lowercase().replace(['.', '_', '-'], "").ends_with(end))
+            ["clientsecure", "sslclientenable"]
+                .iter()
+                .any(|end| name.to_ascii_lowercase().replace(['.', '_', '-'], "").ends_with(end))
         };
-        self.0.iter().map(|(name, _)| name.as_str()).find(|name| is_meant(name) && self.is_true(name, false))
+        self.0
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .find(|name| is_meant(name) && self.is_true(name, false))
     }
 
     /// Returns the value of a property. An empty one counts as none.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+        self.0
+            .iter()
+            .rev()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
+            .filter(|value| !value.is_empty())
     }
 
     /// Returns whether a property is true, in any case of letters.
@@ -74,10 +106,13 @@ impl Properties {
 
     /// Returns the value of a property that is neither true nor false. Java takes it for false.
     pub fn neither_true_nor_false(&self, name: &str) -> Option<&str> {
-        self.get(name).filter(|value| !["true", "false"].iter().any(|known| trim(value).eq_ignore_ascii_case(known)))
+        self.get(name).filter(|value| {
+            !["true", "false"].iter().any(|known| trim(value).eq_ignore_ascii_case(known))
+        })
     }
 
-    /// Returns these properties behind those of `first`, which count only where these have no value.
+    /// Returns these properties behind those of `first`, which count only where these have no
+    /// value.
     #[must_use]
     pub fn after(self, first: Self) -> Self {
         Self(first.0.into_iter().chain(self.0).collect())

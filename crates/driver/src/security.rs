@@ -1,4 +1,5 @@
-//! How a client protects its connections, and how it proves who it is: the properties of Java's client, and what they name.
+//! How a client protects its connections, and how it proves who it is: the properties of Java's
+//! client, and what they name.
 
 use crate::login::{Login, LoginError};
 use crate::properties::Properties;
@@ -37,19 +38,25 @@ static OF_PROCESS: OnceLock<Security> = OnceLock::new();
 #[derive(Clone)]
 struct Tls {
     context: Arc<Context>,
-    /// Does not compare hosts, as Java's tool for four-letter words. They have no secrets, and a server is often asked as `localhost`.
+    /// Does not compare hosts, as Java's tool for four-letter words. They have no secrets, and a
+    /// server is often asked as `localhost`.
     for_words: Arc<Context>,
-    /// Whether a certificate may name the server's address in place of its host, as in Java with `fips-mode=false`.
+    /// Whether a certificate may name the server's address in place of its host, as in Java with
+    /// `fips-mode=false`.
     accepts_address: bool,
 }
 
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Security").field("tls", &self.tls.is_some()).field("login", &self.login).finish_non_exhaustive()
+        f.debug_struct("Security")
+            .field("tls", &self.tls.is_some())
+            .field("login", &self.login)
+            .finish_non_exhaustive()
     }
 }
 
-/// Why the properties cannot be honoured, on one line with property, file, cause and remedy. No secret is in it.
+/// Why the properties cannot be honoured, on one line with property, file, cause and remedy. No
+/// secret is in it.
 #[derive(Debug)]
 pub enum SecurityError {
     /// A property that has to be true or false.
@@ -96,17 +103,26 @@ pub enum SecurityError {
 impl fmt::Display for SecurityError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Switch { name, value } => write!(f, "{name}={}: it is neither true nor false; write one of them", value.escape_debug()),
+            Self::Switch { name, value } => write!(
+                f,
+                "{name}={}: it is neither true nor false; write one of them",
+                value.escape_debug()
+            ),
             Self::Tls(error) => write!(f, "zookeeper.{error}"),
-            Self::File { path, cause } => write!(f, "{JAAS_FILE}={path}: {cause}; correct the path or the file's mode"),
+            Self::File { path, cause } => {
+                write!(f, "{JAAS_FILE}={path}: {cause}; correct the path or the file's mode")
+            }
             // Java's text has several lines.
-            Self::Jaas { path, error } => write!(f, "{JAAS_FILE}={path}: {}", error.to_string().replace("\n\t", " ")),
+            Self::Jaas { path, error } => {
+                write!(f, "{JAAS_FILE}={path}: {}", error.to_string().replace("\n\t", " "))
+            }
             Self::Section { path, error } => write!(f, "{JAAS_FILE}={path}: {error}"),
             Self::Login { path, error } => write!(f, "{JAAS_FILE}={path}: {error}"),
             Self::NoFile(section) => {
                 write!(
                     f,
-                    "{JAAS_SECTION}={section}: no JAAS file is named; add -D{JAAS_FILE}=FILE, or go without: zookeeper.sasl.client=false"
+                    "{JAAS_SECTION}={section}: no JAAS file is named; add -D{JAAS_FILE}=FILE, or \
+                     go without: zookeeper.sasl.client=false"
                 )
             }
         }
@@ -116,8 +132,8 @@ impl fmt::Display for SecurityError {
 impl std::error::Error for SecurityError {}
 
 impl Security {
-    /// Reads the properties `zookeeper.client.secure`, `zookeeper.ssl.*`, `zookeeper.sasl.*` and those of JAAS, and the files that they
-    /// name.
+    /// Reads the properties `zookeeper.client.secure`, `zookeeper.ssl.*`, `zookeeper.sasl.*` and
+    /// those of JAAS, and the files that they name.
     ///
     /// # Errors
     /// Something that is asked for cannot be honoured.
@@ -137,19 +153,31 @@ impl Security {
                 Some(if SWITCHES.contains(&name.as_str()) { trim(value) } else { value }.to_owned())
             };
             let lenient = |name: &str| match name {
-                "ssl.hostnameVerification" => lookup(name).or_else(|| fips_mode.then(|| "false".to_owned())),
+                "ssl.hostnameVerification" => {
+                    lookup(name).or_else(|| fips_mode.then(|| "false".to_owned()))
+                }
                 _ => lookup(name),
             };
             let open = |lookup: &dyn Fn(&str) -> Option<String>| {
-                Options::read(Family::Client, fips_mode, lookup).and_then(|options| Context::open(options, Side::Client)).map(Arc::new)
+                Options::read(Family::Client, fips_mode, lookup)
+                    .and_then(|options| Context::open(options, Side::Client))
+                    .map(Arc::new)
             };
             let context = open(&lookup).map_err(SecurityError::Tls)?;
             let for_words = open(&lenient).map_err(SecurityError::Tls)?;
-            security.remarks.extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
+            security
+                .remarks
+                .extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
             security.tls = Some(Tls { context, for_words, accepts_address: !fips_mode });
-        } else if let Some(name) = properties.asks_for_tls().filter(|_| properties.get("zookeeper.client.secure").is_none()) {
+        } else if let Some(name) = properties
+            .asks_for_tls()
+            .filter(|_| properties.get("zookeeper.client.secure").is_none())
+        {
             let name = name.escape_debug();
-            security.remarks.push(format!("{name} has no effect, so connections are made without TLS; write zookeeper.client.secure=true"));
+            security.remarks.push(format!(
+                "{name} has no effect, so connections are made without TLS; write \
+                 zookeeper.client.secure=true"
+            ));
         }
         if properties.is_true("zookeeper.sasl.client", true) {
             security.read_login(properties)?;
@@ -160,33 +188,45 @@ impl Security {
     fn read_login(&mut self, properties: &Properties) -> Result<(), SecurityError> {
         let section = properties.get(JAAS_SECTION);
         let Some(path) = properties.get(JAAS_FILE) else {
-            return section.map_or(Ok(()), |section| Err(SecurityError::NoFile(section.to_owned())));
+            return section
+                .map_or(Ok(()), |section| Err(SecurityError::NoFile(section.to_owned())));
         };
         let owned = || path.to_owned();
-        let text = std::fs::read(jaas_path(path))
-            .map_err(|error| SecurityError::File { path: owned(), cause: crate::system_text(&error.to_string()).to_owned() })?;
-        let file = JaasFile::parse(&String::from_utf8_lossy(&text), &|name| system_property(properties, name))
-            .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
+        let text = std::fs::read(jaas_path(path)).map_err(|error| SecurityError::File {
+            path: owned(),
+            cause: crate::system_text(&error.to_string()).to_owned(),
+        })?;
+        let file = JaasFile::parse(&String::from_utf8_lossy(&text), &|name| {
+            system_property(properties, name)
+        })
+        .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
         if section.is_none() && file.section("Client").is_none() {
-            // Servers and clients often share their flags, and then the file has a section for servers only.
+            // Servers and clients often share their flags, and then the file has a section for
+            // servers only.
             self.remarks.push(format!(
-                "{JAAS_FILE}={path}: there is no section \"Client\", so connections are made without SASL; zookeeper.sasl.client=false says that \
-                 this is meant"
+                "{JAAS_FILE}={path}: there is no section \"Client\", so connections are made \
+                 without SASL; zookeeper.sasl.client=false says that this is meant"
             ));
             return Ok(());
         }
-        let login = file.login(section.unwrap_or("Client")).map_err(|error| SecurityError::Section { path: owned(), error })?;
-        self.login = Some(Arc::new(Login::new(&login, properties).map_err(|error| SecurityError::Login { path: owned(), error })?));
+        let login = file
+            .login(section.unwrap_or("Client"))
+            .map_err(|error| SecurityError::Section { path: owned(), error })?;
+        self.login = Some(Arc::new(
+            Login::new(&login, properties)
+                .map_err(|error| SecurityError::Login { path: owned(), error })?,
+        ));
         Ok(())
     }
 
-    /// Makes this the default of all clients that are made later in this process, as Java's system properties are. The first call
-    /// counts.
+    /// Makes this the default of all clients that are made later in this process, as Java's system
+    /// properties are. The first call counts.
     pub fn set_for_process(self) {
         let _ = OF_PROCESS.set(self);
     }
 
-    /// Returns the default of this process: neither TLS nor SASL, unless the program has set another one.
+    /// Returns the default of this process: neither TLS nor SASL, unless the program has set
+    /// another one.
     pub fn of_process() -> Self {
         OF_PROCESS.get().cloned().unwrap_or_default()
     }
@@ -210,13 +250,23 @@ impl Security {
         self.login.as_ref()
     }
 
-    /// Returns a TLS session for a client's connection to a host, which the user has named so, at an address. `None` without TLS.
+    /// Returns a TLS session for a client's connection to a host, which the user has named so, at
+    /// an address. `None` without TLS.
     ///
-    /// Certificates that have changed are read before; if they cannot be used, `complain` gets the reason, and the old ones stay.
-    pub(crate) fn dial(&self, host: &str, address: SocketAddr, complain: impl FnOnce(String)) -> Option<Session> {
+    /// Certificates that have changed are read before; if they cannot be used, `complain` gets the
+    /// reason, and the old ones stay.
+    pub(crate) fn dial(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        complain: impl FnOnce(String),
+    ) -> Option<Session> {
         let tls = self.tls.as_ref()?;
         if let Reload::Failed(error) = tls.context.reload() {
-            complain(format!("zookeeper.{error}; the files have changed, and the certificates from before stay in use"));
+            complain(format!(
+                "zookeeper.{error}; the files have changed, and the certificates from before stay \
+                 in use"
+            ));
         }
         let number = address.ip().to_string();
         let names = [host, &number];
@@ -231,7 +281,8 @@ impl Security {
     }
 }
 
-/// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other file counts.
+/// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other
+/// file counts.
 fn jaas_path(text: &str) -> &str {
     let text = text.strip_prefix('=').unwrap_or(text);
     text.strip_prefix("file://").or_else(|| text.strip_prefix("file:")).unwrap_or(text)

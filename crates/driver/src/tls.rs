@@ -1,4 +1,5 @@
-//! TLS on a connection: what the socket has received becomes plaintext, and what is written becomes records.
+//! TLS on a connection: what the socket has received becomes plaintext, and what is written becomes
+//! records.
 
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_tls::{Phase, Session, SessionError};
@@ -41,7 +42,8 @@ impl TlsLayer {
         self.session.receive(received, plain, self.unsent.tail()).map(drop).map_err(failure)
     }
 
-    /// Writes data, and returns how many of its bytes are taken. They may still wait for [`Self::flush`].
+    /// Writes data, and returns how many of its bytes are taken. They may still wait for
+    /// [`Self::flush`].
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
@@ -88,10 +90,12 @@ pub(crate) fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     match text.strip_prefix("received fatal alert: ") {
         Some(alert) if alert.contains("Certificate") || alert == "UnknownCA" => format!(
-            "the server refuses our certificate with the alert {alert}; zookeeper.ssl.keyStore.location has to name one that its trust store \
-             knows"
+            "the server refuses our certificate with the alert {alert}; \
+             zookeeper.ssl.keyStore.location has to name one that its trust store knows"
         ),
-        Some(alert) => format!("the server ends the TLS handshake with the alert {alert}; its log has the cause"),
+        Some(alert) => format!(
+            "the server ends the TLS handshake with the alert {alert}; its log has the cause"
+        ),
         None => crate::system_text(&text).to_owned(),
     }
 }

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// The longest answer that is read. `cons` and `dump` of a large server have some megabytes.
 const LONGEST_ANSWER_BYTES: u64 = 64 << 20;
 
-/// A connection to a server, plain or over TLS. Its calls block, together no longer than a time limit.
+/// A connection to a server, plain or over TLS. Its calls block, together no longer than a time
+/// limit.
 pub struct Connection {
     socket: TcpStream,
     tls: Option<TlsLayer>,
@@ -20,12 +21,18 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to an address of a host. With TLS the certificate must be trusted, but names that host only if
-    /// `zookeeper.ssl.hostnameVerification` is set, as in Java's tool.
+    /// Connects to an address of a host. With TLS the certificate must be trusted, but names that
+    /// host only if `zookeeper.ssl.hostnameVerification` is set, as in Java's tool.
     ///
     /// # Errors
-    /// Those of the system, and [`ErrorKind::TimedOut`]. The text of a refused certificate has the remedy.
-    pub fn open(security: &Security, host: &str, address: SocketAddr, timeout: Duration) -> io::Result<Self> {
+    /// Those of the system, and [`ErrorKind::TimedOut`]. The text of a refused certificate has the
+    /// remedy.
+    pub fn open(
+        security: &Security,
+        host: &str,
+        address: SocketAddr,
+        timeout: Duration,
+    ) -> io::Result<Self> {
         let deadline = Instant::now() + timeout;
         let socket = TcpStream::connect_timeout(&address, timeout)?;
         socket.set_nodelay(true)?;
@@ -34,7 +41,10 @@ impl Connection {
         while connection.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
             connection.send_encrypted()?;
             if !connection.fill()? {
-                return Err(io::Error::other("the server has closed the connection in the TLS handshake; is this its secureClientPort?"));
+                return Err(io::Error::other(
+                    "the server has closed the connection in the TLS handshake; is this its \
+                     secureClientPort?",
+                ));
             }
         }
         connection.send_encrypted()?;
@@ -112,11 +122,18 @@ impl Write for Connection {
     }
 }
 
-/// Asks the server at an address of a host a four-letter word, and reads until it closes the connection.
+/// Asks the server at an address of a host a four-letter word, and reads until it closes the
+/// connection.
 ///
 /// # Errors
 /// As [`Connection::open`].
-pub fn ask(security: &Security, host: &str, address: SocketAddr, word: &str, timeout: Duration) -> io::Result<String> {
+pub fn ask(
+    security: &Security,
+    host: &str,
+    address: SocketAddr,
+    word: &str,
+    timeout: Duration,
+) -> io::Result<String> {
     let mut connection = Connection::open(security, host, address, timeout)?;
     connection.write_all(word.as_bytes())?;
     connection.flush()?;

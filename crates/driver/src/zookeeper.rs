@@ -4,8 +4,8 @@ use crate::handle::{lock, to_log_crate};
 use crate::{Batch, Delivery, Handle, Sink};
 use oxkeeper_client::reply::{self, MultiResult};
 use oxkeeper_client::{
-    AclRef, AddWatchMode, CreateMode, Level, Operation, PendingRequests, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
-    text_of_wire, wire_text,
+    AclRef, AddWatchMode, CreateMode, Level, Operation, PendingRequests, State, SubmitError,
+    TableKind, WatcherId, WatchesToRemove, text_of_wire, wire_text,
 };
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, SessionId};
@@ -87,7 +87,11 @@ pub struct Acl {
 impl Acl {
     /// Returns the ACL that allows everything to everybody.
     pub fn open() -> Vec<Self> {
-        vec![Self { perms: oxkeeper_proto::perms::ALL, scheme: "world".to_string(), id: "anyone".to_string() }]
+        vec![Self {
+            perms: oxkeeper_proto::perms::ALL,
+            scheme: "world".to_string(),
+            id: "anyone".to_string(),
+        }]
     }
 }
 
@@ -135,13 +139,21 @@ impl Builder {
     /// # Errors
     /// The connect string is invalid, or names no server.
     pub fn new(connect_string: &str, session_timeout_ms: i32) -> Result<Self, Error> {
-        let parsed = oxkeeper_client::ConnectString::parse_like_java(connect_string).map_err(Error::Hosts)?;
+        let parsed = oxkeeper_client::ConnectString::parse_like_java(connect_string)
+            .map_err(Error::Hosts)?;
         if parsed.hosts.is_empty() {
             return Err(Error::Hosts(oxkeeper_client::HostError::NoHosts));
         }
-        let seed = std::hash::BuildHasher::hash_one(&std::collections::hash_map::RandomState::new(), connect_string);
-        let client = oxkeeper_client::Options::new(parsed.hosts, parsed.chroot, session_timeout_ms, seed);
-        let options = crate::StartOptions { security: crate::Security::of_process(), ..crate::StartOptions::new(client) };
+        let seed = std::hash::BuildHasher::hash_one(
+            &std::collections::hash_map::RandomState::new(),
+            connect_string,
+        );
+        let client =
+            oxkeeper_client::Options::new(parsed.hosts, parsed.chroot, session_timeout_ms, seed);
+        let options = crate::StartOptions {
+            security: crate::Security::of_process(),
+            ..crate::StartOptions::new(client)
+        };
         Ok(Self { options, on_event: Box::new(|_| {}), on_log: None })
     }
 
@@ -150,8 +162,8 @@ impl Builder {
         &mut self.options
     }
 
-    /// Sets the callback for events of watches and of the session. It runs on the client's thread, and must not call blocking methods
-    /// of the same client.
+    /// Sets the callback for events of watches and of the session. It runs on the client's thread,
+    /// and must not call blocking methods of the same client.
     #[must_use]
     pub fn on_event(mut self, on_event: impl FnMut(Event) + Send + 'static) -> Self {
         self.on_event = Box::new(on_event);
@@ -192,8 +204,13 @@ impl Builder {
     /// # Errors
     /// The system cannot create a poll or a thread.
     pub fn start(self) -> Result<ZooKeeper, Error> {
-        let shared = Arc::new(Shared { slots: Mutex::default(), state: Mutex::new(State::NotConnected), changed: Condvar::new() });
-        let sink = Caller { shared: Arc::clone(&shared), on_event: self.on_event, on_log: self.on_log };
+        let shared = Arc::new(Shared {
+            slots: Mutex::default(),
+            state: Mutex::new(State::NotConnected),
+            changed: Condvar::new(),
+        });
+        let sink =
+            Caller { shared: Arc::clone(&shared), on_event: self.on_event, on_log: self.on_log };
         let mut options = self.options;
         options.client.default_watcher = SESSION_WATCHER;
         let handle = Handle::start(options, Box::new(sink)).map_err(Error::Io)?;
@@ -243,19 +260,33 @@ impl Sink for Caller {
                 Delivery::Completed(completion) => {
                     let slot = lock(&self.shared.slots).remove(&completion.tag);
                     let Some(slot) = slot else { continue };
-                    let is_multi = matches!(completion.op, OpCode::MULTI | OpCode::MULTI_READ) && !completion.body.is_empty();
-                    let end =
-                        if completion.error == ErrorCode::OK || is_multi { Ok(completion.body.to_vec()) } else { Err(completion.error) };
+                    let is_multi = matches!(completion.op, OpCode::MULTI | OpCode::MULTI_READ)
+                        && !completion.body.is_empty();
+                    let end = if completion.error == ErrorCode::OK || is_multi {
+                        Ok(completion.body.to_vec())
+                    } else {
+                        Err(completion.error)
+                    };
                     *lock(&slot.end) = Some(end);
                     slot.ended.notify_all();
                 }
                 Delivery::Watch(event) => {
                     let path = text_of_wire(event.path).into_owned();
-                    (self.on_event)(Event { kind: event.kind, state: State::from_code(event.state), path, zxid: event.zxid });
+                    (self.on_event)(Event {
+                        kind: event.kind,
+                        state: State::from_code(event.state),
+                        path,
+                        zxid: event.zxid,
+                    });
                 }
                 Delivery::Session(event) => {
                     self.set_state(event.state);
-                    (self.on_event)(Event { kind: -1, state: event.state, path: String::new(), zxid: -1 });
+                    (self.on_event)(Event {
+                        kind: -1,
+                        state: event.state,
+                        path: String::new(),
+                        zxid: -1,
+                    });
                 }
                 Delivery::Closed => self.set_state(State::Closed),
             }
@@ -289,8 +320,8 @@ impl Pending {
     }
 }
 
-/// A client with blocking calls. Paths have no chroot. A call returns with the reply, or when the connection is lost; there is no
-/// other time limit.
+/// A client with blocking calls. Paths have no chroot. A call returns with the reply, or when the
+/// connection is lost; there is no other time limit.
 pub struct ZooKeeper {
     handle: Handle,
     shared: Arc<Shared>,
@@ -299,7 +330,10 @@ pub struct ZooKeeper {
 
 type Answer<T> = Result<T, Error>;
 
-#[allow(clippy::missing_errors_doc, reason = "every call fails with the server's error or the connection's")]
+#[allow(
+    clippy::missing_errors_doc,
+    reason = "every call fails with the server's error or the connection's"
+)]
 impl ZooKeeper {
     /// Connects with default options; see [`Builder`] for others.
     pub fn connect(connect_string: &str, session_timeout_ms: i32) -> Answer<Self> {
@@ -311,7 +345,8 @@ impl ZooKeeper {
         &self.handle
     }
 
-    /// Waits until the client is connected, the session is over, or the time has passed. Returns the state.
+    /// Waits until the client is connected, the session is over, or the time has passed. Returns
+    /// the state.
     pub fn wait_connected(&self, at_most: Duration) -> State {
         let state = lock(&self.shared.state);
         let is_waiting = |state: &mut State| !state.is_connected() && !state.is_over();
@@ -334,7 +369,10 @@ impl ZooKeeper {
         self.waiting(|tag| self.handle.submit_now(tag, operation))
     }
 
-    fn start_request(&self, submit: impl FnOnce(u64) -> Result<(), SubmitError>) -> Answer<Pending> {
+    fn start_request(
+        &self,
+        submit: impl FnOnce(u64) -> Result<(), SubmitError>,
+    ) -> Answer<Pending> {
         let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
         let slot = Arc::new(Slot::default());
         lock(&self.shared.slots).insert(tag, Arc::clone(&slot));
@@ -370,18 +408,39 @@ impl ZooKeeper {
     ) -> Answer<(String, Option<Stat>)> {
         let acl = wire_acl(acl);
         let acl = refs(&acl);
-        let body = self.call(&Operation::Create { path: &wire_text(path), data, acl: Some(&acl), mode, ttl_ms, with_stat })?;
+        let body = self.call(&Operation::Create {
+            path: &wire_text(path),
+            data,
+            acl: Some(&acl),
+            mode,
+            ttl_ms,
+            with_stat,
+        })?;
         let (path, stat) = reply::created(&body)?;
         Ok((self.client_path(path), stat))
     }
 
     /// Creates a znode and returns its path. `ttl_ms` is -1 for modes without a time to live.
-    pub fn create(&self, path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode, ttl_ms: i64) -> Answer<String> {
+    pub fn create(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Answer<String> {
         Ok(self.create_with(path, data, acl, mode, ttl_ms, false)?.0)
     }
 
     /// Creates a znode and returns its path and Stat (create2).
-    pub fn create2(&self, path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode, ttl_ms: i64) -> Answer<(String, Stat)> {
+    pub fn create2(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Answer<(String, Stat)> {
         let (path, stat) = self.create_with(path, data, acl, mode, ttl_ms, true)?;
         Ok((path, stat.ok_or(Error::BadReply(JuteError::EndOfInput))?))
     }
@@ -412,7 +471,11 @@ impl ZooKeeper {
 
     /// Changes the data of a znode (setData). Version -1 matches any.
     pub fn set(&self, path: &str, data: Option<&[u8]>, version: i32) -> Answer<Stat> {
-        Ok(reply::stat(&self.call(&Operation::SetData { path: &wire_text(path), data, version })?)?)
+        Ok(reply::stat(&self.call(&Operation::SetData {
+            path: &wire_text(path),
+            data,
+            version,
+        })?)?)
     }
 
     /// Returns ACL and Stat of a znode (getACL).
@@ -420,21 +483,43 @@ impl ZooKeeper {
         let body = self.call(&Operation::GetAcl { path: &wire_text(path) })?;
         let (entries, stat) = reply::acl(&body)?;
         let text = |bytes| text_of_wire(bytes).into_owned();
-        Ok((entries.iter().map(|entry| Acl { perms: entry.perms, scheme: text(entry.scheme), id: text(entry.id) }).collect(), stat))
+        Ok((
+            entries
+                .iter()
+                .map(|entry| Acl {
+                    perms: entry.perms,
+                    scheme: text(entry.scheme),
+                    id: text(entry.id),
+                })
+                .collect(),
+            stat,
+        ))
     }
 
     /// Changes the ACL of a znode (setACL). Version -1 matches any.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Answer<Stat> {
         let acl = wire_acl(acl);
         let acl = refs(&acl);
-        Ok(reply::stat(&self.call(&Operation::SetAcl { path: &wire_text(path), acl: Some(&acl), version })?)?)
+        Ok(reply::stat(&self.call(&Operation::SetAcl {
+            path: &wire_text(path),
+            acl: Some(&acl),
+            version,
+        })?)?)
     }
 
-    /// Returns the names of the children, in the server's order, and the Stat of a znode (getChildren2).
+    /// Returns the names of the children, in the server's order, and the Stat of a znode
+    /// (getChildren2).
     pub fn children(&self, path: &str, watch: bool) -> Answer<(Vec<String>, Stat)> {
-        let body = self.call(&Operation::GetChildren { path: &wire_text(path), watch: watcher(watch), with_stat: true })?;
+        let body = self.call(&Operation::GetChildren {
+            path: &wire_text(path),
+            watch: watcher(watch),
+            with_stat: true,
+        })?;
         let (names, stat) = reply::strings(&body)?;
-        Ok((names.map(|name| text_of_wire(name).into_owned()).collect(), stat.ok_or(Error::BadReply(JuteError::EndOfInput))?))
+        Ok((
+            names.map(|name| text_of_wire(name).into_owned()).collect(),
+            stat.ok_or(Error::BadReply(JuteError::EndOfInput))?,
+        ))
     }
 
     /// Waits until the server has applied all earlier writes of the ensemble (sync).
@@ -443,16 +528,21 @@ impl ZooKeeper {
         Ok(self.client_path(reply::path(&body)?))
     }
 
-    /// Runs a multi or multiRead. A failed multi is `Ok`, too: its results show which operation has failed.
+    /// Runs a multi or multiRead. A failed multi is `Ok`, too: its results show which operation has
+    /// failed.
     pub fn multi(&self, operation: &Operation<'_>) -> Answer<Vec<MultiOutcome>> {
         let body = self.call(operation)?;
         let outcomes = reply::multi(&body)?.into_iter().map(|result| match result {
-            MultiResult::Created { path, stat } => MultiOutcome::Created(self.client_path(path), stat),
+            MultiResult::Created { path, stat } => {
+                MultiOutcome::Created(self.client_path(path), stat)
+            }
             MultiResult::Deleted => MultiOutcome::Deleted,
             MultiResult::Set(stat) => MultiOutcome::Set(stat),
             MultiResult::Checked => MultiOutcome::Checked,
             MultiResult::Data(data, stat) => MultiOutcome::Data(data.map(<[u8]>::to_vec), stat),
-            MultiResult::Children(names) => MultiOutcome::Children(names.map(|name| text_of_wire(name).into_owned()).collect()),
+            MultiResult::Children(names) => {
+                MultiOutcome::Children(names.map(|name| text_of_wire(name).into_owned()).collect())
+            }
             MultiResult::Error(code) => MultiOutcome::Error(code),
         });
         Ok(outcomes.collect())
@@ -466,9 +556,14 @@ impl ZooKeeper {
         members: Option<&str>,
         from_config: i64,
     ) -> Answer<(Option<Vec<u8>>, Stat)> {
-        let [joining, leaving, members] = [joining, leaving, members].map(|text| text.map(wire_text));
-        let operation =
-            Operation::Reconfig { joining: joining.as_deref(), leaving: leaving.as_deref(), members: members.as_deref(), from_config };
+        let [joining, leaving, members] =
+            [joining, leaving, members].map(|text| text.map(wire_text));
+        let operation = Operation::Reconfig {
+            joining: joining.as_deref(),
+            leaving: leaving.as_deref(),
+            members: members.as_deref(),
+            from_config,
+        };
         data_of(&self.call(&operation)?)
     }
 
@@ -476,7 +571,10 @@ impl ZooKeeper {
     pub fn who_am_i(&self) -> Answer<Vec<Identity>> {
         let body = self.call(&Operation::WhoAmI)?;
         let text = |bytes| text_of_wire(bytes).into_owned();
-        Ok(reply::identities(&body)?.into_iter().map(|(scheme, user)| Identity { scheme: text(scheme), user: text(user) }).collect())
+        Ok(reply::identities(&body)?
+            .into_iter()
+            .map(|(scheme, user)| Identity { scheme: text(scheme), user: text(user) })
+            .collect())
     }
 
     /// Returns the session's ephemeral znodes whose path begins with `prefix` (getEphemerals).
@@ -492,12 +590,18 @@ impl ZooKeeper {
 
     /// Adds a persistent watch (addWatch).
     pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Answer<()> {
-        self.call(&Operation::AddWatch { path: &wire_text(path), mode, watcher: NODE_WATCHER }).map(drop)
+        self.call(&Operation::AddWatch { path: &wire_text(path), mode, watcher: NODE_WATCHER })
+            .map(drop)
     }
 
-    /// Removes all watchers of a path and returns the kinds of the removed watches. With `is_local`, the client forgets its watches even
-    /// if the request fails.
-    pub fn remove_watches(&self, path: &str, which: WatchesToRemove, is_local: bool) -> Answer<Vec<TableKind>> {
+    /// Removes all watchers of a path and returns the kinds of the removed watches. With
+    /// `is_local`, the client forgets its watches even if the request fails.
+    pub fn remove_watches(
+        &self,
+        path: &str,
+        which: WatchesToRemove,
+        is_local: bool,
+    ) -> Answer<Vec<TableKind>> {
         let path = wire_text(path);
         let mut tables = self.handle.watched(&path);
         tables.retain(|table| {
@@ -510,12 +614,15 @@ impl ZooKeeper {
                     | (WatchesToRemove::PersistentRecursive, TableKind::PersistentRecursive)
             )
         });
-        let removed = self.waiting(|tag| self.handle.remove_watches(tag, &path, which, None, false));
+        let removed =
+            self.waiting(|tag| self.handle.remove_watches(tag, &path, which, None, false));
         match removed {
             Ok(_) => {}
             Err(_) if is_local && !tables.is_empty() => {
                 // This has no completion, so the tag does not matter.
-                self.handle.remove_watches(0, &path, which, None, true).map_err(|error| Error::Code(error.code()))?;
+                self.handle
+                    .remove_watches(0, &path, which, None, true)
+                    .map_err(|error| Error::Code(error.code()))?;
             }
             Err(error) => return Err(error),
         }

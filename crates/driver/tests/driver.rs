@@ -1,9 +1,12 @@
 //! The driver with a simulated server on real sockets.
 
 use oxkeeper_driver::client::{
-    Chroot, Completion, ConnectString, CreateMode, HostPort, Operation, Options, PendingRequests, State, SubmitError, WatcherId,
+    Chroot, Completion, ConnectString, CreateMode, HostPort, Operation, Options, PendingRequests,
+    State, SubmitError, WatcherId,
 };
-use oxkeeper_driver::{Acl, Batch, Builder, Delivery, Error, Event, Handle, Resolve, Sink, StartOptions, ZooKeeper};
+use oxkeeper_driver::{
+    Acl, Batch, Builder, Delivery, Error, Event, Handle, Resolve, Sink, StartOptions, ZooKeeper,
+};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, OpCode, Record, SessionId, Write as _};
 use std::collections::HashMap;
@@ -50,7 +53,11 @@ impl Server {
                 stream.set_nodelay(true).expect("a socket");
                 let behaviour = Arc::clone(&on_thread);
                 behaviour.connections.fetch_add(1, Ordering::SeqCst);
-                behaviour.streams.lock().unwrap().push(stream.try_clone().expect("a second descriptor"));
+                behaviour
+                    .streams
+                    .lock()
+                    .unwrap()
+                    .push(stream.try_clone().expect("a second descriptor"));
                 std::thread::spawn(move || drop(serve(stream, &behaviour)));
             }
         });
@@ -103,7 +110,11 @@ fn serve(mut stream: TcpStream, behaviour: &Behaviour) -> io::Result<()> {
     let mut first = [0; 4];
     stream.read_exact(&mut first)?;
     if &first == b"isro" {
-        return stream.write_all(if behaviour.is_read_write.load(Ordering::SeqCst) { b"rw" } else { b"ro" });
+        return stream.write_all(if behaviour.is_read_write.load(Ordering::SeqCst) {
+            b"rw"
+        } else {
+            b"ro"
+        });
     }
     let mut connect = vec![0; u32::from_be_bytes(first) as usize];
     stream.read_exact(&mut connect)?;
@@ -131,7 +142,9 @@ fn serve(mut stream: TcpStream, behaviour: &Behaviour) -> io::Result<()> {
                 Stat::default().write(&mut body);
             }
             // Returns the length of the data.
-            OpCode::SET_DATA => Stat { data_length: request.len() as i32, ..Stat::default() }.write(&mut body),
+            OpCode::SET_DATA => {
+                Stat { data_length: request.len() as i32, ..Stat::default() }.write(&mut body)
+            }
             OpCode::CREATE => {
                 let length = u32::from_be_bytes(request[8..12].try_into().unwrap()) as usize;
                 body.extend_from_slice(&request[8..12 + length]);
@@ -151,7 +164,8 @@ fn builder(server: &Server) -> Builder {
 
 fn connected(server: &Server) -> (ZooKeeper, Receiver<Event>) {
     let (sender, events) = mpsc::channel();
-    let zookeeper = builder(server).on_event(move |event| drop(sender.send(event))).start().expect("a thread");
+    let zookeeper =
+        builder(server).on_event(move |event| drop(sender.send(event))).start().expect("a thread");
     assert_eq!(zookeeper.wait_connected(LONG), State::Connected);
     assert_eq!(events.recv_timeout(LONG).expect("an event").state, State::Connected);
     (zookeeper, events)
@@ -162,7 +176,9 @@ fn calls_return_their_replies() {
     let server = Server::start();
     let (zookeeper, _events) = connected(&server);
     assert_eq!(zookeeper.get("/a", false).unwrap().0.as_deref(), Some(&b"/a"[..]));
-    let path = zookeeper.create("/ü\u{1F600}", Some(b"x"), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    let path = zookeeper
+        .create("/ü\u{1F600}", Some(b"x"), &Acl::open(), CreateMode::PERSISTENT, -1)
+        .unwrap();
     // Surrogates on the wire become U+FFFD, as in Java.
     assert_eq!(path, "/ü\u{fffd}\u{fffd}");
     assert!(matches!(zookeeper.delete("/a", -1), Err(Error::Code(ErrorCode::NO_NODE))));
@@ -188,13 +204,24 @@ fn requests_of_many_threads_complete_once_and_in_order() {
                 for number in 0..REQUESTS {
                     let path = format!("/{thread}/{number}");
                     if number % 100 == 0 {
-                        assert_eq!(zookeeper.get(&path, false).unwrap().0.as_deref(), Some(path.as_bytes()));
+                        assert_eq!(
+                            zookeeper.get(&path, false).unwrap().0.as_deref(),
+                            Some(path.as_bytes())
+                        );
                     }
-                    pending.push((zookeeper.send(&Operation::GetData { path: path.as_bytes(), watch: None }).unwrap(), path));
+                    pending.push((
+                        zookeeper
+                            .send(&Operation::GetData { path: path.as_bytes(), watch: None })
+                            .unwrap(),
+                        path,
+                    ));
                 }
                 for (pending, path) in pending {
                     let body = pending.wait().unwrap();
-                    assert_eq!(oxkeeper_driver::client::reply::data(&body).unwrap().0, Some(path.as_bytes()));
+                    assert_eq!(
+                        oxkeeper_driver::client::reply::data(&body).unwrap().0,
+                        Some(path.as_bytes())
+                    );
                 }
             });
         }
@@ -271,7 +298,8 @@ fn a_close_directly_after_a_reply_is_detected() {
         }
         let _ = sender.send(event.state);
     };
-    let zookeeper = Builder::new(&address.to_string(), 60_000).unwrap().on_event(on_event).start().unwrap();
+    let zookeeper =
+        Builder::new(&address.to_string(), 60_000).unwrap().on_event(on_event).start().unwrap();
     for _ in 0..3 {
         // Written while the other thread is in the callback.
         while !zookeeper.state().is_connected() {
@@ -288,14 +316,19 @@ fn a_refused_connection_is_reported() {
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let logged = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&logged);
-    let builder = Builder::new(&address.to_string(), 10_000).unwrap().on_log(move |_, text| log.lock().unwrap().push(text.to_string()));
+    let builder = Builder::new(&address.to_string(), 10_000)
+        .unwrap()
+        .on_log(move |_, text| log.lock().unwrap().push(text.to_string()));
     let zookeeper = builder.start().unwrap();
     for _ in 0..3 {
         assert!(matches!(zookeeper.get("/a", false), Err(Error::Code(ErrorCode::CONNECTION_LOSS))));
     }
     zookeeper.close();
     let logged = logged.lock().unwrap();
-    let expected = format!("Socket {address} zk retcode=-4, errno=111(Connection refused): server refused to accept the client");
+    let expected = format!(
+        "Socket {address} zk retcode=-4, errno=111(Connection refused): server refused to accept \
+         the client"
+    );
     assert!(logged.contains(&expected), "{logged:?}");
 }
 
@@ -339,9 +372,16 @@ fn options_of(connect_string: &str) -> Options {
     Options::new(parsed.hosts, parsed.chroot, 10_000, 1)
 }
 
-fn recorded(options: StartOptions, on_completion: impl FnMut(u64) + Send + 'static) -> (Handle, Receiver<Recorded>) {
+fn recorded(
+    options: StartOptions,
+    on_completion: impl FnMut(u64) + Send + 'static,
+) -> (Handle, Receiver<Recorded>) {
     let (sender, told) = mpsc::channel();
-    let handle = Handle::start(options, Box::new(Recorder { sender, on_completion: Box::new(on_completion) })).expect("a thread");
+    let handle = Handle::start(
+        options,
+        Box::new(Recorder { sender, on_completion: Box::new(on_completion) }),
+    )
+    .expect("a thread");
     (handle, told)
 }
 
@@ -380,22 +420,23 @@ fn a_handle_can_be_used_and_closed_in_its_sink() {
     let server = Server::start();
     let own: Arc<Mutex<Option<Handle>>> = Arc::default();
     let in_sink = Arc::clone(&own);
-    let (handle, told) = recorded(StartOptions::new(options_of(&server.connect_string())), move |tag| {
-        let own = in_sink.lock().unwrap();
-        let handle = own.as_ref().expect("it was put there before the first request");
-        match tag {
-            0..3 => {
-                handle.submit_now(tag + 1, &Operation::WhoAmI).unwrap();
-                assert!(handle.is_own_thread());
-                handle.session();
+    let (handle, told) =
+        recorded(StartOptions::new(options_of(&server.connect_string())), move |tag| {
+            let own = in_sink.lock().unwrap();
+            let handle = own.as_ref().expect("it was put there before the first request");
+            match tag {
+                0..3 => {
+                    handle.submit_now(tag + 1, &Operation::WhoAmI).unwrap();
+                    assert!(handle.is_own_thread());
+                    handle.session();
+                }
+                3 => {
+                    handle.close(PendingRequests::Fail);
+                    assert!(!handle.join(LONG), "waiting for oneself");
+                }
+                _ => unreachable!(),
             }
-            3 => {
-                handle.close(PendingRequests::Fail);
-                assert!(!handle.join(LONG), "waiting for oneself");
-            }
-            _ => unreachable!(),
-        }
-    });
+        });
     assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
     *own.lock().unwrap() = Some(handle.clone());
     handle.submit(0, &Operation::WhoAmI).unwrap();
@@ -425,7 +466,10 @@ fn a_blocking_call_within_a_callback_is_refused() {
     *own.lock().unwrap() = Some(Arc::clone(&zookeeper));
     *is_set.0.lock().unwrap() = true;
     is_set.1.notify_all();
-    assert!(matches!(refused.recv_timeout(LONG), Ok(Err(Error::Code(ErrorCode::INVALID_CALLBACK)))));
+    assert!(matches!(
+        refused.recv_timeout(LONG),
+        Ok(Err(Error::Code(ErrorCode::INVALID_CALLBACK)))
+    ));
 }
 
 #[test]
@@ -455,11 +499,17 @@ fn the_handle_passes_on_credentials_watches_and_servers() {
     handle.submit(2, &Operation::GetData { path: b"/a", watch: Some(WatcherId(5)) }).unwrap();
     assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(2, ErrorCode::OK)));
     let any = oxkeeper_driver::client::WatchesToRemove::Any;
-    assert_eq!(handle.remove_watches(3, b"/a", any, Some(WatcherId(6)), false), Err(SubmitError::NoWatcher));
+    assert_eq!(
+        handle.remove_watches(3, b"/a", any, Some(WatcherId(6)), false),
+        Err(SubmitError::NoWatcher)
+    );
     handle.remove_watches(3, b"/a", any, Some(WatcherId(5)), false).unwrap();
     assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Completed(3, ErrorCode::OK)));
     let other = Server::start();
-    handle.set_servers(vec![HostPort { host: other.address.ip().to_string(), port: other.address.port() }]);
+    handle.set_servers(vec![HostPort {
+        host: other.address.ip().to_string(),
+        port: other.address.port(),
+    }]);
     assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
     assert_eq!(handle.server(), Some(other.address));
     handle.abandon();
@@ -475,7 +525,12 @@ struct Book {
 impl Resolve for Book {
     fn resolve(&self, host: &HostPort) -> io::Result<Vec<SocketAddr>> {
         self.asked.fetch_add(1, Ordering::SeqCst);
-        self.pages.lock().unwrap().get(&host.host).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.pages
+            .lock()
+            .unwrap()
+            .get(&host.host)
+            .cloned()
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -509,7 +564,8 @@ fn known_addresses_are_not_resolved() {
     client.resolution_delay_ms = -1;
     let resolver = Arc::clone(&book) as Arc<dyn Resolve>;
     let resolved = Some(vec![vec![server.address]]);
-    let (handle, told) = recorded(StartOptions { resolver, resolved, ..StartOptions::new(client) }, |_| {});
+    let (handle, told) =
+        recorded(StartOptions { resolver, resolved, ..StartOptions::new(client) }, |_| {});
     assert_eq!(told.recv_timeout(LONG), Ok(Recorded::Session(State::Connected)));
     assert_eq!(book.asked.load(Ordering::SeqCst), 0);
     drop(handle);
@@ -538,7 +594,11 @@ fn protection_without_its_settings_is_refused() {
     for (tls, sasl) in [(true, false), (false, true)] {
         let mut options = StartOptions::new(options_of("127.0.0.1:1"));
         (options.client.tls, options.client.sasl) = (tls, sasl);
-        let recorder = Recorder { sender: std::sync::mpsc::channel().0, on_completion: Box::new(|_| {}) };
-        assert!(Handle::start(options, Box::new(recorder)).is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidInput));
+        let recorder =
+            Recorder { sender: std::sync::mpsc::channel().0, on_completion: Box::new(|_| {}) };
+        assert!(
+            Handle::start(options, Box::new(recorder))
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidInput)
+        );
     }
 }

@@ -15,7 +15,8 @@ use std::time::Duration;
 /// A limit that only failing tests reach.
 const LONG: Duration = Duration::from_secs(30);
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
-const USERS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"bobsecret\"; };";
+const USERS: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
+                     user_bob=\"bobsecret\"; };";
 
 /// The server's side of a connection.
 struct Accepted {
@@ -60,13 +61,21 @@ impl Write for Accepted {
 /// Serves `srvr`, logins and nothing else. It takes plain connections, too.
 fn start_server() -> SocketAddr {
     let values = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
-    let lookup = |name: &str| values.iter().find(|(known, _)| *known == name).map(|(_, file)| format!("{STORES}{file}"));
-    let context = Context::open(Options::read(Family::Client, true, &lookup).expect("options"), Side::Server).expect("stores");
+    let lookup = |name: &str| {
+        values.iter().find(|(known, _)| *known == name).map(|(_, file)| format!("{STORES}{file}"))
+    };
+    let context =
+        Context::open(Options::read(Family::Client, true, &lookup).expect("options"), Side::Server)
+            .expect("stores");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
-            let accepted = Accepted { socket, session: context.accept(PortMode::Either, &[]), plain: Vec::new() };
+            let accepted = Accepted {
+                socket,
+                session: context.accept(PortMode::Either, &[]),
+                plain: Vec::new(),
+            };
             std::thread::spawn(move || serve(accepted));
         }
     });
@@ -74,7 +83,11 @@ fn start_server() -> SocketAddr {
 }
 
 fn serve(mut stream: Accepted) -> io::Result<()> {
-    let Ok(Login::Digest(users)) = JaasFile::parse(USERS, &|_| None).expect("a JAAS file").login("Server") else { unreachable!() };
+    let Ok(Login::Digest(users)) =
+        JaasFile::parse(USERS, &|_| None).expect("a JAAS file").login("Server")
+    else {
+        unreachable!()
+    };
     let mut login = DigestAcceptor::new(Service::Clients, Arc::new(users), [7; 30]);
     let mut first = [0; 4];
     stream.read_exact(&mut first)?;
@@ -129,25 +142,37 @@ fn security(definitions: &[&str]) -> Security {
 fn jaas(password: &str) -> String {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("client-{}-{number}.conf", std::process::id()));
+    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("client-{}-{number}.conf", std::process::id()));
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-    std::fs::write(&path, format!("Client {{ {module} required username=\"bob\" password=\"{password}\"; }};")).expect("a file");
+    std::fs::write(
+        &path,
+        format!("Client {{ {module} required username=\"bob\" password=\"{password}\"; }};"),
+    )
+    .expect("a file");
     format!("java.security.auth.login.config={}", path.display())
 }
 
-const TLS: [&str; 3] =
-    ["zookeeper.client.secure=true", "zookeeper.ssl.trustStore.location=ca.pem", "zookeeper.ssl.keyStore.location=client.pem"];
+const TLS: [&str; 3] = [
+    "zookeeper.client.secure=true",
+    "zookeeper.ssl.trustStore.location=ca.pem",
+    "zookeeper.ssl.keyStore.location=client.pem",
+];
 
 #[test]
 fn clients_log_in_over_tls_and_without() {
     let server = start_server();
     let secret = jaas("bobsecret");
     for definitions in [&TLS[..], &[secret.as_str()], &[TLS[0], TLS[1], TLS[2], &secret]] {
-        let client = Builder::new(&format!("localhost:{}", server.port()), 10_000).expect("a host").security(security(definitions));
+        let client = Builder::new(&format!("localhost:{}", server.port()), 10_000)
+            .expect("a host")
+            .security(security(definitions));
         let client = client.start().expect("a client");
         assert_eq!(client.wait_connected(LONG), State::Connected, "{definitions:?}");
         // Longer than a record, and than what is read at once.
-        let body = client.call(&oxkeeper_driver::client::Operation::GetConfig { watch: None }).expect("an answer");
+        let body = client
+            .call(&oxkeeper_driver::client::Operation::GetConfig { watch: None })
+            .expect("an answer");
         assert_eq!(body.len(), 100_004, "{definitions:?}");
         client.handle().abandon();
     }
@@ -174,53 +199,85 @@ fn refusals_name_their_cause() {
         (&TLS, "ip6-localhost", "names none of the hosts"),
     ] {
         let (told, lines) = std::sync::mpsc::channel();
-        let mut builder = Builder::new(&format!("{host}:{}", server.port()), 10_000).expect("a host").security(security(definitions));
+        let mut builder = Builder::new(&format!("{host}:{}", server.port()), 10_000)
+            .expect("a host")
+            .security(security(definitions));
         builder.options().resolved = Some(vec![vec![server]]);
-        let client = builder.on_log(move |_, line| drop(told.send(line.to_owned()))).start().expect("a client");
-        let found = std::iter::from_fn(|| lines.recv_timeout(LONG).ok()).find(|line| line.contains(cause));
+        let client = builder
+            .on_log(move |_, line| drop(told.send(line.to_owned())))
+            .start()
+            .expect("a client");
+        let found =
+            std::iter::from_fn(|| lines.recv_timeout(LONG).ok()).find(|line| line.contains(cause));
         assert!(found.is_some(), "{cause}");
         assert!(!client.state().is_connected());
     }
 }
 
-/// The KDC's port is open, and nobody answers. The library reads the environment, so this runs in a process of its own.
+/// The KDC's port is open, and nobody answers. The library reads the environment, so this runs in a
+/// process of its own.
 #[test]
 fn a_silent_kdc_is_named() {
     const CONFIGURATION: &str = "KRB5_CONFIG";
     const IS_CHILD: &str = "OXKEEPER_TEST_SILENT_KDC";
     if std::env::var_os(IS_CHILD).is_none() {
         let kdc = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("krb5-{}.conf", std::process::id()));
-        let libdefaults = "default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n dns_canonicalize_hostname=false\n udp_preference_limit=1";
+        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+            .join(format!("krb5-{}.conf", std::process::id()));
+        let libdefaults = "default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n \
+                           dns_canonicalize_hostname=false\n udp_preference_limit=1";
         let kdc = kdc.local_addr().expect("it is bound");
-        std::fs::write(&file, format!("[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n")).expect("krb5.conf");
+        std::fs::write(
+            &file,
+            format!(
+                "[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n"
+            ),
+        )
+        .expect("krb5.conf");
         let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
-        child.args(["--exact", "a_silent_kdc_is_named"]).env(CONFIGURATION, file).env(IS_CHILD, "yes");
+        child
+            .args(["--exact", "a_silent_kdc_is_named"])
+            .env(CONFIGURATION, file)
+            .env(IS_CHILD, "yes");
         assert!(child.status().expect("a child").success());
         return;
     }
     let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../kerberos/tests/tickets/zookeeper.keytab");
     let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true";
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("kerberos-{}.conf", std::process::id()));
-    let section = format!("Client {{ {module} keyTab=\"{keytab}\" principal=\"zookeeper/localhost@TEST.LOCAL\"; }};");
+    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("kerberos-{}.conf", std::process::id()));
+    let section = format!(
+        "Client {{ {module} keyTab=\"{keytab}\" principal=\"zookeeper/localhost@TEST.LOCAL\"; }};"
+    );
     std::fs::write(&file, section).expect("a JAAS file");
     let security = security(&[&format!("java.security.auth.login.config={}", file.display())]);
     let (told, lines) = std::sync::mpsc::channel();
-    let builder = Builder::new(&format!("localhost:{}", start_server().port()), 1500).expect("a host").security(security);
-    let _client = builder.on_log(move |level, line| drop(told.send((level, line.to_owned())))).start().expect("a client");
-    let errors = std::iter::from_fn(|| lines.recv_timeout(LONG).ok()).filter(|(level, _)| *level == Level::Error);
+    let builder = Builder::new(&format!("localhost:{}", start_server().port()), 1500)
+        .expect("a host")
+        .security(security);
+    let _client = builder
+        .on_log(move |level, line| drop(told.send((level, line.to_owned()))))
+        .start()
+        .expect("a client");
+    let errors = std::iter::from_fn(|| lines.recv_timeout(LONG).ok())
+        .filter(|(level, _)| *level == Level::Error);
     let first = errors.map(|(_, line)| line).next();
-    assert!(first.as_deref().is_some_and(|line| line.contains("does the KDC answer?")), "{first:?}");
+    assert!(
+        first.as_deref().is_some_and(|line| line.contains("does the KDC answer?")),
+        "{first:?}"
+    );
 }
 
 #[test]
 fn words_are_asked_over_tls() {
     let server = start_server();
     for definitions in [&TLS[..], &[]] {
-        let answer = ask(&security(definitions), "localhost", server, "srvr", LONG).expect("an answer");
+        let answer =
+            ask(&security(definitions), "localhost", server, "srvr", LONG).expect("an answer");
         assert_eq!(answer, "Mode: standalone\n");
     }
-    let refused = ask(&security(&TLS[..1]), "localhost", server, "srvr", LONG).expect_err("nobody is trusted");
+    let refused = ask(&security(&TLS[..1]), "localhost", server, "srvr", LONG)
+        .expect_err("nobody is trusted");
     assert!(refused.to_string().contains("the trust store has no authority"), "{refused}");
 }
 
@@ -229,7 +286,12 @@ fn words_are_asked_over_tls() {
 fn what_a_client_shows_has_no_password() {
     let mut properties = Properties::default();
     let login = jaas("pLanTed");
-    for definition in [TLS[0], &login, "zookeeper.ssl.keyStore.password=pLanTed", "zookeeper.ssl.trustStore.password=pLanTed"] {
+    for definition in [
+        TLS[0],
+        &login,
+        "zookeeper.ssl.keyStore.password=pLanTed",
+        "zookeeper.ssl.trustStore.password=pLanTed",
+    ] {
         properties.define(definition);
     }
     properties.define(&format!("zookeeper.ssl.keyStore.location={STORES}client.pem"));
@@ -237,7 +299,12 @@ fn what_a_client_shows_has_no_password() {
     let security = Security::from_properties(&properties).expect("certificates and a login");
     // The key is not encrypted, which is worth a remark.
     let shown = format!("{properties:?} {security:?} {:?}", security.remarks());
-    assert!(shown.contains("keyStore.password") && shown.contains("bob") && security.remarks().len() == 1, "{shown}");
+    assert!(
+        shown.contains("keyStore.password")
+            && shown.contains("bob")
+            && security.remarks().len() == 1,
+        "{shown}"
+    );
     assert!(!shown.contains("pLanTed"), "{shown}");
 }
 
@@ -248,28 +315,61 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
         definition.split(' ').for_each(|definition| properties.define(definition));
         Security::from_properties(&properties).expect_err(definition).to_string()
     };
-    let no_user = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("server-{}.conf", std::process::id()));
-    let tickets = "Tickets { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };";
-    std::fs::write(&no_user, format!("{USERS}\n{tickets}\nClient {{ {} }};", "some.OtherModule required;")).expect("a file");
+    let no_user = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("server-{}.conf", std::process::id()));
+    let tickets =
+        "Tickets { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };";
+    std::fs::write(
+        &no_user,
+        format!("{USERS}\n{tickets}\nClient {{ {} }};", "some.OtherModule required;"),
+    )
+    .expect("a file");
     let file = no_user.display().to_string();
     for (definition, parts) in [
-        (format!("java.security.auth.login.config={file}"), ["some.OtherModule is not supported", "use "]),
-        (format!("java.security.auth.login.config={file} zookeeper.sasl.clientconfig=Server"), ["no username and password", "add both"]),
-        (format!("java.security.auth.login.config={file} zookeeper.sasl.clientconfig=X"), ["no section \"X\"", "add it"]),
         (
-            format!("java.security.auth.login.config={file} zookeeper.sasl.clientconfig=Tickets java.security.krb5.conf=/my/krb5.conf"),
-            ["java.security.krb5.conf=/my/krb5.conf comes too late", "set the variable KRB5_CONFIG=/my/krb5.conf"],
+            format!("java.security.auth.login.config={file}"),
+            ["some.OtherModule is not supported", "use "],
         ),
-        (format!("zookeeper.client.secure=true zookeeper.ssl.keyStore.location={STORES}keytool17.p12"), ["keytool17.p12", "password"]),
+        (
+            format!("java.security.auth.login.config={file} zookeeper.sasl.clientconfig=Server"),
+            ["no username and password", "add both"],
+        ),
+        (
+            format!("java.security.auth.login.config={file} zookeeper.sasl.clientconfig=X"),
+            ["no section \"X\"", "add it"],
+        ),
         (
             format!(
-                "zookeeper.client.secure=true zookeeper.ssl.keyStore.location={STORES}expired.p12 zookeeper.ssl.keyStore.password=changeit"
+                "java.security.auth.login.config={file} zookeeper.sasl.clientconfig=Tickets \
+                 java.security.krb5.conf=/my/krb5.conf"
+            ),
+            [
+                "java.security.krb5.conf=/my/krb5.conf comes too late",
+                "set the variable KRB5_CONFIG=/my/krb5.conf",
+            ],
+        ),
+        (
+            format!(
+                "zookeeper.client.secure=true \
+                 zookeeper.ssl.keyStore.location={STORES}keytool17.p12"
+            ),
+            ["keytool17.p12", "password"],
+        ),
+        (
+            format!(
+                "zookeeper.client.secure=true zookeeper.ssl.keyStore.location={STORES}expired.p12 \
+                 zookeeper.ssl.keyStore.password=changeit"
             ),
             ["expired", "renew it"],
         ),
     ] {
         let text = text(&definition);
-        assert!(parts.iter().all(|part| text.contains(part)) && !text.contains("changeit") && !text.contains('\n'), "{text}");
+        assert!(
+            parts.iter().all(|part| text.contains(part))
+                && !text.contains("changeit")
+                && !text.contains('\n'),
+            "{text}"
+        );
     }
 }
 
@@ -278,13 +378,19 @@ fn protection_that_is_asked_for_is_not_dropped() {
     let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/saved.properties");
     let text = "\u{feff}zookeeper.client.secure=true\r\n";
     let mut properties = Properties::default();
-    std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+        .unwrap();
     assert!(properties.add_file(file).unwrap_err().contains("UTF-16"));
     std::fs::write(file, text).unwrap();
     properties.add_file(file).unwrap();
     assert!(properties.is_true("zookeeper.client.secure", false));
 
-    let of_jvm = |flags: &str| Properties::of_environment(|name| (name == "JAVA_TOOL_OPTIONS").then(|| flags.to_owned()));
+    let of_jvm = |flags: &str| {
+        Properties::of_environment(|name| (name == "JAVA_TOOL_OPTIONS").then(|| flags.to_owned()))
+    };
     assert!(of_jvm("'-Dzookeeper.client.secure=true'").is_true("zookeeper.client.secure", false));
-    assert!(Security::from_properties(&of_jvm("-Dclient.secure=true")).unwrap().remarks()[0].contains("without TLS"));
+    assert!(
+        Security::from_properties(&of_jvm("-Dclient.secure=true")).unwrap().remarks()[0]
+            .contains("without TLS")
+    );
 }

@@ -6,7 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::zone::Zone;
 
 /// Short names of the months, January first.
-pub const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+pub const MONTHS: [&str; 12] =
+    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// Short names of the days, Sunday first, as in [`Civil::weekday`].
 pub const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
@@ -34,10 +35,12 @@ impl Civil {
     /// Converts from seconds since 1970-01-01 00:00.
     pub fn from_epoch_seconds(seconds: i64) -> Self {
         let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) as u32);
-        // Counts years from March, so that the leap day is the last of the year. 400 years have 146,097 days.
+        // Counts years from March, so that the leap day is the last of the year. 400 years have
+        // 146,097 days.
         let from_march = days + 719_468;
         let (era, day_of_era) = (from_march.div_euclid(146_097), from_march.rem_euclid(146_097));
-        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+        let year_of_era =
+            (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
         let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
         let march_month = (5 * day_of_year + 2) / 153;
         let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
@@ -65,7 +68,8 @@ impl fmt::Display for JavaDate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.epoch_ms.div_euclid(1000);
         let (offset_seconds, name) = self.zone.at(seconds);
-        let Civil { year, month, day, hour, minute, second, weekday } = Civil::from_epoch_seconds(seconds + i64::from(offset_seconds));
+        let Civil { year, month, day, hour, minute, second, weekday } =
+            Civil::from_epoch_seconds(seconds + i64::from(offset_seconds));
         let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
         write!(f, "{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} {name} {year}")
     }
@@ -127,9 +131,12 @@ mod tests {
         for day in -199_999..100_000 {
             let next = Civil::from_epoch_seconds(day * 86_400);
             assert_eq!(next.weekday, (before.weekday + 1) % 7);
-            let same_month = (next.year, next.month, next.day) == (before.year, before.month, before.day + 1);
-            let new_month = (next.year, next.month, next.day) == (before.year, before.month + 1, 1) && before.day >= 28;
-            let new_year = (next.year, next.month, next.day) == (before.year + 1, 1, 1) && (before.month, before.day) == (12, 31);
+            let same_month =
+                (next.year, next.month, next.day) == (before.year, before.month, before.day + 1);
+            let new_month = (next.year, next.month, next.day) == (before.year, before.month + 1, 1)
+                && before.day >= 28;
+            let new_year = (next.year, next.month, next.day) == (before.year + 1, 1, 1)
+                && (before.month, before.day) == (12, 31);
             assert!(same_month || new_month || new_year, "{before:?} {next:?}");
             before = next;
         }

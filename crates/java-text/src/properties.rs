@@ -1,7 +1,8 @@
 //! A parser for `.properties` files that keeps line numbers.
 //!
-//! ZooKeeper reads zoo.cfg and the dynamic configuration file with `Properties.load(InputStream)`. This parser follows the
-//! rules of that method in JDK 17; the vectors in `compat-tests/vectors/config` compare both.
+//! ZooKeeper reads zoo.cfg and the dynamic configuration file with `Properties.load(InputStream)`.
+//! This parser follows the rules of that method in JDK 17; the vectors in
+//! `compat-tests/vectors/config` compare both.
 
 use std::fmt;
 
@@ -67,7 +68,8 @@ pub fn is_utf16(text: &[u8]) -> bool {
 /// Decodes a string again as UTF-8. Returns `None` if it is ASCII or was not UTF-8.
 #[must_use]
 pub fn as_utf8(read: &str) -> Option<String> {
-    let bytes: Option<Vec<u8>> = read.chars().map(|character| u8::try_from(character).ok()).collect();
+    let bytes: Option<Vec<u8>> =
+        read.chars().map(|character| u8::try_from(character).ok()).collect();
     String::from_utf8(bytes?).ok().filter(|meant| !meant.is_ascii())
 }
 
@@ -85,7 +87,8 @@ struct LogicalLines<'a> {
 }
 
 impl LogicalLines<'_> {
-    /// Reads the next entry, still escaped, to `logical`. Returns the number of its first line, or `None` at the end.
+    /// Reads the next entry, still escaped, to `logical`. Returns the number of its first line, or
+    /// `None` at the end.
     fn next_into(&mut self, logical: &mut Vec<u8>) -> Option<usize> {
         logical.clear();
         let mut skip_blanks = true;
@@ -127,7 +130,8 @@ impl LogicalLines<'_> {
             } else if after_backslash {
                 logical.pop();
                 if last_byte {
-                    // In Java a final `\` with a line end is an empty entry, unless the line end is CR LF.
+                    // In Java a final `\` with a line end is an empty entry, unless the line end is
+                    // CR LF.
                     return Some(first_line);
                 }
                 skip_blanks = true;
@@ -161,8 +165,8 @@ impl LogicalLines<'_> {
     }
 }
 
-/// Returns the end of the key and the start of the value. The separator is `=` or `:` between optional blanks, or blanks
-/// alone.
+/// Returns the end of the key and the start of the value. The separator is `=` or `:` between
+/// optional blanks, or blanks alone.
 fn split(logical: &[u8]) -> (usize, usize) {
     let mut after_backslash = false;
     let mut key_end = logical.len();
@@ -225,7 +229,11 @@ mod tests {
     #[test]
     fn entries_have_the_number_of_their_first_line() {
         let text = b"# one\n\na=1\r\nb=\\\r\n   2\n!c\n\\\n\\\nd=\\\n\\\n3\r\re=5";
-        let found: Vec<_> = parse(text).unwrap().into_iter().map(|entry| (entry.key, entry.value, entry.line)).collect();
+        let found: Vec<_> = parse(text)
+            .unwrap()
+            .into_iter()
+            .map(|entry| (entry.key, entry.value, entry.line))
+            .collect();
         let expected = [("a", "1", 3), ("b", "2", 4), ("d", "3", 9), ("e", "5", 13)];
         assert_eq!(found, expected.map(|(key, value, line)| (key.into(), value.into(), line)));
     }
@@ -238,7 +246,12 @@ mod tests {
 
     #[test]
     fn trims_as_java_does() {
-        for (text, trimmed) in [(" a ", "a"), ("\u{1}\ta b\u{b}\n", "a b"), ("\u{a0}a\u{a0}", "\u{a0}a\u{a0}"), (" ", "")] {
+        for (text, trimmed) in [
+            (" a ", "a"),
+            ("\u{1}\ta b\u{b}\n", "a b"),
+            ("\u{a0}a\u{a0}", "\u{a0}a\u{a0}"),
+            (" ", ""),
+        ] {
             assert_eq!(trim(text), trimmed, "{text:?}");
         }
     }

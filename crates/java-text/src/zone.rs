@@ -11,7 +11,8 @@ const ZONES: &str = "/usr/share/zoneinfo";
 /// A time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
-    /// The times of all changes in seconds since 1970, ascending, each with the index of the new kind.
+    /// The times of all changes in seconds since 1970, ascending, each with the index of the new
+    /// kind.
     changes: Vec<(i64, usize)>,
     /// The kinds of time in this zone, never empty. The first one applies before the first change.
     kinds: Vec<Kind>,
@@ -31,8 +32,8 @@ struct Kind {
 static OF_PROCESS: OnceLock<Zone> = OnceLock::new();
 
 impl Zone {
-    /// Sets the local zone of the process by its Java name (`user.timezone`). Returns false for an unknown name, which sets
-    /// UTC, as in Java.
+    /// Sets the local zone of the process by its Java name (`user.timezone`). Returns false for an
+    /// unknown name, which sets UTC, as in Java.
     pub fn set_local(name: &str) -> bool {
         let zone = Self::of_java(name);
         let is_known = zone.is_some();
@@ -40,10 +41,12 @@ impl Zone {
         is_known
     }
 
-    /// Returns the zone of a region, or of an offset such as `GMT+2` or `GMT-03:30`. Positive offsets are east of Greenwich,
-    /// unlike in `TZ`.
+    /// Returns the zone of a region, or of an offset such as `GMT+2` or `GMT-03:30`. Positive
+    /// offsets are east of Greenwich, unlike in `TZ`.
     fn of_java(name: &str) -> Option<Self> {
-        let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else { return Self::named(name) };
+        let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else {
+            return Self::named(name);
+        };
         let (east, digits) = match offset.split_at_checked(1)? {
             ("+", digits) => (1, digits),
             ("-", digits) => (-1, digits),
@@ -54,17 +57,28 @@ impl Zone {
             None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
             None => (digits, "0"),
         };
-        let number = |text: &str, most: i32| text.parse::<i32>().ok().filter(|number| (0..=most).contains(number));
+        let number = |text: &str, most: i32| {
+            text.parse::<i32>().ok().filter(|number| (0..=most).contains(number))
+        };
         let offset_seconds = east * (number(hours, 23)? * 3600 + number(minutes, 59)? * 60);
-        Some(Self { changes: Vec::new(), kinds: vec![Kind { offset_seconds, name: name.to_owned() }], rule: None })
+        Some(Self {
+            changes: Vec::new(),
+            kinds: vec![Kind { offset_seconds, name: name.to_owned() }],
+            rule: None,
+        })
     }
 
     /// Returns Coordinated Universal Time.
     pub fn utc() -> Self {
-        Self { changes: Vec::new(), kinds: vec![Kind { offset_seconds: 0, name: "UTC".to_owned() }], rule: None }
+        Self {
+            changes: Vec::new(),
+            kinds: vec![Kind { offset_seconds: 0, name: "UTC".to_owned() }],
+            rule: None,
+        }
     }
 
-    /// Returns the local zone: the one set by [`Self::set_local`], or that of `TZ`, or that of `/etc/localtime`, or UTC.
+    /// Returns the local zone: the one set by [`Self::set_local`], or that of `TZ`, or that of
+    /// `/etc/localtime`, or UTC.
     pub fn local() -> Self {
         if let Some(zone) = OF_PROCESS.get() {
             return zone.clone();
@@ -83,7 +97,8 @@ impl Zone {
         }
         // `join` replaces the directory if `name` is an absolute path.
         let file = std::fs::read(Path::new(ZONES).join(name)).ok();
-        file.and_then(|file| Self::from_file(&file)).or_else(|| Rule::parse(name).map(Self::from_rule))
+        file.and_then(|file| Self::from_file(&file))
+            .or_else(|| Rule::parse(name).map(Self::from_rule))
     }
 
     fn from_rule(rule: Rule) -> Self {
@@ -101,13 +116,19 @@ impl Zone {
         second.zone(std::str::from_utf8(rule).ok().and_then(Rule::parse))
     }
 
-    /// Returns the offset from UTC in seconds and the short name at a time in seconds since 1970. Zones without a name in the
-    /// data are called `GMT-03:00`, where Java has names for some.
+    /// Returns the offset from UTC in seconds and the short name at a time in seconds since 1970.
+    /// Zones without a name in the data are called `GMT-03:00`, where Java has names for some.
     pub fn at(&self, epoch_seconds: i64) -> (i32, String) {
         let kind = self.kind(epoch_seconds);
         if kind.name.starts_with(['+', '-']) {
-            let (sign, minutes) = (if kind.offset_seconds < 0 { '-' } else { '+' }, kind.offset_seconds.unsigned_abs() / 60);
-            return (kind.offset_seconds, format!("GMT{sign}{:02}:{:02}", minutes / 60, minutes % 60));
+            let (sign, minutes) = (
+                if kind.offset_seconds < 0 { '-' } else { '+' },
+                kind.offset_seconds.unsigned_abs() / 60,
+            );
+            return (
+                kind.offset_seconds,
+                format!("GMT{sign}{:02}:{:02}", minutes / 60, minutes % 60),
+            );
         }
         (kind.offset_seconds, kind.name.clone())
     }
@@ -143,7 +164,10 @@ impl<'a> Block<'a> {
         if !header.starts_with(b"TZif") {
             return None;
         }
-        let count = |index: usize| u32::from_be_bytes(header[20 + 4 * index..][..4].try_into().expect("four bytes")) as usize;
+        let count = |index: usize| {
+            u32::from_be_bytes(header[20 + 4 * index..][..4].try_into().expect("four bytes"))
+                as usize
+        };
         let [ut, standard, leaps, times, kinds, names] = [0, 1, 2, 3, 4, 5].map(count);
         let (time_bytes, rest) = rest.split_at_checked(times.checked_mul(time_size)?)?;
         let (index_bytes, rest) = rest.split_at_checked(times)?;
@@ -151,7 +175,16 @@ impl<'a> Block<'a> {
         let (name_bytes, rest) = rest.split_at_checked(names)?;
         let skipped = leaps.checked_mul(time_size + 4)?.checked_add(standard)?.checked_add(ut)?;
         let (_, rest) = rest.split_at_checked(skipped)?;
-        Some((Self { times: time_bytes, time_size, indices: index_bytes, kinds: kind_bytes, names: name_bytes }, rest))
+        Some((
+            Self {
+                times: time_bytes,
+                time_size,
+                indices: index_bytes,
+                kinds: kind_bytes,
+                names: name_bytes,
+            },
+            rest,
+        ))
     }
 
     fn zone(&self, rule: Option<Rule>) -> Option<Zone> {
@@ -159,7 +192,8 @@ impl<'a> Block<'a> {
             .kinds
             .chunks_exact(6)
             .map(|kind| {
-                let name = self.names.get(usize::from(kind[5])..)?.split(|byte| *byte == 0).next()?;
+                let name =
+                    self.names.get(usize::from(kind[5])..)?.split(|byte| *byte == 0).next()?;
                 Some(Kind {
                     offset_seconds: i32::from_be_bytes(kind[..4].try_into().expect("four bytes")),
                     name: std::str::from_utf8(name).ok()?.to_owned(),
@@ -233,10 +267,15 @@ impl Rule {
 
     fn at(&self, epoch_seconds: i64) -> &Kind {
         let Some((summer, begin, end)) = &self.summer else { return &self.standard };
-        let year = Civil::from_epoch_seconds(epoch_seconds + i64::from(self.standard.offset_seconds)).year;
+        let year =
+            Civil::from_epoch_seconds(epoch_seconds + i64::from(self.standard.offset_seconds)).year;
         let begin = begin.in_year(year) - i64::from(self.standard.offset_seconds);
         let end = end.in_year(year) - i64::from(summer.offset_seconds);
-        let is_summer = if begin < end { (begin..end).contains(&epoch_seconds) } else { !(end..begin).contains(&epoch_seconds) };
+        let is_summer = if begin < end {
+            (begin..end).contains(&epoch_seconds)
+        } else {
+            !(end..begin).contains(&epoch_seconds)
+        };
         if is_summer { summer } else { &self.standard }
     }
 }
@@ -250,7 +289,8 @@ impl Change {
         let day = if let Some(month) = day.strip_prefix('M') {
             let mut parts = month.split('.').map(|part| part.parse::<i64>().ok());
             let (month, week, weekday) = (parts.next()??, parts.next()??, parts.next()??);
-            let sound = (1..=12).contains(&month) && (1..=5).contains(&week) && (0..=6).contains(&weekday);
+            let sound =
+                (1..=12).contains(&month) && (1..=5).contains(&week) && (0..=6).contains(&weekday);
             sound.then_some(Day::Of(month, week, weekday))?
         } else if let Some(day) = day.strip_prefix('J') {
             Day::Julian(day.parse().ok().filter(|day| (1..=365).contains(day))?)
@@ -265,7 +305,9 @@ impl Change {
         let first = days(year, 1);
         let day = match self.day {
             Day::OfYear(day) => first + day,
-            Day::Julian(day) => first + day - 1 + i64::from(day > 59 && days(year, 3) - first == 60),
+            Day::Julian(day) => {
+                first + day - 1 + i64::from(day > 59 && days(year, 3) - first == 60)
+            }
             Day::Of(month, week, weekday) => {
                 let start = days(year, month);
                 let next = if month == 12 { days(year + 1, 1) } else { days(year, month + 1) };
@@ -281,7 +323,10 @@ impl Change {
 /// Returns the number of days from 1970-01-01 to the first of a month.
 fn days(year: i64, month: i64) -> i64 {
     let (year, march_month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + (153 * march_month + 2) / 5 - 719_468
+    year * 365 + year.div_euclid(4) - year.div_euclid(100)
+        + year.div_euclid(400)
+        + (153 * march_month + 2) / 5
+        - 719_468
 }
 
 /// Splits off the name of a zone, such as `CET` or `<-03>`.
@@ -296,7 +341,9 @@ fn name(text: &str) -> Option<(String, &str)> {
 
 /// Splits off a time `[+-]h[:m[:s]]` and returns it in seconds.
 fn time(text: &str) -> Option<(i64, &str)> {
-    let end = text.find(|character: char| !matches!(character, '0'..='9' | ':' | '+' | '-')).unwrap_or(text.len());
+    let end = text
+        .find(|character: char| !matches!(character, '0'..='9' | ':' | '+' | '-'))
+        .unwrap_or(text.len());
     let (time, rest) = text.split_at(end);
     let (sign, digits) = match time.strip_prefix('-') {
         Some(digits) => (-1, digits),
@@ -324,23 +371,74 @@ mod tests {
     #[test]
     fn rules_print_as_in_java() {
         for (rule, expected) in [
-            ("UTC0", ["Mon Nov 23 01:40:00 UTC 2026", "Sun Jun 21 00:00:00 UTC 2026", "Fri Jan 01 00:00:00 UTC 2100"]),
+            (
+                "UTC0",
+                [
+                    "Mon Nov 23 01:40:00 UTC 2026",
+                    "Sun Jun 21 00:00:00 UTC 2026",
+                    "Fri Jan 01 00:00:00 UTC 2100",
+                ],
+            ),
             (
                 "CET-1CEST,M3.5.0,M10.5.0/3",
-                ["Mon Nov 23 02:40:00 CET 2026", "Sun Jun 21 02:00:00 CEST 2026", "Fri Jan 01 01:00:00 CET 2100"],
+                [
+                    "Mon Nov 23 02:40:00 CET 2026",
+                    "Sun Jun 21 02:00:00 CEST 2026",
+                    "Fri Jan 01 01:00:00 CET 2100",
+                ],
             ),
-            ("EST5EDT,M3.2.0,M11.1.0", ["Sun Nov 22 20:40:00 EST 2026", "Sat Jun 20 20:00:00 EDT 2026", "Thu Dec 31 19:00:00 EST 2099"]),
-            ("EST5EDT", ["Sun Nov 22 20:40:00 EST 2026", "Sat Jun 20 20:00:00 EDT 2026", "Thu Dec 31 19:00:00 EST 2099"]),
-            ("IST-5:30", ["Mon Nov 23 07:10:00 IST 2026", "Sun Jun 21 05:30:00 IST 2026", "Fri Jan 01 05:30:00 IST 2100"]),
+            (
+                "EST5EDT,M3.2.0,M11.1.0",
+                [
+                    "Sun Nov 22 20:40:00 EST 2026",
+                    "Sat Jun 20 20:00:00 EDT 2026",
+                    "Thu Dec 31 19:00:00 EST 2099",
+                ],
+            ),
+            (
+                "EST5EDT",
+                [
+                    "Sun Nov 22 20:40:00 EST 2026",
+                    "Sat Jun 20 20:00:00 EDT 2026",
+                    "Thu Dec 31 19:00:00 EST 2099",
+                ],
+            ),
+            (
+                "IST-5:30",
+                [
+                    "Mon Nov 23 07:10:00 IST 2026",
+                    "Sun Jun 21 05:30:00 IST 2026",
+                    "Fri Jan 01 05:30:00 IST 2100",
+                ],
+            ),
             (
                 "AEST-10AEDT,M10.1.0,M4.1.0/3",
-                ["Mon Nov 23 12:40:00 AEDT 2026", "Sun Jun 21 10:00:00 AEST 2026", "Fri Jan 01 11:00:00 AEDT 2100"],
+                [
+                    "Mon Nov 23 12:40:00 AEDT 2026",
+                    "Sun Jun 21 10:00:00 AEST 2026",
+                    "Fri Jan 01 11:00:00 AEDT 2100",
+                ],
             ),
-            ("<-03>3", ["Sun Nov 22 22:40:00 GMT-03:00 2026", "Sat Jun 20 21:00:00 GMT-03:00 2026", "Thu Dec 31 21:00:00 GMT-03:00 2099"]),
+            (
+                "<-03>3",
+                [
+                    "Sun Nov 22 22:40:00 GMT-03:00 2026",
+                    "Sat Jun 20 21:00:00 GMT-03:00 2026",
+                    "Thu Dec 31 21:00:00 GMT-03:00 2099",
+                ],
+            ),
         ] {
             assert_eq!(texts(&Zone::from_rule(Rule::parse(rule).expect(rule))), expected, "{rule}");
         }
-        for wrong in ["", "X", "CET", "CET-1CEST,M13.1.0,M10.5.0", "CET-1CEST,M3.5.0", "CET-1CEST,M3.5.0,M10.5.0,J1", "C1T0"] {
+        for wrong in [
+            "",
+            "X",
+            "CET",
+            "CET-1CEST,M13.1.0,M10.5.0",
+            "CET-1CEST,M3.5.0",
+            "CET-1CEST,M3.5.0,M10.5.0,J1",
+            "C1T0",
+        ] {
             assert_eq!(Rule::parse(wrong), None, "{wrong}");
         }
     }

@@ -8,7 +8,8 @@ use oxkeeper_java_text::properties;
 
 #[test]
 fn all_vectors_are_parsed_as_in_java() {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
+    let directory =
+        PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     let mut compared = 0;
     for file in std::fs::read_dir(&directory).expect("vectors") {
         let path = file.expect("directory entry").path();
@@ -29,7 +30,8 @@ fn dump(text: &[u8]) -> String {
         return "ERROR\n".to_owned();
     };
     // Java sorts by UTF-16 units, which gives the same order within the BMP.
-    let last: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+    let last: BTreeMap<String, String> =
+        entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
     let mut dump = String::new();
     for (key, value) in last {
         writeln!(dump, "{}\t{}", escape(&key), escape(&value)).expect("write to a string");

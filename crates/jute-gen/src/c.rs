@@ -1,5 +1,5 @@
-//! C: the header `zookeeper.jute.h`, the same structures in Rust with their allocators, and the functions that carry
-//! them through archives. What an archive is belongs to `capi/archive`.
+//! C: the header `zookeeper.jute.h`, the same structures in Rust with their allocators, and the
+//! functions that carry them through archives. What an archive is belongs to `capi/archive`.
 
 use crate::{Class, JuteFile, Kind};
 use std::collections::BTreeSet;
@@ -16,15 +16,12 @@ enum Item<'a> {
 /// `zookeeper.jute.h`.
 pub fn header(file: &JuteFile) -> String {
     let mut out = String::from(
-        "/*\n \
-         * The records of ZooKeeper's protocol and files as C structures.\n \
-         * Written by `cargo xtask jute` from crates/proto/zookeeper.jute: edit that file, not this one.\n \
-         *\n \
-         * allocate_X_vector and deallocate_X use malloc and free. The serialize_ and deserialize_ functions are in the\n \
-         * static archives only.\n \
-         */\n\
-         #ifndef __ZOOKEEPER_JUTE__\n#define __ZOOKEEPER_JUTE__\n\n#include \"recordio.h\"\n\n\
-         #ifdef __cplusplus\nextern \"C\" {\n#endif\n",
+        "/*\n * The records of ZooKeeper's protocol and files as C structures.\n * Written by \
+         `cargo xtask jute` from crates/proto/zookeeper.jute: edit that file, not this one.\n *\n \
+         * allocate_X_vector and deallocate_X use malloc and free. The serialize_ and \
+         deserialize_ functions are in the\n * static archives only.\n */\n#ifndef \
+         __ZOOKEEPER_JUTE__\n#define __ZOOKEEPER_JUTE__\n\n#include \"recordio.h\"\n\n#ifdef \
+         __cplusplus\nextern \"C\" {\n#endif\n",
     );
     for item in items(file) {
         let name = item.name();
@@ -40,26 +37,39 @@ pub fn header(file: &JuteFile) -> String {
             }
         }
         line(&mut out, format_args!("}};"));
-        line(&mut out, format_args!("int serialize_{name}(struct oarchive *out, const char *tag, struct {name} *v);"));
-        line(&mut out, format_args!("int deserialize_{name}(struct iarchive *in, const char *tag, struct {name} *v);"));
+        line(
+            &mut out,
+            format_args!(
+                "int serialize_{name}(struct oarchive *out, const char *tag, struct {name} *v);"
+            ),
+        );
+        line(
+            &mut out,
+            format_args!(
+                "int deserialize_{name}(struct iarchive *in, const char *tag, struct {name} *v);"
+            ),
+        );
         match item {
             Item::Vector(_) => {
                 line(&mut out, format_args!("int allocate_{name}(struct {name} *v, int32_t len);"));
                 line(&mut out, format_args!("int deallocate_{name}(struct {name} *v);"));
             }
-            Item::Record(_) => line(&mut out, format_args!("void deallocate_{name}(struct {name} *v);")),
+            Item::Record(_) => {
+                line(&mut out, format_args!("void deallocate_{name}(struct {name} *v);"))
+            }
         }
     }
     out.push_str("\n#ifdef __cplusplus\n}\n#endif\n\n#endif\n");
     out
 }
 
-/// The structures in Rust with the functions that give and take back their memory, as calls of the macros in
-/// `capi/src/memory.rs`.
+/// The structures in Rust with the functions that give and take back their memory, as calls of the
+/// macros in `capi/src/memory.rs`.
 pub fn rust_structures(file: &JuteFile) -> String {
     let mut out = String::from(
-        "//! Written by `cargo xtask jute` from `zookeeper.jute`: the records as C structures.\n\n\
-         use crate::memory::{Buffer, deallocate_Buffer, deallocate_String};\nuse std::ffi::c_char;\n",
+        "//! Written by `cargo xtask jute` from `zookeeper.jute`: the records as C \
+         structures.\n\nuse crate::memory::{Buffer, deallocate_Buffer, deallocate_String};\nuse \
+         std::ffi::c_char;\n",
     );
     for item in items(file) {
         let name = item.name();
@@ -75,8 +85,17 @@ pub fn rust_structures(file: &JuteFile) -> String {
             Item::Record(class) => {
                 line(&mut out, format_args!("\nrecord!({name}, deallocate_{name} {{"));
                 for field in &class.fields {
-                    let free = deallocator(&field.kind).map(|free| format!(" => {free}")).unwrap_or_default();
-                    line(&mut out, format_args!("    {}: {}{free},", rust_field(field), rust_type(&field.kind)));
+                    let free = deallocator(&field.kind)
+                        .map(|free| format!(" => {free}"))
+                        .unwrap_or_default();
+                    line(
+                        &mut out,
+                        format_args!(
+                            "    {}: {}{free},",
+                            rust_field(field),
+                            rust_type(&field.kind)
+                        ),
+                    );
                 }
                 line(&mut out, format_args!("}});"));
             }
@@ -85,23 +104,33 @@ pub fn rust_structures(file: &JuteFile) -> String {
     out
 }
 
-/// The functions that carry the structures through archives, as calls of the macros in `capi/archive/src/lib.rs`.
+/// The functions that carry the structures through archives, as calls of the macros in
+/// `capi/archive/src/lib.rs`.
 pub fn rust_archive(file: &JuteFile) -> String {
     let mut out = String::from(
-        "//! Written by `cargo xtask jute` from `zookeeper.jute`: the records in archives.\n\n\
-         use oxkeeper_capi::records::*;\n",
+        "//! Written by `cargo xtask jute` from `zookeeper.jute`: the records in archives.\n\nuse \
+         oxkeeper_capi::records::*;\n",
     );
     for item in items(file) {
         let name = item.name();
         match item {
             Item::Vector(element) => line(
                 &mut out,
-                format_args!("\nvector!({name}, serialize_{name}, deserialize_{name}, allocate_{name}, {});", archive_kind(element)),
+                format_args!(
+                    "\nvector!({name}, serialize_{name}, deserialize_{name}, allocate_{name}, {});",
+                    archive_kind(element)
+                ),
             ),
             Item::Record(class) => {
-                line(&mut out, format_args!("\nrecord!({name}, serialize_{name}, deserialize_{name} {{"));
+                line(
+                    &mut out,
+                    format_args!("\nrecord!({name}, serialize_{name}, deserialize_{name} {{"),
+                );
                 for field in &class.fields {
-                    line(&mut out, format_args!("    {} {},", archive_kind(&field.kind), rust_field(field)));
+                    line(
+                        &mut out,
+                        format_args!("    {} {},", archive_kind(&field.kind), rust_field(field)),
+                    );
                 }
                 line(&mut out, format_args!("}});"));
             }
@@ -118,7 +147,9 @@ fn archive_kind(kind: &Kind) -> String {
         Kind::Long => "long".to_owned(),
         Kind::Buffer => "buffer".to_owned(),
         Kind::Ustring => "string".to_owned(),
-        Kind::Vector(_) | Kind::Record(_) => format!("[serialize_{0} deserialize_{0}]", c_name(kind)),
+        Kind::Vector(_) | Kind::Record(_) => {
+            format!("[serialize_{0} deserialize_{0}]", c_name(kind))
+        }
     }
 }
 
@@ -217,9 +248,15 @@ mod tests {
 
     #[test]
     fn a_vector_stands_before_the_first_record_that_has_it() {
-        let file = crate::parse("module m { class A { int a; } class B { vector<A> many; vector<A> more; } }").unwrap();
+        let file = crate::parse(
+            "module m { class A { int a; } class B { vector<A> many; vector<A> more; } }",
+        )
+        .unwrap();
         let text = header(&file);
-        let order: Vec<_> = ["struct A {", "struct A_vector {", "struct B {"].iter().map(|s| text.find(s).unwrap()).collect();
+        let order: Vec<_> = ["struct A {", "struct A_vector {", "struct B {"]
+            .iter()
+            .map(|s| text.find(s).unwrap())
+            .collect();
         assert!(order.is_sorted());
         assert_eq!(text.matches("struct A_vector {").count(), 1);
     }

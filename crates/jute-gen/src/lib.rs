@@ -101,7 +101,8 @@ pub fn rust_records(file: &JuteFile) -> String {
     })
     .expect("what quote builds here is Rust");
     format!(
-        "//! The records, written by `cargo xtask jute` from `zookeeper.jute`: edit that file, not this one.\n\n{}",
+        "//! The records, written by `cargo xtask jute` from `zookeeper.jute`: edit that file, \
+         not this one.\n\n{}",
         prettyplease::unparse(&file)
     )
 }
@@ -129,7 +130,11 @@ fn kind_borrows(kind: &Kind, known: &BTreeMap<String, bool>) -> bool {
 fn rust_record(module: &Module, class: &Class, borrows: &BTreeMap<String, bool>) -> TokenStream {
     let name = rust_name(&class.name);
     let generics = if borrows[&class.name.to_string()] { quote!(<'a>) } else { quote!() };
-    let copy = class.fields.iter().all(|f| matches!(f.kind, Kind::Boolean | Kind::Int | Kind::Long)).then(|| quote!(Copy,));
+    let copy = class
+        .fields
+        .iter()
+        .all(|f| matches!(f.kind, Kind::Boolean | Kind::Int | Kind::Long))
+        .then(|| quote!(Copy,));
     // Where the length of the input is known, one check is then enough for all fields.
     let inline = copy.as_ref().map(|_| quote!(#[inline]));
     let summary = format!(" `{}.{}` of the IDL.", module.name, class.name);
@@ -178,7 +183,11 @@ fn rust_type(kind: &Kind, borrows: &BTreeMap<String, bool>) -> TokenStream {
         }
         Kind::Record(name) => {
             let rust = rust_name(name);
-            if borrows.get(&name.to_string()).copied().unwrap_or(true) { quote!(#rust<'a>) } else { quote!(#rust) }
+            if borrows.get(&name.to_string()).copied().unwrap_or(true) {
+                quote!(#rust<'a>)
+            } else {
+                quote!(#rust)
+            }
         }
     }
 }
@@ -328,7 +337,11 @@ impl Parse for Kind {
 
 fn keyword(input: ParseStream<'_>, expected: &str) -> syn::Result<()> {
     let word: Ident = input.parse()?;
-    if word == expected { Ok(()) } else { Err(syn::Error::new(word.span(), format!("expected `{expected}`"))) }
+    if word == expected {
+        Ok(())
+    } else {
+        Err(syn::Error::new(word.span(), format!("expected `{expected}`")))
+    }
 }
 
 #[cfg(test)]
@@ -337,7 +350,8 @@ mod tests {
 
     #[test]
     fn a_record_becomes_a_struct_that_reads_and_writes_in_order() {
-        let file = parse("module m { class SetX { ustring path; vector<long> ids; int type; } }").unwrap();
+        let file =
+            parse("module m { class SetX { ustring path; vector<long> ids; int type; } }").unwrap();
         let text = rust_records(&file);
         let order: Vec<_> = ["r.ustring()?", "r.vector(Reader::long)?", "kind: r.int()?"]
             .iter()

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 const MORE: u32 = 1;
-/// The peer proves itself, too; replays and messages out of order are noticed; messages can be signed.
+/// The peer proves itself, too; replays and messages out of order are noticed; messages can be
+/// signed.
 const FLAGS: u32 = 2 | 4 | 8 | 32;
 
 /// What the library has made and wants back.
@@ -26,8 +27,8 @@ enum Kind {
     Context,
 }
 
-// SAFETY: the library's objects belong to no thread. Names and credentials, which are shared, are locked or never changed by it;
-// contexts have one owner.
+// SAFETY: the library's objects belong to no thread. Names and credentials, which are shared, are
+// locked or never changed by it; contexts have one owner.
 unsafe impl Send for Owned {}
 // SAFETY: as above.
 unsafe impl Sync for Owned {}
@@ -37,12 +38,15 @@ impl Drop for Owned {
         // At the end of the process, the system takes the memory.
         let Ok(library) = self.library.open() else { return };
         let mut minor = 0;
-        // SAFETY: the handle is null, or the library has made it as what it is given back as, and nobody uses it any more.
+        // SAFETY: the handle is null, or the library has made it as what it is given back as, and
+        // nobody uses it any more.
         unsafe {
             match self.kind {
                 Kind::Name => (library.gss_release_name)(&mut minor, &mut self.handle),
                 Kind::Credential => (library.gss_release_cred)(&mut minor, &mut self.handle),
-                Kind::Context => (library.gss_delete_sec_context)(&mut minor, &mut self.handle, null_mut()),
+                Kind::Context => {
+                    (library.gss_delete_sec_context)(&mut minor, &mut self.handle, null_mut())
+                }
             };
         }
     }
@@ -53,7 +57,11 @@ impl Owned {
         Self { library, handle, kind }
     }
 
-    fn name(library: &'static Library, name: &str, kind: &crate::library::Oid) -> Result<Self, KerberosError> {
+    fn name(
+        library: &'static Library,
+        name: &str,
+        kind: &crate::library::Oid,
+    ) -> Result<Self, KerberosError> {
         library
             .open()
             .and_then(|calls| calls.import(name, kind))
@@ -72,14 +80,21 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(library: &'static Library, login: &KerberosLogin) -> Result<Self, KerberosError> {
+    pub(crate) fn new(
+        library: &'static Library,
+        login: &KerberosLogin,
+    ) -> Result<Self, KerberosError> {
         let principal = login.principal.as_deref().ok_or(KerberosError::Incomplete("principal"))?;
-        let file = login.keytab.as_deref().ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
+        let file = login
+            .keytab
+            .as_deref()
+            .ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
         let keytab = text(file)?;
         let name = Owned::name(library, principal, &PRINCIPAL)?;
         let store = [KeyValue { key: c"keytab".as_ptr(), value: keytab.as_ptr() }];
         let credential = library.open().and_then(|calls| calls.acquire(name.handle, 2, &store));
-        let credential = credential.map_err(|cause| KerberosError::Library(format!("keyTab={file}: {cause}")))?;
+        let credential = credential
+            .map_err(|cause| KerberosError::Library(format!("keyTab={file}: {cause}")))?;
         Ok(Self { credential: Arc::new(Owned::new(library, credential, Kind::Credential)) })
     }
 
@@ -105,14 +120,22 @@ struct Source {
 }
 
 impl Initiator {
-    pub(crate) fn new(library: &'static Library, login: &KerberosLogin) -> Result<Self, KerberosError> {
-        // Tickets that are got with a keytab are kept in memory, apart from those of others in this process.
+    pub(crate) fn new(
+        library: &'static Library,
+        login: &KerberosLogin,
+    ) -> Result<Self, KerberosError> {
+        // Tickets that are got with a keytab are kept in memory, apart from those of others in this
+        // process.
         static CACHES: AtomicU32 = AtomicU32::new(0);
         let mut sources = Vec::new();
-        // As in Java, a ticket that `kinit` has got counts before the keytab, and may say who logs in.
+        // As in Java, a ticket that `kinit` has got counts before the keytab, and may say who logs
+        // in.
         if login.uses_ticket_cache {
             let cache = login.ticket_cache.as_deref().map(text).transpose()?;
-            sources.push(Source { keytab: None, store: cache.into_iter().map(|cache| (c"ccache", cache)).collect() });
+            sources.push(Source {
+                keytab: None,
+                store: cache.into_iter().map(|cache| (c"ccache", cache)).collect(),
+            });
         }
         match &login.keytab {
             Some(keytab) if login.principal.is_some() => {
@@ -122,24 +145,34 @@ impl Initiator {
             }
             _ if !sources.is_empty() => {}
             Some(_) => return Err(KerberosError::Incomplete("principal")),
-            None => return Err(KerberosError::Incomplete("keyTab with useKeyTab=true, nor useTicketCache=true")),
+            None => {
+                return Err(KerberosError::Incomplete(
+                    "keyTab with useKeyTab=true, nor useTicketCache=true",
+                ));
+            }
         }
         Ok(Self { library, principal: login.principal.clone(), sources })
     }
 
-    /// A context for logging in to a service on a host, to be given to `GssInitiator`. Both this and the context's steps may wait for
-    /// the KDC, as long as `krb5.conf` allows: call them on a thread that may.
+    /// A context for logging in to a service on a host, to be given to `GssInitiator`. Both this
+    /// and the context's steps may wait for the KDC, as long as `krb5.conf` allows: call them on a
+    /// thread that may.
     pub fn context(&self, service: &str, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
         self.context_with(Owned::name(self.library, &format!("{service}@{host}"), &SERVICE)?)
     }
 
-    /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name server is asked about its host.
+    /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name
+    /// server is asked about its host.
     pub fn context_of(&self, principal: &str) -> Result<Box<dyn GssContext>, KerberosError> {
         self.context_with(Owned::name(self.library, principal, &PRINCIPAL)?)
     }
 
     fn context_with(&self, target: Owned) -> Result<Box<dyn GssContext>, KerberosError> {
-        let name = self.principal.as_deref().map(|name| Owned::name(self.library, name, &PRINCIPAL)).transpose()?;
+        let name = self
+            .principal
+            .as_deref()
+            .map(|name| Owned::name(self.library, name, &PRINCIPAL))
+            .transpose()?;
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
         let calls = self.library.open().map_err(KerberosError::Library)?;
         let mut complaints = Vec::new();
@@ -147,7 +180,8 @@ impl Initiator {
             // Each time anew, so that tickets are renewed before they expire.
             match source.acquire(&calls, name, index + 1 == self.sources.len()) {
                 Ok(credential) => {
-                    let credential = Arc::new(Owned::new(self.library, credential, Kind::Credential));
+                    let credential =
+                        Arc::new(Owned::new(self.library, credential, Kind::Credential));
                     return Ok(Context::boxed(credential, Some(target)));
                 }
                 Err(complaint) => complaints.push(complaint),
@@ -160,11 +194,20 @@ impl Initiator {
 impl Source {
     /// Gets a credential. One without a valid ticket will do only from the last source.
     fn acquire(&self, calls: &Calls, name: Handle, is_last: bool) -> Result<Handle, String> {
-        let store: Vec<_> = self.store.iter().map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() }).collect();
-        let acquired = if is_last { calls.acquire(name, 1, &store) } else { calls.acquire_ticket(name, &store) };
+        let store: Vec<_> = self
+            .store
+            .iter()
+            .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
+            .collect();
+        let acquired = if is_last {
+            calls.acquire(name, 1, &store)
+        } else {
+            calls.acquire_ticket(name, &store)
+        };
         let Some(file) = &self.keytab else { return acquired };
         acquired.map_err(|cause| {
-            // The library has passed over a keytab that it cannot use, and tells the reason only to those who accept logins.
+            // The library has passed over a keytab that it cannot use, and tells the reason only to
+            // those who accept logins.
             let keytab = [KeyValue { key: c"keytab".as_ptr(), value: store[0].value }];
             match calls.acquire(name, 2, &keytab) {
                 Ok(mut credential) => {
@@ -197,9 +240,14 @@ impl Context {
         self.credential.library.open().map_err(Refusal::Kerberos)
     }
 
-    /// The functions for messages need a context, which is null before the first step and after a failure.
+    /// The functions for messages need a context, which is null before the first step and after a
+    /// failure.
     fn open(&self) -> Result<Handle, Refusal> {
-        if self.context.handle.is_null() { Err(Refusal::Kerberos("there is no context".to_owned())) } else { Ok(self.context.handle) }
+        if self.context.handle.is_null() {
+            Err(Refusal::Kerberos("there is no context".to_owned()))
+        } else {
+            Ok(self.context.handle)
+        }
     }
 }
 
@@ -210,7 +258,8 @@ impl GssContext for Context {
         let token = Buffer::over(token);
         let context = &raw mut self.context.handle;
         let major = if let Some(target) = &self.target {
-            // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
+            // SAFETY: the pointers are to values that outlive the call, or null where that is
+            // allowed.
             unsafe {
                 (library.gss_init_sec_context)(
                     &mut minor,
@@ -251,14 +300,27 @@ impl GssContext for Context {
         };
         let answer = library.take(answer);
         library.check(major, minor).map_err(Refusal::Kerberos)?;
-        Ok(GssStep { token: Some(answer).filter(|answer| !answer.is_empty()), is_open: major & MORE == 0 })
+        Ok(GssStep {
+            token: Some(answer).filter(|answer| !answer.is_empty()),
+            is_open: major & MORE == 0,
+        })
     }
 
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Refusal> {
         let library = self.calls()?;
         let (mut minor, mut wrapped) = (0, Buffer::empty());
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
-        let major = unsafe { (library.gss_wrap)(&mut minor, self.open()?, 0, 0, &Buffer::over(message), null_mut(), &mut wrapped) };
+        let major = unsafe {
+            (library.gss_wrap)(
+                &mut minor,
+                self.open()?,
+                0,
+                0,
+                &Buffer::over(message),
+                null_mut(),
+                &mut wrapped,
+            )
+        };
         let wrapped = library.take(wrapped);
         library.check(major, minor).map_err(Refusal::Kerberos).map(|()| wrapped)
     }
@@ -267,7 +329,16 @@ impl GssContext for Context {
         let library = self.calls()?;
         let (mut minor, mut message) = (0, Buffer::empty());
         // SAFETY: as above.
-        let major = unsafe { (library.gss_unwrap)(&mut minor, self.open()?, &Buffer::over(token), &mut message, null_mut(), null_mut()) };
+        let major = unsafe {
+            (library.gss_unwrap)(
+                &mut minor,
+                self.open()?,
+                &Buffer::over(token),
+                &mut message,
+                null_mut(),
+                null_mut(),
+            )
+        };
         let message = library.take(message);
         library.check(major, minor).map_err(Refusal::Kerberos).map(|()| message)
     }
@@ -278,10 +349,12 @@ impl GssContext for Context {
         let library = self.calls()?;
         let (mut minor, mut name) = (0, Buffer::empty());
         // SAFETY: as above.
-        let major = unsafe { (library.gss_display_name)(&mut minor, peer.handle, &mut name, null_mut()) };
+        let major =
+            unsafe { (library.gss_display_name)(&mut minor, peer.handle, &mut name, null_mut()) };
         let name = library.take(name);
         library.check(major, minor).map_err(Refusal::Kerberos)?;
-        String::from_utf8(name).map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
+        String::from_utf8(name)
+            .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
     }
 }
 
@@ -292,10 +365,13 @@ pub(crate) fn full_name(library: &'static Library, name: &str) -> Result<String,
     let calls = library.open().map_err(KerberosError::Library)?;
     let (mut minor, mut shown) = (0, Buffer::empty());
     // SAFETY: the pointers are to values that outlive the call.
-    let major = unsafe { (calls.gss_canonicalize_name)(&mut minor, name.handle, &MECHANISM, &mut full.handle) };
+    let major = unsafe {
+        (calls.gss_canonicalize_name)(&mut minor, name.handle, &MECHANISM, &mut full.handle)
+    };
     calls.check(major, minor).map_err(KerberosError::Library)?;
     // SAFETY: as above, or null where that is allowed.
-    let major = unsafe { (calls.gss_display_name)(&mut minor, full.handle, &mut shown, null_mut()) };
+    let major =
+        unsafe { (calls.gss_display_name)(&mut minor, full.handle, &mut shown, null_mut()) };
     let shown = calls.take(shown);
     calls.check(major, minor).map_err(KerberosError::Library)?;
     Ok(String::from_utf8_lossy(&shown).into_owned())

@@ -1,5 +1,5 @@
-//! Keeps threads out of the library while the process ends. The library's exit handlers destroy its locks, and a thread that uses them
-//! afterwards aborts the process.
+//! Keeps threads out of the library while the process ends. The library's exit handlers destroy its
+//! locks, and a thread that uses them afterwards aborts the process.
 
 use libc::{c_int, c_void, pthread_key_t};
 use std::ptr::{null_mut, without_provenance};
@@ -37,8 +37,8 @@ impl Drop for Use {
     }
 }
 
-/// Exists in each thread that has used the library. When such a thread ends, the library frees its data of the thread, which is a use,
-/// too.
+/// Exists in each thread that has used the library. When such a thread ends, the library frees its
+/// data of the thread, which is a use, too.
 struct Thread;
 
 thread_local! {
@@ -58,13 +58,15 @@ impl Drop for Thread {
     }
 }
 
-/// Thread-specific data of pthreads, which the library has, too. It is freed after all `thread_local!`, in rounds without an order.
+/// Thread-specific data of pthreads, which the library has, too. It is freed after all
+/// `thread_local!`, in rounds without an order.
 static KEY: OnceLock<pthread_key_t> = OnceLock::new();
 
 /// Has [`round_is_over`] called in the next round of this thread's end.
 fn set_round(round: usize) {
     if let Some(key) = KEY.get() {
-        // SAFETY: the key exists, and nobody follows the pointer. Without memory for it, the use lasts until the end of the process.
+        // SAFETY: the key exists, and nobody follows the pointer. Without memory for it, the use
+        // lasts until the end of the process.
         unsafe { libc::pthread_setspecific(*key, without_provenance(round)) };
     }
 }
@@ -78,11 +80,15 @@ extern "C" fn round_is_over(round: *mut c_void) {
     }
 }
 
-/// Has the end of the process wait for uses. Exit handlers run in reverse order, so call this after the library is loaded.
+/// Has the end of the process wait for uses. Exit handlers run in reverse order, so call this after
+/// the library is loaded.
 pub(crate) fn watch() -> Result<(), String> {
     let mut key = 0;
     // SAFETY: the functions are this program's, and have the types that are asked for.
-    let is_watched = unsafe { libc::pthread_key_create(&mut key, Some(round_is_over)) == 0 && on_exit(end, null_mut()) == 0 };
+    let is_watched = unsafe {
+        libc::pthread_key_create(&mut key, Some(round_is_over)) == 0
+            && on_exit(end, null_mut()) == 0
+    };
     KEY.get_or_init(|| key);
     if is_watched { Ok(()) } else { Err("there is no room for an exit handler".to_owned()) }
 }
@@ -92,14 +98,16 @@ unsafe extern "C" {
     fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
 }
 
-/// Other systems do not tell a handler the exit code. Only static programs are built for them, which cannot load the library.
+/// Other systems do not tell a handler the exit code. Only static programs are built for them,
+/// which cannot load the library.
 #[cfg(not(target_env = "gnu"))]
 unsafe fn on_exit(_: extern "C" fn(c_int, *mut c_void), _: *mut c_void) -> c_int {
     -1
 }
 
 extern "C" fn end(status: c_int, _: *mut c_void) {
-    // The data of `thread_local!` is dropped on the thread that ends the process, but not that of pthreads.
+    // The data of `thread_local!` is dropped on the thread that ends the process, but not that of
+    // pthreads.
     // SAFETY: the key exists.
     let own = KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
     let nobody_else = ENDING + u32::from(own);
@@ -107,8 +115,10 @@ extern "C" fn end(status: c_int, _: *mut c_void) {
     let begin = Instant::now();
     while USES.load(Ordering::SeqCst) != nobody_else {
         if begin.elapsed() >= PATIENCE {
-            // A thread waits for a KDC, and nothing can stop it. So the library's handlers must not run.
-            // SAFETY: null stands for all streams of C. Rust's own are flushed before exit handlers run.
+            // A thread waits for a KDC, and nothing can stop it. So the library's handlers must not
+            // run.
+            // SAFETY: null stands for all streams of C. Rust's own are flushed before exit handlers
+            // run.
             unsafe {
                 libc::fflush(null_mut());
                 libc::_exit(status);

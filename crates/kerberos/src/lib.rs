@@ -1,9 +1,10 @@
-//! Kerberos through the system's GSSAPI library (`libgssapi_krb5`), which is loaded when it is needed: a server without Kerberos
-//! runs without it.
+//! Kerberos through the system's GSSAPI library (`libgssapi_krb5`), which is loaded when it is
+//! needed: a server without Kerberos runs without it.
 //!
-//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; what they make opens contexts for
-//! `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads `krb5.conf`, or the file that `KRB5_CONFIG` names. With
-//! `library.rs`, this is a room with `unsafe` in it.
+//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; what they
+//! make opens contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
+//! `krb5.conf`, or the file that `KRB5_CONFIG` names. With `library.rs`, this is a room with
+//! `unsafe` in it.
 //!
 //! A process may end at any time: threads that still use the library do not disturb it.
 
@@ -41,18 +42,22 @@ impl fmt::Display for KerberosError {
             Self::Missing(_) if cfg!(target_feature = "crt-static") => {
                 write!(
                     f,
-                    "Kerberos needs {}, which a statically linked program cannot load; use the package for your distribution",
+                    "Kerberos needs {}, which a statically linked program cannot load; use the \
+                     package for your distribution",
                     library::NAME
                 )
             }
             Self::Missing(text) => {
                 write!(
                     f,
-                    "Kerberos needs {}: {text}; install libgssapi-krb5-2 (Debian, Ubuntu) or krb5-libs (Fedora, Red Hat)",
+                    "Kerberos needs {}: {text}; install libgssapi-krb5-2 (Debian, Ubuntu) or \
+                     krb5-libs (Fedora, Red Hat)",
                     library::NAME
                 )
             }
-            Self::Incomplete(what) => write!(f, "the login module has no {what}; add it to the JAAS file"),
+            Self::Incomplete(what) => {
+                write!(f, "the login module has no {what}; add it to the JAAS file")
+            }
             Self::Name(name) => write!(f, "{name:?} is no name"),
             Self::Library(text) => write!(f, "Kerberos: {text}"),
         }
@@ -61,10 +66,11 @@ impl fmt::Display for KerberosError {
 
 impl std::error::Error for KerberosError {}
 
-/// Has the library read this file in place of the system's `krb5.conf`. As in Java, the file counts more than the environment variable
-/// `KRB5_CONFIG`.
+/// Has the library read this file in place of the system's `krb5.conf`. As in Java, the file counts
+/// more than the environment variable `KRB5_CONFIG`.
 ///
-/// Returns false if it is too late: the environment may only be changed while the process has one thread.
+/// Returns false if it is too late: the environment may only be changed while the process has one
+/// thread.
 #[must_use]
 pub fn set_configuration(file: &Path) -> bool {
     const VARIABLE: &str = "KRB5_CONFIG";
@@ -93,12 +99,14 @@ impl Kerberos {
             .ok_or_else(|| KerberosError::Library("krb5.conf has no default_realm".to_owned()))
     }
 
-    /// Prepares for letting others log in: reads the keytab and looks for the principal, `service/host@REALM`, in it.
+    /// Prepares for letting others log in: reads the keytab and looks for the principal,
+    /// `service/host@REALM`, in it.
     pub fn acceptor(self, login: &KerberosLogin) -> Result<Acceptor, KerberosError> {
         Acceptor::new(self.0, login)
     }
 
-    /// Prepares for logging in to others, with a keytab or with a ticket that `kinit` has got. Asks nobody yet.
+    /// Prepares for logging in to others, with a keytab or with a ticket that `kinit` has got. Asks
+    /// nobody yet.
     pub fn initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
         Initiator::new(self.0, login)
     }

@@ -53,7 +53,8 @@ const fn oid(bytes: &'static [u8]) -> Oid {
 /// 1.2.840.113554.1.2.2, Kerberos 5.
 pub(crate) static MECHANISM: Oid = oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02]);
 /// 1.2.840.113554.1.2.2.1, names like `zookeeper/host@REALM`.
-pub(crate) static PRINCIPAL: Oid = oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01]);
+pub(crate) static PRINCIPAL: Oid =
+    oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02, 0x01]);
 /// 1.2.840.113554.1.2.1.4, names like `zookeeper@host`, whose realm `krb5.conf` tells.
 pub(crate) static SERVICE: Oid = oid(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x01, 0x04]);
 
@@ -66,7 +67,8 @@ macro_rules! functions {
 
         impl Functions {
             fn load() -> Result<Self, String> {
-                // SAFETY: the library's initialisation asks for nothing of its callers. It is never unloaded.
+                // SAFETY: the library's initialisation asks for nothing of its callers. It is never
+                // unloaded.
                 let library = unsafe { libc::dlopen(c"libgssapi_krb5.so.2".as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
                 if library.is_null() {
                     return Err(last_error());
@@ -79,7 +81,8 @@ macro_rules! functions {
                         if function.is_null() {
                             return Err(last_error());
                         }
-                        // SAFETY: the function has this type in the library's header, which does not change within `.so.2`.
+                        // SAFETY: the function has this type in the library's header, which does
+                        // not change within `.so.2`.
                         unsafe { std::mem::transmute::<*mut c_void, $type>(function) }
                     },)*
                 })
@@ -145,7 +148,9 @@ impl Library {
     /// # Errors
     /// The process is ending, and the library may be used no more.
     pub fn open(&'static self) -> Result<Calls, String> {
-        end::Use::begin().map(|in_use| Calls { functions: &self.0, _in_use: in_use }).ok_or_else(|| "this process is ending".to_owned())
+        end::Use::begin()
+            .map(|in_use| Calls { functions: &self.0, _in_use: in_use })
+            .ok_or_else(|| "this process is ending".to_owned())
     }
 }
 
@@ -170,7 +175,8 @@ impl Functions {
             return Vec::new();
         }
         // SAFETY: the library has filled the buffer with so many bytes.
-        let bytes = unsafe { std::slice::from_raw_parts(buffer.value.cast::<u8>(), buffer.length) }.to_vec();
+        let bytes = unsafe { std::slice::from_raw_parts(buffer.value.cast::<u8>(), buffer.length) }
+            .to_vec();
         let mut minor = 0;
         // SAFETY: the memory is the library's, and nobody uses it any more.
         unsafe { (self.gss_release_buffer)(&mut minor, &mut buffer) };
@@ -184,27 +190,38 @@ impl Functions {
             return Ok(());
         }
         let words = [(major, 1), (minor, 2)].map(|(status, kind)| self.words(status, kind));
-        let text = words.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join(": ");
-        let remedy = REMEDIES.iter().find(|(part, _)| text.contains(part)).map_or("", |(_, remedy)| remedy);
+        let text =
+            words.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join(": ");
+        let remedy =
+            REMEDIES.iter().find(|(part, _)| text.contains(part)).map_or("", |(_, remedy)| remedy);
         Err(format!("{text}{remedy}"))
     }
 
     fn words(&self, status: Status, kind: c_int) -> String {
         let (mut minor, mut more, mut buffer) = (0, 0, Buffer::empty());
         // SAFETY: the pointers are to variables that outlive the call.
-        unsafe { (self.gss_display_status)(&mut minor, status, kind, &MECHANISM, &mut more, &mut buffer) };
+        unsafe {
+            (self.gss_display_status)(&mut minor, status, kind, &MECHANISM, &mut more, &mut buffer)
+        };
         String::from_utf8_lossy(&self.take(buffer)).trim_end_matches('.').to_owned()
     }
 
     pub fn import(&self, name: &str, kind: &Oid) -> Result<Handle, String> {
         let (mut minor, mut handle) = (0, null_mut());
         // SAFETY: the pointers are to values that outlive the call.
-        let major = unsafe { (self.gss_import_name)(&mut minor, &Buffer::over(name.as_bytes()), kind, &mut handle) };
+        let major = unsafe {
+            (self.gss_import_name)(&mut minor, &Buffer::over(name.as_bytes()), kind, &mut handle)
+        };
         self.check(major, minor).map(|()| handle)
     }
 
     /// Gets credentials for accepting (2) or initiating (1), from the places that `store` names.
-    pub fn acquire(&self, name: Handle, usage: c_int, store: &[KeyValue]) -> Result<Handle, String> {
+    pub fn acquire(
+        &self,
+        name: Handle,
+        usage: c_int,
+        store: &[KeyValue],
+    ) -> Result<Handle, String> {
         self.acquire_for(name, usage, store, null_mut())
     }
 
@@ -220,13 +237,32 @@ impl Functions {
         Err("the ticket has expired; run kinit".to_owned())
     }
 
-    fn acquire_for(&self, name: Handle, usage: c_int, store: &[KeyValue], lifetime_s: *mut u32) -> Result<Handle, String> {
+    fn acquire_for(
+        &self,
+        name: Handle,
+        usage: c_int,
+        store: &[KeyValue],
+        lifetime_s: *mut u32,
+    ) -> Result<Handle, String> {
         let mechanisms = OidSet { count: 1, elements: &raw const MECHANISM };
-        let store = KeyValues { count: store.len() as u32, elements: if store.is_empty() { null() } else { store.as_ptr() } };
+        let store = KeyValues {
+            count: store.len() as u32,
+            elements: if store.is_empty() { null() } else { store.as_ptr() },
+        };
         let (mut minor, mut credential) = (0, null_mut());
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major = unsafe {
-            (self.gss_acquire_cred_from)(&mut minor, name, u32::MAX, &mechanisms, usage, &store, &mut credential, null_mut(), lifetime_s)
+            (self.gss_acquire_cred_from)(
+                &mut minor,
+                name,
+                u32::MAX,
+                &mechanisms,
+                usage,
+                &store,
+                &mut credential,
+                null_mut(),
+                lifetime_s,
+            )
         };
         self.check(major, minor).map(|()| credential)
     }
@@ -236,8 +272,14 @@ impl Functions {
 const REMEDIES: [(&str, &str); 6] = [
     ("Clock skew", "; set the clocks of both machines"),
     ("Cannot contact any KDC", "; check krb5.conf and the KDC"),
-    ("No key table entry found", "; the keytab has no such principal: correct the JAAS file, or add it with ktadd"),
+    (
+        "No key table entry found",
+        "; the keytab has no such principal: correct the JAAS file, or add it with ktadd",
+    ),
     ("Key table file", "; correct keyTab in the JAAS file, or the file's owner and mode"),
-    ("not found in Kerberos database", "; add the principal to the KDC, or connect by the host's own name"),
+    (
+        "not found in Kerberos database",
+        "; add the principal to the KDC, or connect by the host's own name",
+    ),
     ("replay", "; a ticket was used a second time"),
 ];

@@ -11,9 +11,11 @@ use std::sync::mpsc::channel;
 /// The child's work; unset in the test itself.
 const WORK: &str = "OXKEEPER_TEST_WORK";
 
-/// Runs a test of this file as a process of its own. Returns its exit code and what it has written to standard error.
+/// Runs a test of this file as a process of its own. Returns its exit code and what it has written
+/// to standard error.
 fn run(work: &str, configuration: &str) -> (Option<i32>, String) {
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("krb5-{}-{work}.conf", std::process::id()));
+    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("krb5-{}-{work}.conf", std::process::id()));
     std::fs::write(&file, configuration).expect("krb5.conf");
     let child = Command::new(std::env::current_exe().expect("this program"))
         .args(["--exact", "child", "--nocapture"])
@@ -38,7 +40,9 @@ fn child() {
                 std::thread::spawn(move || {
                     loop {
                         // The library has work at the end of each thread, too.
-                        let short = std::thread::spawn(move || (0..5).for_each(|_| drop(kerberos.default_realm())));
+                        let short = std::thread::spawn(move || {
+                            (0..5).for_each(|_| drop(kerberos.default_realm()))
+                        });
                         let _ = ready.send(short.join());
                     }
                 });
@@ -50,9 +54,13 @@ fn child() {
             let kdc = TcpListener::bind("127.0.0.1:0").expect("a free port");
             let port = kdc.local_addr().expect("it is bound").port();
             let file = std::env::var("KRB5_CONFIG").expect("the configuration");
-            let text = std::fs::read_to_string(&file).expect("krb5.conf").replace("PORT", &port.to_string());
+            let text = std::fs::read_to_string(&file)
+                .expect("krb5.conf")
+                .replace("PORT", &port.to_string());
             std::fs::write(&file, text).expect("krb5.conf");
-            std::thread::spawn(move || initiator(kerberos).context("zookeeper", "localhost").map(drop));
+            std::thread::spawn(move || {
+                initiator(kerberos).context("zookeeper", "localhost").map(drop)
+            });
             let (mut stream, _) = kdc.accept().expect("the library asks");
             stream.read_exact(&mut [0; 4]).expect("a question");
         }
@@ -63,20 +71,27 @@ fn child() {
 fn initiator(kerberos: Kerberos) -> Initiator {
     let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tickets/zookeeper.keytab").to_owned();
     let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
-    kerberos.initiator(&KerberosLogin { principal, keytab: Some(keytab), ..KerberosLogin::default() }).expect("a login")
+    kerberos
+        .initiator(&KerberosLogin { principal, keytab: Some(keytab), ..KerberosLogin::default() })
+        .expect("a login")
 }
 
 /// The library's own exit handlers destroy its locks, after which a call aborts the process.
 #[test]
 fn threads_do_not_disturb_the_end() {
     for _ in 0..30 {
-        assert_eq!(run("busy", "[libdefaults]\n default_realm=TEST.LOCAL\n"), (Some(7), String::new()));
+        assert_eq!(
+            run("busy", "[libdefaults]\n default_realm=TEST.LOCAL\n"),
+            (Some(7), String::new())
+        );
     }
 }
 
 #[test]
 fn a_silent_kdc_does_not_delay_the_end() {
-    let configuration = "[libdefaults]\n default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n rdns=false\n dns_canonicalize_hostname=false\n \
-                         udp_preference_limit=1\n[realms]\n TEST.LOCAL = {\n  kdc=127.0.0.1:PORT\n }\n";
+    let configuration = "[libdefaults]\n default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n \
+                         rdns=false\n dns_canonicalize_hostname=false\n \
+                         udp_preference_limit=1\n[realms]\n TEST.LOCAL = {\n  \
+                         kdc=127.0.0.1:PORT\n }\n";
     assert_eq!(run("waiting", configuration), (Some(7), String::new()));
 }

@@ -2,7 +2,10 @@
 
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
 use oxkeeper_kerberos::{Initiator, Kerberos};
-use oxkeeper_sasl::{Acceptor, Authenticated, GssAcceptor, GssInitiator, Initiative, Initiator as _, KerberosLogin, Verdict};
+use oxkeeper_sasl::{
+    Acceptor, Authenticated, GssAcceptor, GssInitiator, Initiative, Initiator as _, KerberosLogin,
+    Verdict,
+};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -11,14 +14,24 @@ use std::process::{Child, Command};
 /// The keys of a principal in one of the KDC's keytabs.
 fn login(kdc: &Kdc, principal: &str, keytab: &str) -> KerberosLogin {
     let keytab = kdc.file(keytab).display().to_string();
-    KerberosLogin { principal: Some(format!("{principal}@{REALM}")), keytab: Some(keytab), ..KerberosLogin::default() }
+    KerberosLogin {
+        principal: Some(format!("{principal}@{REALM}")),
+        keytab: Some(keytab),
+        ..KerberosLogin::default()
+    }
 }
 
 /// Java, which connects to the listener twice: as a client, then as a server.
 fn start_java(kdc: &Kdc, listener: &TcpListener) -> Child {
-    let (alice, service) = (kdc.module("alice", "alice.keytab"), kdc.module("zookeeper/localhost", "zookeeper.keytab"));
+    let (alice, service) = (
+        kdc.module("alice", "alice.keytab"),
+        kdc.module("zookeeper/localhost", "zookeeper.keytab"),
+    );
     let service = service.replace(';', " isInitiator=false;");
-    let sections = format!("com.sun.security.jgss.initiate {{ {alice} }};\ncom.sun.security.jgss.accept {{ {service} }};\n");
+    let sections = format!(
+        "com.sun.security.jgss.initiate {{ {alice} }};\ncom.sun.security.jgss.accept {{ {service} \
+         }};\n"
+    );
     fs::write(kdc.file("jaas.conf"), sections).unwrap();
     Command::new("java")
         .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
@@ -35,7 +48,11 @@ fn talk(server: &mut GssAcceptor, initiator: &Initiator) -> (Authenticated, Vec<
     let mut client = GssInitiator::new(initiator.context("zookeeper", "localhost").unwrap());
     let (mut token, mut first) = (Vec::new(), None);
     loop {
-        let (Initiative::Send(answer) | Initiative::SendLast(answer)) = client.step(&token).unwrap() else { panic!("no answer") };
+        let (Initiative::Send(answer) | Initiative::SendLast(answer)) =
+            client.step(&token).unwrap()
+        else {
+            panic!("no answer")
+        };
         first.get_or_insert_with(|| answer.clone());
         match server.step(&answer).unwrap() {
             Verdict::Continue(next) => token = next,
@@ -60,7 +77,8 @@ fn receive(stream: &mut TcpStream) -> Vec<u8> {
 #[test]
 fn kerberos_logins() {
     let mut kdc = Kdc::start();
-    // The machine's own list of used tickets would still name the stored ones when the test is repeated.
+    // The machine's own list of used tickets would still name the stored ones when the test is
+    // repeated.
     // SAFETY: no other thread of this process reads or writes the environment now.
     unsafe {
         std::env::set_var("KRB5_CONFIG", kdc.file("krb5.conf"));
@@ -68,7 +86,8 @@ fn kerberos_logins() {
     }
     let kerberos = Kerberos::load().unwrap();
     assert_eq!(kerberos.default_realm().unwrap(), REALM);
-    let acceptor = kerberos.acceptor(&login(&kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
+    let acceptor =
+        kerberos.acceptor(&login(&kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
     let alice = kerberos.initiator(&login(&kdc, "alice", "alice.keytab")).unwrap();
     let accept = || GssAcceptor::new(acceptor.context());
 
@@ -122,7 +141,8 @@ fn we_log_in_to_java(stream: &mut TcpStream, alice: &Initiator) {
 fn damaged_tokens_are_refused(ticket: &[u8], accept: impl Fn() -> GssAcceptor) {
     let mut state = 15_u64;
     let mut below = |bound: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % bound
     };
     for _ in 0..300 {
@@ -155,11 +175,23 @@ fn mistakes_are_named(kdc: &Kdc, kerberos: Kerberos) {
 fn a_ticket_does_without_a_keytab(kdc: &Kdc, kerberos: Kerberos, accept: impl Fn() -> GssAcceptor) {
     let with = |keytab: &str, cache: &str| {
         let ticket_cache = Some(kdc.file(cache).display().to_string());
-        kerberos.initiator(&KerberosLogin { uses_ticket_cache: true, ticket_cache, ..login(kdc, "alice", keytab) }).unwrap()
+        kerberos
+            .initiator(&KerberosLogin {
+                uses_ticket_cache: true,
+                ticket_cache,
+                ..login(kdc, "alice", keytab)
+            })
+            .unwrap()
     };
     let get_ticket = |principal: &str, keytab: &str, cache: &str| {
         let mut kinit = Command::new("kinit");
-        kinit.arg("-k").arg("-t").arg(kdc.file(keytab)).arg("-c").arg(kdc.file(cache)).arg(principal);
+        kinit
+            .arg("-k")
+            .arg("-t")
+            .arg(kdc.file(keytab))
+            .arg("-c")
+            .arg(kdc.file(cache))
+            .arg(principal);
         assert!(kinit.status().unwrap().success());
     };
     get_ticket("alice", "alice.keytab", "alice.cache");
@@ -170,26 +202,42 @@ fn a_ticket_does_without_a_keytab(kdc: &Kdc, kerberos: Kerberos, accept: impl Fn
         ("alice.keytab", "nowhere.cache"),
         ("alice.keytab", "other.cache"),
     ] {
-        assert_eq!(talk(&mut accept(), &with(keytab, cache)).0.name, "alice@TEST.LOCAL", "{keytab} {cache}");
+        assert_eq!(
+            talk(&mut accept(), &with(keytab, cache)).0.name,
+            "alice@TEST.LOCAL",
+            "{keytab} {cache}"
+        );
     }
-    for (keytab, remedy) in
-        [("nowhere.keytab", "correct keyTab in the JAAS file"), ("zookeeper.keytab", "the keytab has no such principal")]
-    {
+    for (keytab, remedy) in [
+        ("nowhere.keytab", "correct keyTab in the JAAS file"),
+        ("zookeeper.keytab", "the keytab has no such principal"),
+    ] {
         let file = kdc.file(keytab).display().to_string();
-        for initiator in [kerberos.initiator(&login(kdc, "alice", keytab)).unwrap(), with(keytab, "nowhere.cache")] {
+        for initiator in [
+            kerberos.initiator(&login(kdc, "alice", keytab)).unwrap(),
+            with(keytab, "nowhere.cache"),
+        ] {
             let error = initiator.context("zookeeper", "localhost").err().unwrap().to_string();
-            assert!(error.contains(&format!("keyTab={file}: ")) && error.contains(remedy), "{error}");
+            assert!(
+                error.contains(&format!("keyTab={file}: ")) && error.contains(remedy),
+                "{error}"
+            );
         }
     }
 }
 
-/// Java has a thread for each login, which renews its ticket and stays after a change of role (ZOOKEEPER-5059).
+/// Java has a thread for each login, which renews its ticket and stays after a change of role
+/// (ZOOKEEPER-5059).
 fn logins_leave_nothing_behind(kdc: &Kdc, kerberos: Kerberos) {
     let count = |what: &str| fs::read_dir(format!("/proc/self/{what}")).unwrap().count();
     let log_in = || {
-        let acceptor = kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
+        let acceptor =
+            kerberos.acceptor(&login(kdc, "zookeeper/localhost", "zookeeper.keytab")).unwrap();
         let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
-        assert_eq!(talk(&mut GssAcceptor::new(acceptor.context()), &alice).0.name, "alice@TEST.LOCAL");
+        assert_eq!(
+            talk(&mut GssAcceptor::new(acceptor.context()), &alice).0.name,
+            "alice@TEST.LOCAL"
+        );
     };
     log_in();
     let before = (count("task"), count("fd"));
@@ -200,23 +248,37 @@ fn logins_leave_nothing_behind(kdc: &Kdc, kerberos: Kerberos) {
 /// The KDC's port is open, and nobody answers.
 fn a_silent_kdc_is_named(kdc: &mut Kdc, kerberos: Kerberos) {
     let port = kdc.stop();
-    let _silent = (TcpListener::bind(("127.0.0.1", port)).unwrap(), UdpSocket::bind(("127.0.0.1", port)).unwrap());
+    let _silent = (
+        TcpListener::bind(("127.0.0.1", port)).unwrap(),
+        UdpSocket::bind(("127.0.0.1", port)).unwrap(),
+    );
     let alice = kerberos.initiator(&login(kdc, "alice", "alice.keytab")).unwrap();
     let error = match alice.context("zookeeper", "localhost") {
         Ok(mut context) => context.step(&[]).unwrap_err().to_string(),
         Err(error) => error.to_string(),
     };
-    assert!(error.contains("TEST.LOCAL") && error.contains("check krb5.conf and the KDC"), "{error}");
+    assert!(
+        error.contains("TEST.LOCAL") && error.contains("check krb5.conf and the KDC"),
+        "{error}"
+    );
 }
 
-/// The token in `tickets` was made when the clock showed another year, and its ticket is still good.
+/// The token in `tickets` was made when the clock showed another year, and its ticket is still
+/// good.
 fn a_wrong_clock_is_named(kerberos: Kerberos) {
     const TICKETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tickets");
     let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
-    let keys = KerberosLogin { principal, keytab: Some(format!("{TICKETS}/zookeeper.keytab")), ..KerberosLogin::default() };
+    let keys = KerberosLogin {
+        principal,
+        keytab: Some(format!("{TICKETS}/zookeeper.keytab")),
+        ..KerberosLogin::default()
+    };
     let acceptor = kerberos.acceptor(&keys).unwrap();
     for file in ["plain", "mutual"] {
-        let error = GssAcceptor::new(acceptor.context()).step(&fs::read(format!("{TICKETS}/{file}")).unwrap()).unwrap_err().to_string();
+        let error = GssAcceptor::new(acceptor.context())
+            .step(&fs::read(format!("{TICKETS}/{file}")).unwrap())
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("set the clocks of both machines"), "{error}");
     }
 }

@@ -1,4 +1,5 @@
-//! System calls of Linux that no library offers without `unsafe`. All other crates of the server forbid `unsafe`.
+//! System calls of Linux that no library offers without `unsafe`. All other crates of the server
+//! forbid `unsafe`.
 
 use std::fs::File;
 use std::io;
@@ -8,26 +9,29 @@ use std::os::fd::AsRawFd;
 /// Since Linux 6.1. `libc` defines it for glibc only.
 const MADV_COLLAPSE: libc::c_int = 25;
 
-/// Moves a range of this process's memory into huge pages. Its content does not change. Threads that use the memory meanwhile wait for
-/// the copy of one huge page at most. The range should begin and end at the bounds of huge pages.
+/// Moves a range of this process's memory into huge pages. Its content does not change. Threads
+/// that use the memory meanwhile wait for the copy of one huge page at most. The range should begin
+/// and end at the bounds of huge pages.
 ///
 /// # Errors
-/// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are temporary, for instance that there is no
-/// free huge page.
+/// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are
+/// temporary, for instance that there is no free huge page.
 pub fn collapse(start: usize, bytes: usize) -> io::Result<()> {
     // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
-    let done = unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };
+    let done =
+        unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };
     if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Has the system provide pages for a part of an allocation, huge ones if there are some, so that its first use does not wait for them.
-/// Does nothing on kernels before 5.14.
+/// Has the system provide pages for a part of an allocation, huge ones if there are some, so that
+/// its first use does not wait for them. Does nothing on kernels before 5.14.
 pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
     let page = rustix::param::page_size();
     let advise = |range: &Range<usize>, advice| {
         let (start, end) = (range.start.next_multiple_of(page), range.end / page * page);
         if start < end {
-            // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
+            // SAFETY: the kernel checks the range, and changes neither its content nor its
+            // permissions.
             unsafe { libc::madvise(std::ptr::without_provenance_mut(start), end - start, advice) };
         }
     };
@@ -35,8 +39,8 @@ pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
     advise(part, libc::MADV_POPULATE_WRITE);
 }
 
-/// Whether this is the only open handle of a file in the whole system. Also `false` if that is unknown: the file belongs to another
-/// user, or its file system has no leases.
+/// Whether this is the only open handle of a file in the whole system. Also `false` if that is
+/// unknown: the file belongs to another user, or its file system has no leases.
 pub fn is_open_here_only(file: &File) -> bool {
     // SAFETY: the calls take a descriptor, which `file` keeps open, and a number.
     unsafe {
@@ -49,8 +53,8 @@ pub fn is_open_here_only(file: &File) -> bool {
     }
 }
 
-/// Returns freed memory to the system. glibc may keep hundreds of megabytes below memory that is still in use. Other C libraries
-/// return it by themselves.
+/// Returns freed memory to the system. glibc may keep hundreds of megabytes below memory that is
+/// still in use. Other C libraries return it by themselves.
 pub fn return_freed_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the call takes a number, and locks the memory that it inspects.
@@ -78,7 +82,8 @@ mod tests {
     fn freed_memory_below_something_in_use_is_returned() {
         let resident = || {
             let pages = std::fs::read_to_string("/proc/self/statm").expect("Linux has it");
-            pages.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok()).expect("a number") * 4096
+            pages.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok()).expect("a number")
+                * 4096
         };
         let mut pieces: Vec<Vec<u8>> = (0..4096).map(|_| vec![1; 20_000]).collect();
         let last = pieces.pop();
@@ -95,7 +100,13 @@ mod tests {
             let mut pages = vec![0_u8; memory.len() / 4096];
             let start = memory.as_ptr().addr().next_multiple_of(4096);
             // SAFETY: the vector has a byte for each page of the range.
-            unsafe { libc::mincore(std::ptr::without_provenance_mut(start), memory.len() - 4096, pages.as_mut_ptr()) };
+            unsafe {
+                libc::mincore(
+                    std::ptr::without_provenance_mut(start),
+                    memory.len() - 4096,
+                    pages.as_mut_ptr(),
+                )
+            };
             pages.iter().filter(|page| **page & 1 == 1).count()
         };
         let memory = vec![0; 16 * HUGE];

@@ -30,8 +30,8 @@ const NAMES: [(&str, &str); 24] = [
     ("1.2.840.10045.2.1", "an elliptic curve without a name"),
 ];
 
-/// What people call an algorithm, or its object identifier. Takes an `AlgorithmIdentifier` without its tag and length; of keys on elliptic
-/// curves the curve counts.
+/// What people call an algorithm, or its object identifier. Takes an `AlgorithmIdentifier` without
+/// its tag and length; of keys on elliptic curves the curve counts.
 pub fn algorithm_name(identifier: &[u8]) -> String {
     let mut fields = Reader::new(identifier);
     let kind = fields.expect(der::OID).and_then(der::oid_text);
@@ -47,8 +47,15 @@ mod tests {
     #[test]
     fn algorithms_have_the_names_that_people_use() {
         let of_key = [0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 0x06, 5, 0x2b, 0x81, 4, 0, 0x23];
-        let cases = [(&of_key[..], "P-521"), (&of_key[..9], "an elliptic curve without a name"), (&[6, 3, 0x2b, 0x65, 0x71], "Ed448")];
-        for (identifier, name) in cases.into_iter().chain([(&[6, 2, 0x2a, 3][..], "1.2.3"), (&[], "an unknown algorithm")]) {
+        let cases = [
+            (&of_key[..], "P-521"),
+            (&of_key[..9], "an elliptic curve without a name"),
+            (&[6, 3, 0x2b, 0x65, 0x71], "Ed448"),
+        ];
+        for (identifier, name) in cases
+            .into_iter()
+            .chain([(&[6, 2, 0x2a, 3][..], "1.2.3"), (&[], "an unknown algorithm")])
+        {
             assert_eq!(algorithm_name(identifier), name);
         }
     }

@@ -71,7 +71,9 @@ impl Certificate {
         }
         let common_name = name::common_name(subject.whole)?;
         let extensions = extensions(signed)?;
-        let extension = |wanted: &str| extensions.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value);
+        let extension = |wanted: &str| {
+            extensions.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value)
+        };
         Ok(Self {
             der: whole.whole.to_vec(),
             version,
@@ -83,7 +85,8 @@ impl Certificate {
             not_after,
             hosts: Hosts::read(extension(ALTERNATIVE_NAMES), common_name)?,
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
-            has_authority_flag: extension(BASIC_CONSTRAINTS).is_some_and(|value| authority_flag(value) == Ok(true)),
+            has_authority_flag: extension(BASIC_CONSTRAINTS)
+                .is_some_and(|value| authority_flag(value) == Ok(true)),
         })
     }
 
@@ -112,8 +115,8 @@ impl Certificate {
         self.not_after
     }
 
-    /// Whether the certificate names this host, which is a name or an address. Its common name counts only where no
-    /// alternative name is a host or an address.
+    /// Whether the certificate names this host, which is a name or an address. Its common name
+    /// counts only where no alternative name is a host or an address.
     pub fn names_host(&self, host: &str) -> bool {
         self.hosts.contain(host)
     }
@@ -123,9 +126,14 @@ impl Certificate {
         self.usage
     }
 
-    /// Whether it may issue certificates. Version 1 has no extensions to say so, and counts only as a self-signed root.
+    /// Whether it may issue certificates. Version 1 has no extensions to say so, and counts only as
+    /// a self-signed root.
     pub fn is_authority(&self) -> bool {
-        if self.version < 3 { self.is_issued_by(self) } else { self.has_authority_flag && self.usage.certificates }
+        if self.version < 3 {
+            self.is_issued_by(self)
+        } else {
+            self.has_authority_flag && self.usage.certificates
+        }
     }
 
     /// How its issuer has signed it: an `AlgorithmIdentifier` without its tag and length.
@@ -197,12 +205,22 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
     }
     // Years that begin in March have their leap day at the end.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + (month * 153 + 2) / 5 + day - 719_469;
+    let days = year * 365 + year.div_euclid(4) - year.div_euclid(100)
+        + year.div_euclid(400)
+        + (month * 153 + 2) / 5
+        + day
+        - 719_469;
     Ok(((days * 24 + field(2)?) * 60 + field(3)?) * 60 + field(4)?)
 }
 
 fn digits(text: &[u8]) -> Result<i64, Malformed> {
-    text.iter().try_fold(0, |value, digit| if digit.is_ascii_digit() { Ok(value * 10 + i64::from(digit - b'0')) } else { Err(Malformed) })
+    text.iter().try_fold(0, |value, digit| {
+        if digit.is_ascii_digit() {
+            Ok(value * 10 + i64::from(digit - b'0'))
+        } else {
+            Err(Malformed)
+        }
+    })
 }
 
 #[cfg(test)]
@@ -222,8 +240,17 @@ mod tests {
             let time = der::Element { tag, body: text.as_bytes(), whole: &[] };
             assert_eq!(seconds(time), Ok(expected), "{text}");
         }
-        for (tag, text) in [(23, "701301000000Z"), (23, "7001010000Z"), (24, "700101000000Z"), (23, "70010100000xZ"), (23, "")] {
-            assert!(seconds(der::Element { tag, body: text.as_bytes(), whole: &[] }).is_err(), "{text}");
+        for (tag, text) in [
+            (23, "701301000000Z"),
+            (23, "7001010000Z"),
+            (24, "700101000000Z"),
+            (23, "70010100000xZ"),
+            (23, ""),
+        ] {
+            assert!(
+                seconds(der::Element { tag, body: text.as_bytes(), whole: &[] }).is_err(),
+                "{text}"
+            );
         }
     }
 }

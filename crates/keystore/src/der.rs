@@ -1,5 +1,5 @@
-//! Reads DER, and of BER what PKCS12 files of other programs contain: indefinite lengths and strings in parts.
-//! Writes the few structures that keys are rebuilt from.
+//! Reads DER, and of BER what PKCS12 files of other programs contain: indefinite lengths and
+//! strings in parts. Writes the few structures that keys are rebuilt from.
 
 use std::borrow::Cow;
 
@@ -122,7 +122,10 @@ fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
         }
         0x81..=0x84 => {
             let digits = bytes.get(2..2 + usize::from(first & 0x7f)).ok_or(Malformed)?;
-            (2 + digits.len(), digits.iter().fold(0, |length, &digit| length << 8 | usize::from(digit)))
+            (
+                2 + digits.len(),
+                digits.iter().fold(0, |length, &digit| length << 8 | usize::from(digit)),
+            )
         }
         _ => return Err(Malformed),
     };
@@ -189,7 +192,8 @@ mod tests {
 
     #[test]
     fn indefinite_lengths_and_strings_in_parts_are_read() {
-        let bytes = [0x30, 0x80, 0x24, 0x80, 0x04, 1, 7, 0x04, 2, 8, 9, 0, 0, 0x02, 1, 5, 0, 0, 0x02, 1, 6];
+        let bytes =
+            [0x30, 0x80, 0x24, 0x80, 0x04, 1, 7, 0x04, 2, 8, 9, 0, 0, 0x02, 1, 5, 0, 0, 0x02, 1, 6];
         let mut outer = Reader::new(&bytes);
         let mut inner = outer.inside(SEQUENCE).unwrap();
         assert_eq!(*inner.octets().unwrap(), [7, 8, 9]);
@@ -212,7 +216,10 @@ mod tests {
 
     #[test]
     fn object_identifiers_are_written_as_numbers() {
-        let uuid = [0x69, 0x83, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+        let uuid = [
+            0x69, 0x83, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+            0xff, 0xff, 0xff, 0xff, 0xff, 0x7f,
+        ];
         for (body, text) in [
             (&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d][..], "1.2.840.113549"),
             (&[0x88, 0x37, 0x03], "2.999.3"),

@@ -1,10 +1,12 @@
-//! Why a store cannot be used, with what to do about it. The caller adds the file's name and the option that names it.
+//! Why a store cannot be used, with what to do about it. The caller adds the file's name and the
+//! option that names it.
 
 use crate::StoreType;
 use crate::der::Malformed;
 use std::fmt;
 
-/// Why a store cannot be read. The text has cause and remedy, and never a part of a key or password.
+/// Why a store cannot be read. The text has cause and remedy, and never a part of a key or
+/// password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreError {
     /// There are no bytes.
@@ -38,39 +40,63 @@ impl fmt::Display for StoreError {
         match self {
             Self::Empty => write!(f, "the file is empty; copy the store again"),
             Self::Unknown(Some(expected)) => {
-                write!(f, "this is no {expected} store, nor one of another known format; use JKS, PKCS12 or PEM")
+                write!(
+                    f,
+                    "this is no {expected} store, nor one of another known format; use JKS, \
+                     PKCS12 or PEM"
+                )
             }
             Self::Unknown(None) => write!(f, "the format is unknown; use JKS, PKCS12 or PEM"),
-            Self::Damaged(kind) => write!(f, "the {kind} store is damaged or cut short; copy or make it again"),
-            Self::WrongPassword(kind) => {
-                write!(f, "the password does not open this {kind} store; correct the password option that belongs to it")
+            Self::Damaged(kind) => {
+                write!(f, "the {kind} store is damaged or cut short; copy or make it again")
             }
-            Self::PasswordMissing => write!(f, "the private key is encrypted; set the password option that belongs to the store"),
+            Self::WrongPassword(kind) => {
+                write!(
+                    f,
+                    "the password does not open this {kind} store; correct the password option \
+                     that belongs to it"
+                )
+            }
+            Self::PasswordMissing => write!(
+                f,
+                "the private key is encrypted; set the password option that belongs to the store"
+            ),
             Self::Bcfks => write!(
                 f,
-                "BCFKS stores are not supported; convert this one with keytool -importkeystore -srcstoretype BCFKS -deststoretype PKCS12"
+                "BCFKS stores are not supported; convert this one with keytool -importkeystore \
+                 -srcstoretype BCFKS -deststoretype PKCS12"
             ),
             Self::Jceks => write!(
                 f,
-                "JCEKS stores are not supported; convert this one with keytool -importkeystore -srcstoretype JCEKS -deststoretype PKCS12"
+                "JCEKS stores are not supported; convert this one with keytool -importkeystore \
+                 -srcstoretype JCEKS -deststoretype PKCS12"
             ),
             Self::BareCertificate => {
-                write!(f, "this is a certificate in DER form, not a store; convert it with openssl x509 -inform der -out FILE.pem")
+                write!(
+                    f,
+                    "this is a certificate in DER form, not a store; convert it with openssl x509 \
+                     -inform der -out FILE.pem"
+                )
             }
             Self::OldEncryption => write!(
                 f,
-                "the private key is encrypted in the form from before PKCS#8; convert it with openssl pkcs8 -topk8 -in FILE -out NEW_FILE"
+                "the private key is encrypted in the form from before PKCS#8; convert it with \
+                 openssl pkcs8 -topk8 -in FILE -out NEW_FILE"
             ),
             Self::Algorithm(name) => write!(
                 f,
-                "the store uses {name}, which is not supported; convert it with keytool -importkeystore or openssl pkcs8 -topk8 -v2 aes-256-cbc"
+                "the store uses {name}, which is not supported; convert it with keytool \
+                 -importkeystore or openssl pkcs8 -topk8 -v2 aes-256-cbc"
             ),
             Self::TooManyIterations(count) => write!(
                 f,
-                "the store asks for {count} iterations to derive its key, more than {}; make it again with fewer",
+                "the store asks for {count} iterations to derive its key, more than {}; make it \
+                 again with fewer",
                 crate::pbe::MOST_ITERATIONS
             ),
-            Self::Certificate(which) => write!(f, "the certificate {which:?} cannot be read; replace it"),
+            Self::Certificate(which) => {
+                write!(f, "the certificate {which:?} cannot be read; replace it")
+            }
         }
     }
 }

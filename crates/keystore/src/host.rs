@@ -17,14 +17,19 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// Takes the extension with alternative names, if there is one.
-    pub fn read(alternative_names: Option<&[u8]>, common_name: Option<String>) -> Result<Self, Malformed> {
+    pub fn read(
+        alternative_names: Option<&[u8]>,
+        common_name: Option<String>,
+    ) -> Result<Self, Malformed> {
         let mut hosts = Self::default();
         if let Some(value) = alternative_names {
             let mut names = Reader::new(value).inside(der::SEQUENCE)?;
             while !names.is_empty() {
                 let name = names.next()?;
                 match name.tag {
-                    DNS_NAME => hosts.names.push(std::str::from_utf8(name.body).map_err(|_| Malformed)?.to_owned()),
+                    DNS_NAME => hosts
+                        .names
+                        .push(std::str::from_utf8(name.body).map_err(|_| Malformed)?.to_owned()),
                     ADDRESS => hosts.addresses.push(address(name.body)?),
                     _ => {}
                 }
@@ -39,12 +44,22 @@ impl Hosts {
     pub fn contain(&self, host: &str) -> bool {
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let names = match host.parse::<IpAddr>() {
-            Ok(wanted) if self.addresses.iter().any(|address| address.to_canonical() == wanted.to_canonical()) => return true,
+            Ok(wanted)
+                if self
+                    .addresses
+                    .iter()
+                    .any(|address| address.to_canonical() == wanted.to_canonical()) =>
+            {
+                return true;
+            }
             Ok(_) => &[][..],
             Err(_) => &self.names,
         };
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
-        names.iter().chain(&self.common_name).any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
+        names
+            .iter()
+            .chain(&self.common_name)
+            .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
     }
 }
 
@@ -55,7 +70,9 @@ fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {
 
 /// One `*` stands for a part of one label.
 fn matches(pattern: &str, host: &str) -> bool {
-    let Some((start, end)) = pattern.split_once('*') else { return !host.is_empty() && pattern == host };
+    let Some((start, end)) = pattern.split_once('*') else {
+        return !host.is_empty() && pattern == host;
+    };
     let middle = host.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
     middle.is_some_and(|middle| !middle.contains('.'))
 }

@@ -56,7 +56,11 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError>
     if !matches!(version, 1 | 2) {
         return Err(DAMAGED);
     }
-    let expected = Sha1::new().chain_update(&password).chain_update("Mighty Aphrodite").chain_update(signed).finalize();
+    let expected = Sha1::new()
+        .chain_update(&password)
+        .chain_update("Mighty Aphrodite")
+        .chain_update(signed)
+        .finalize();
     if !bool::from(expected.as_slice().ct_eq(checksum)) {
         return Err(WRONG_PASSWORD);
     }
@@ -70,8 +74,11 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError>
             1 => {
                 let key = decrypt(fields.block()?, &password)?;
                 let count = fields.u32()?;
-                let chain = (0..count).map(|_| fields.certificate(version, &alias)).collect::<Result<Vec<_>, _>>()?;
-                let key = PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Jks))?;
+                let chain = (0..count)
+                    .map(|_| fields.certificate(version, &alias))
+                    .collect::<Result<Vec<_>, _>>()?;
+                let key =
+                    PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Jks))?;
                 contents.keys.push(KeyEntry { alias, key, chain });
             }
             2 => contents.trusted.push(fields.certificate(version, &alias)?),

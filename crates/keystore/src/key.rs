@@ -18,12 +18,14 @@ pub struct PrivateKey {
 }
 
 impl PrivateKey {
-    /// The key as an unencrypted `PrivateKeyInfo` (PKCS#8). Keys on elliptic curves have their public half in it.
+    /// The key as an unencrypted `PrivateKeyInfo` (PKCS#8). Keys on elliptic curves have their
+    /// public half in it.
     pub fn pkcs8(&self) -> &[u8] {
         &self.der
     }
 
-    /// From PKCS#8. Java leaves the public half of elliptic keys out, which TLS libraries ask for: it comes from the certificate.
+    /// From PKCS#8. Java leaves the public half of elliptic keys out, which TLS libraries ask for:
+    /// it comes from the certificate.
     pub(crate) fn from_pkcs8(bytes: &[u8], leaf: Option<&Certificate>) -> Result<Self, Malformed> {
         let mut info = Reader::new(bytes).inside(der::SEQUENCE)?;
         info.number()?;
@@ -34,7 +36,9 @@ impl PrivateKey {
             return Ok(Self { der: bytes.to_vec() });
         }
         // Curves by their parameters and not by name are for TLS to refuse.
-        let Some(curve) = parameters.optional(der::OID)? else { return Ok(Self { der: bytes.to_vec() }) };
+        let Some(curve) = parameters.optional(der::OID)? else {
+            return Ok(Self { der: bytes.to_vec() });
+        };
         Self::from_elliptic(&key, Some(curve), leaf)
     }
 
@@ -42,7 +46,12 @@ impl PrivateKey {
     pub(crate) fn from_pkcs1(bytes: &[u8]) -> Result<Self, Malformed> {
         Reader::new(bytes).expect(der::SEQUENCE)?;
         let algorithm = der::element(der::SEQUENCE, &[&der::element(der::OID, &[RSA]), &[5, 0]]);
-        Ok(Self { der: der::element(der::SEQUENCE, &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[bytes])]) })
+        Ok(Self {
+            der: der::element(
+                der::SEQUENCE,
+                &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[bytes])],
+            ),
+        })
     }
 
     /// From SEC 1: `BEGIN EC PRIVATE KEY`.
@@ -50,20 +59,42 @@ impl PrivateKey {
         Self::from_elliptic(bytes, None, leaf)
     }
 
-    fn from_elliptic(bytes: &[u8], curve: Option<&[u8]>, leaf: Option<&Certificate>) -> Result<Self, Malformed> {
+    fn from_elliptic(
+        bytes: &[u8],
+        curve: Option<&[u8]>,
+        leaf: Option<&Certificate>,
+    ) -> Result<Self, Malformed> {
         let mut key = Reader::new(bytes).inside(der::SEQUENCE)?;
         key.number()?;
         let secret = key.octets()?;
-        let own_curve = key.optional(der::CONTEXT_0)?.map(|name| Reader::new(name).expect(der::OID)).transpose()?;
-        let own_public = key.optional(der::CONTEXT_1)?.map(|name| Reader::new(name).expect(der::BIT_STRING)).transpose()?;
+        let own_curve = key
+            .optional(der::CONTEXT_0)?
+            .map(|name| Reader::new(name).expect(der::OID))
+            .transpose()?;
+        let own_public = key
+            .optional(der::CONTEXT_1)?
+            .map(|name| Reader::new(name).expect(der::BIT_STRING))
+            .transpose()?;
         let curve = curve.or(own_curve).ok_or(Malformed)?;
         let public = own_public.or_else(|| leaf.and_then(public_point));
         let secret = padded(&secret, curve);
-        let public = public.map(|point| der::element(der::CONTEXT_1, &[&der::element(der::BIT_STRING, &[point])]));
+        let public = public
+            .map(|point| der::element(der::CONTEXT_1, &[&der::element(der::BIT_STRING, &[point])]));
         let one = [der::INTEGER, 1, 1];
-        let key = der::element(der::SEQUENCE, &[&one, &der::element(der::OCTET_STRING, &[&secret]), &public.unwrap_or_default()]);
-        let algorithm = der::element(der::SEQUENCE, &[&der::element(der::OID, &[ELLIPTIC]), &der::element(der::OID, &[curve])]);
-        Ok(Self { der: der::element(der::SEQUENCE, &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[&key])]) })
+        let key = der::element(
+            der::SEQUENCE,
+            &[&one, &der::element(der::OCTET_STRING, &[&secret]), &public.unwrap_or_default()],
+        );
+        let algorithm = der::element(
+            der::SEQUENCE,
+            &[&der::element(der::OID, &[ELLIPTIC]), &der::element(der::OID, &[curve])],
+        );
+        Ok(Self {
+            der: der::element(
+                der::SEQUENCE,
+                &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[&key])],
+            ),
+        })
     }
 }
 

@@ -1,7 +1,8 @@
 //! Key and trust stores: what operators have made with keytool and OpenSSL, read from bytes.
 //!
-//! Pure. [`read`] recognises the format by its first bytes, since Java does not mind a wrong extension either. Whether
-//! certificates are valid, and which files are read when, is for the crate `tls`.
+//! Pure. [`read`] recognises the format by its first bytes, since Java does not mind a wrong
+//! extension either. Whether certificates are valid, and which files are read when, is for the
+//! crate `tls`.
 
 #![forbid(unsafe_code)]
 
@@ -52,7 +53,10 @@ impl FromStr for StoreType {
     /// Reads the value of `ssl.keyStore.type`, in any case.
     fn from_str(text: &str) -> Result<Self, UnknownStoreType> {
         let types = [Self::Jks, Self::Pem, Self::Pkcs12, Self::Bcfks];
-        types.into_iter().find(|kind| kind.to_string().eq_ignore_ascii_case(text)).ok_or(UnknownStoreType)
+        types
+            .into_iter()
+            .find(|kind| kind.to_string().eq_ignore_ascii_case(text))
+            .ok_or(UnknownStoreType)
     }
 }
 
@@ -86,7 +90,8 @@ impl fmt::Display for StoreType {
 pub struct Contents {
     /// Private keys in the file's order.
     pub keys: Vec<KeyEntry>,
-    /// Certificates that the store declares as trusted: of PEM files all, of others those that `keytool -importcert` has put in.
+    /// Certificates that the store declares as trusted: of PEM files all, of others those that
+    /// `keytool -importcert` has put in.
     pub trusted: Vec<Certificate>,
     /// There is a password, and the key is not encrypted. Java refuses such PEM files.
     pub has_needless_password: bool,
@@ -105,18 +110,27 @@ pub struct KeyEntry {
 
 /// Reads a store. The password opens the store and its keys, as in Java; empty means none.
 ///
-/// `expected` is what an option or the file's name says. It only makes the error clearer: the bytes decide.
-pub fn read(bytes: &[u8], password: &str, expected: Option<StoreType>) -> Result<Contents, StoreError> {
+/// `expected` is what an option or the file's name says. It only makes the error clearer: the bytes
+/// decide.
+pub fn read(
+    bytes: &[u8],
+    password: &str,
+    expected: Option<StoreType>,
+) -> Result<Contents, StoreError> {
     match bytes {
         [] => Err(StoreError::Empty),
         _ if bytes.starts_with(&jks::MAGIC) => jks::read(bytes, password),
         [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
-        [der::SEQUENCE, ..] => match Reader::new(bytes).inside(der::SEQUENCE).map(|inner| inner.peek()) {
-            Ok(Some(der::INTEGER)) => pkcs12::read(bytes, password),
-            Ok(Some(der::SEQUENCE)) if Certificate::from_der(bytes).is_ok() => Err(StoreError::BareCertificate),
-            Ok(Some(der::SEQUENCE)) => Err(StoreError::Bcfks),
-            _ => Err(StoreError::Damaged(StoreType::Pkcs12)),
-        },
+        [der::SEQUENCE, ..] => {
+            match Reader::new(bytes).inside(der::SEQUENCE).map(|inner| inner.peek()) {
+                Ok(Some(der::INTEGER)) => pkcs12::read(bytes, password),
+                Ok(Some(der::SEQUENCE)) if Certificate::from_der(bytes).is_ok() => {
+                    Err(StoreError::BareCertificate)
+                }
+                Ok(Some(der::SEQUENCE)) => Err(StoreError::Bcfks),
+                _ => Err(StoreError::Damaged(StoreType::Pkcs12)),
+            }
+        }
         _ if bytes.windows(11).any(|part| part == b"-----BEGIN ") => pem::read(bytes, password),
         _ => Err(StoreError::Unknown(expected)),
     }

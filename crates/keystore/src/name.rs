@@ -17,8 +17,20 @@ const NAMED: [(&str, &str); 9] = [
 ];
 
 /// Further names that Java reads, and does not write.
-const READ: [&str; 12] =
-    ["S", "T", "IP", "DNQUALIFIER", "DNQ", "SURNAME", "GIVENNAME", "INITIALS", "GENERATION", "EMAIL", "EMAILADDRESS", "SERIALNUMBER"];
+const READ: [&str; 12] = [
+    "S",
+    "T",
+    "IP",
+    "DNQUALIFIER",
+    "DNQ",
+    "SURNAME",
+    "GIVENNAME",
+    "INITIALS",
+    "GENERATION",
+    "EMAIL",
+    "EMAILADDRESS",
+    "SERIALNUMBER",
+];
 
 /// A name in DER form as `X500Principal.getName()` writes it.
 pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
@@ -88,7 +100,10 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
 
 /// Whether `new X500Principal(text)` takes the text: such ids are valid in ACLs of scheme `x509`.
 pub fn is_name(text: &str) -> bool {
-    text.is_empty() || split(text, &[',', ';']).into_iter().all(|part| split(part, &['+']).into_iter().all(is_attribute))
+    text.is_empty()
+        || split(text, &[',', ';'])
+            .into_iter()
+            .all(|part| split(part, &['+']).into_iter().all(is_attribute))
 }
 
 /// Splits where a separator stands neither behind a backslash nor between quotes.
@@ -125,13 +140,15 @@ fn is_attribute(text: &str) -> bool {
         return is_encoded(digits);
     }
     match value.strip_prefix('"') {
-        Some(quoted) => unescaped(quoted, ",=\n+<>#;\\\"", "\"")
-            .is_some_and(|rest| rest.strip_prefix('"').is_some_and(|rest| rest.chars().all(|c| matches!(c, ' ' | '\n')))),
+        Some(quoted) => unescaped(quoted, ",=\n+<>#;\\\"", "\"").is_some_and(|rest| {
+            rest.strip_prefix('"').is_some_and(|rest| rest.chars().all(|c| matches!(c, ' ' | '\n')))
+        }),
         None => unescaped(value, ",=\n+<>#;\\\" ", ",+<>;\"") == Some(""),
     }
 }
 
-/// What is left from the first of the characters `ends` on that has no backslash before it; `None` after a wrong escape.
+/// What is left from the first of the characters `ends` on that has no backslash before it; `None`
+/// after a wrong escape.
 fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
     let mut rest = text.chars();
     loop {
@@ -154,7 +171,9 @@ fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
 
 /// An object identifier: `1.2.840`.
 fn is_number(text: &str) -> bool {
-    let mut arcs = text.split('.').map(|arc| arc.parse::<u128>().ok().filter(|_| arc.starts_with(|c: char| c.is_ascii_digit())));
+    let mut arcs = text.split('.').map(|arc| {
+        arc.parse::<u128>().ok().filter(|_| arc.starts_with(|c: char| c.is_ascii_digit()))
+    });
     let (Some(Some(first)), Some(Some(second))) = (arcs.next(), arcs.next()) else { return false };
     (first < 2 && second < 40 || first == 2) && arcs.all(|arc| arc.is_some())
 }
@@ -164,8 +183,11 @@ fn is_encoded(digits: &str) -> bool {
     if !digits.is_ascii() || !digits.len().is_multiple_of(2) {
         return false;
     }
-    let bytes: Option<Vec<u8>> =
-        digits.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect();
+    let bytes: Option<Vec<u8>> = digits
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
+        .collect();
     bytes.is_some_and(|bytes| {
         let mut reader = Reader::new(&bytes);
         reader.next().is_ok() && reader.is_empty()

@@ -54,7 +54,11 @@ impl Password {
 }
 
 /// Decrypts what stands beside this `AlgorithmIdentifier`.
-pub(crate) fn decrypt(algorithm: &[u8], data: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
+pub(crate) fn decrypt(
+    algorithm: &[u8],
+    data: &[u8],
+    password: &Password,
+) -> Result<Vec<u8>, Failure> {
     let mut algorithm = Reader::new(algorithm);
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
     let mut parameters = algorithm.inside(der::SEQUENCE)?;
@@ -133,20 +137,35 @@ where
     cipher.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Failure::Password)
 }
 
-fn pbes1<D: Digest>(salt: &[u8], iterations: u32, data: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
+fn pbes1<D: Digest>(
+    salt: &[u8],
+    iterations: u32,
+    data: &[u8],
+    password: &Password,
+) -> Result<Vec<u8>, Failure> {
     let first = D::new().chain_update(&password.text).chain_update(salt).finalize();
     let key = (1..iterations).fold(first, |key, _| D::digest(key));
     cbc::<des::Des>(&key[..8], &key[8..16], data)
 }
 
-fn pbkdf2<D: Digest + BlockSizeUser + Clone>(password: &[u8], salt: &[u8], iterations: u32, length: usize) -> Vec<u8> {
+fn pbkdf2<D: Digest + BlockSizeUser + Clone>(
+    password: &[u8],
+    salt: &[u8],
+    iterations: u32,
+    length: usize,
+) -> Vec<u8> {
     let keyed = SimpleHmac::<D>::new_from_slice(password).expect("HMAC takes keys of any length");
     let mut key = Vec::new();
     for block in 1_u32.. {
         if key.len() >= length {
             break;
         }
-        let mut last = keyed.clone().chain_update(salt).chain_update(block.to_be_bytes()).finalize().into_bytes();
+        let mut last = keyed
+            .clone()
+            .chain_update(salt)
+            .chain_update(block.to_be_bytes())
+            .finalize()
+            .into_bytes();
         let mut sum = last.clone();
         for _ in 1..iterations {
             last = keyed.clone().chain_update(&last).finalize().into_bytes();
@@ -159,9 +178,17 @@ fn pbkdf2<D: Digest + BlockSizeUser + Clone>(password: &[u8], salt: &[u8], itera
 }
 
 /// Appendix B of RFC 7292. The purpose is 1 for keys, 2 for initial vectors, 3 for checksums.
-fn pkcs12_key<D: Digest + BlockSizeUser>(purpose: u8, password: &[u8], salt: &[u8], iterations: u32, length: usize) -> Vec<u8> {
+fn pkcs12_key<D: Digest + BlockSizeUser>(
+    purpose: u8,
+    password: &[u8],
+    salt: &[u8],
+    iterations: u32,
+    length: usize,
+) -> Vec<u8> {
     let size = D::block_size();
-    let filled = |bytes: &[u8]| -> Vec<u8> { bytes.iter().copied().cycle().take(bytes.len().div_ceil(size) * size).collect() };
+    let filled = |bytes: &[u8]| -> Vec<u8> {
+        bytes.iter().copied().cycle().take(bytes.len().div_ceil(size) * size).collect()
+    };
     let mut input = [filled(salt), filled(password)].concat();
     let mut key = Vec::new();
     loop {
@@ -186,7 +213,11 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(purpose: u8, password: &[u8], salt: &[u
 }
 
 /// Whether the checksum of a PKCS12 file fits the password.
-pub(crate) fn has_checksum(check: Reader<'_>, data: &[u8], password: &Password) -> Result<bool, Failure> {
+pub(crate) fn has_checksum(
+    check: Reader<'_>,
+    data: &[u8],
+    password: &Password,
+) -> Result<bool, Failure> {
     let mut check = check;
     let mut value = check.inside(der::SEQUENCE)?;
     let hash = der::oid_text(value.inside(der::SEQUENCE)?.expect(der::OID)?)?;
@@ -204,7 +235,13 @@ pub(crate) fn has_checksum(check: Reader<'_>, data: &[u8], password: &Password) 
     Ok(verify(&password.wide, &salt, iterations, data, &expected))
 }
 
-fn is_signed<D: Digest + BlockSizeUser>(password: &[u8], salt: &[u8], iterations: u32, data: &[u8], expected: &[u8]) -> bool {
+fn is_signed<D: Digest + BlockSizeUser>(
+    password: &[u8],
+    salt: &[u8],
+    iterations: u32,
+    data: &[u8],
+    expected: &[u8],
+) -> bool {
     let key = pkcs12_key::<D>(3, password, salt, iterations, <D as Digest>::output_size());
     let keyed = SimpleHmac::<D>::new_from_slice(&key).expect("HMAC takes keys of any length");
     keyed.chain_update(data).verify_slice(expected).is_ok()

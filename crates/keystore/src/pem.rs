@@ -8,8 +8,10 @@ use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-const BASE64: GeneralPurpose =
-    GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent));
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 const DAMAGED: StoreError = StoreError::Damaged(StoreType::Pem);
 
 /// What stands between `BEGIN` and `END`.
@@ -23,7 +25,9 @@ struct Block<'a> {
 pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError> {
     let blocks = blocks(bytes)?;
     let mut certificates = Vec::new();
-    for block in blocks.iter().filter(|block| matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE")) {
+    for block in blocks.iter().filter(|block| {
+        matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE")
+    }) {
         let place = || StoreError::Certificate(format!("number {}", certificates.len() + 1));
         let certificate = Certificate::from_der(&block.bytes).map_err(|_| place())?;
         certificates.push(certificate);
@@ -31,14 +35,19 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError>
     let mut contents = Contents::default();
     if let Some(block) = blocks.iter().find(|block| block.label.ends_with("PRIVATE KEY")) {
         let key = read_key(block, certificates.first(), password)?;
-        contents.has_needless_password = !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
+        contents.has_needless_password =
+            !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
         contents.keys.push(KeyEntry { alias: "key".to_owned(), key, chain: certificates.clone() });
     }
     contents.trusted = certificates;
     Ok(contents)
 }
 
-fn read_key(block: &Block<'_>, leaf: Option<&Certificate>, password: &str) -> Result<PrivateKey, StoreError> {
+fn read_key(
+    block: &Block<'_>,
+    leaf: Option<&Certificate>,
+    password: &str,
+) -> Result<PrivateKey, StoreError> {
     if block.is_encrypted {
         return Err(StoreError::OldEncryption);
     }
@@ -58,19 +67,24 @@ fn decrypt(bytes: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
     let mut protected = Reader::new(bytes).inside(der::SEQUENCE).map_err(damaged)?;
     let algorithm = protected.expect(der::SEQUENCE).map_err(damaged)?;
     let data = protected.octets().map_err(damaged)?;
-    let key = pbe::decrypt(algorithm, &data, &Password::new(password)).map_err(|failure| match failure {
-        Failure::Password => StoreError::WrongPassword(StoreType::Pem),
-        Failure::Malformed => DAMAGED,
-        Failure::Store(error) => error,
-    })?;
+    let key =
+        pbe::decrypt(algorithm, &data, &Password::new(password)).map_err(
+            |failure| match failure {
+                Failure::Password => StoreError::WrongPassword(StoreType::Pem),
+                Failure::Malformed => DAMAGED,
+                Failure::Store(error) => error,
+            },
+        )?;
     // A wrong password has the right padding once in 256 times.
     let is_key = Reader::new(&key).inside(der::SEQUENCE).and_then(|mut key| key.number()).is_ok();
     if is_key { Ok(key) } else { Err(StoreError::WrongPassword(StoreType::Pem)) }
 }
 
-/// Returns a line without blanks around it, or the two that it was before files were joined without a newline between them.
+/// Returns a line without blanks around it, or the two that it was before files were joined without
+/// a newline between them.
 fn parts(line: &[u8]) -> [&str; 2] {
-    // What is outside the blocks may be in any encoding, and no label is. Some editors begin a file with a byte order mark.
+    // What is outside the blocks may be in any encoding, and no label is. Some editors begin a file
+    // with a byte order mark.
     let line = std::str::from_utf8(line).unwrap_or_default().trim_start_matches('\u{feff}').trim();
     line.find("----------").map_or((line, ""), |end| line.split_at(end + 5)).into()
 }

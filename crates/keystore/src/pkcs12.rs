@@ -36,7 +36,11 @@ impl From<StoreError> for Failure {
 pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError> {
     let result = open(bytes, &Password::new(password));
     // An empty password is written in two ways.
-    let result = if password.is_empty() && matches!(result, Err(Failure::Password)) { open(bytes, &Password::none()) } else { result };
+    let result = if password.is_empty() && matches!(result, Err(Failure::Password)) {
+        open(bytes, &Password::none())
+    } else {
+        result
+    };
     let bags = result.map_err(|failure| match failure {
         Failure::Password => StoreError::WrongPassword(StoreType::Pkcs12),
         Failure::Malformed => StoreError::Damaged(StoreType::Pkcs12),
@@ -109,7 +113,8 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
             let mut certificate = Reader::new(value).inside(der::SEQUENCE)?;
             certificate.expect(der::OID)?;
             let bytes = Reader::new(certificate.expect(der::CONTEXT_0)?).octets()?;
-            let certificate = Certificate::from_der(&bytes).map_err(|_| StoreError::Certificate(attributes.alias.clone()))?;
+            let certificate = Certificate::from_der(&bytes)
+                .map_err(|_| StoreError::Certificate(attributes.alias.clone()))?;
             bags.certificates.push((attributes, certificate));
         }
         // Revocation lists, passwords and the like.
@@ -128,8 +133,14 @@ fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
         let mut values = attribute.inside(der::SET)?;
         match kind.as_str() {
             ALIAS => {
-                let units = values.next()?.body.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
-                found.alias = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
+                let units = values
+                    .next()?
+                    .body
+                    .chunks_exact(2)
+                    .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+                found.alias = char::decode_utf16(units)
+                    .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
+                    .collect();
             }
             KEY_ID => found.key_id = Some(values.octets()?.into_owned()),
             TRUSTED => found.is_trusted = true,
@@ -144,17 +155,29 @@ fn assemble(bags: Bags) -> Result<Contents, StoreError> {
     let Bags { keys, certificates } = bags;
     let mut contents = Contents::default();
     for (bag, key) in keys {
-        let has_same_id = |(other, _): &&(Bag, Certificate)| bag.key_id.is_some() && other.key_id == bag.key_id;
-        let leaf = certificates.iter().find(has_same_id).or_else(|| certificates.first().filter(|_| bag.key_id.is_none()));
+        let has_same_id =
+            |(other, _): &&(Bag, Certificate)| bag.key_id.is_some() && other.key_id == bag.key_id;
+        let leaf = certificates
+            .iter()
+            .find(has_same_id)
+            .or_else(|| certificates.first().filter(|_| bag.key_id.is_none()));
         let mut chain: Vec<Certificate> = Vec::new();
         let mut next = leaf.map(|(_, certificate)| certificate);
         while let Some(certificate) = next.filter(|certificate| !chain.contains(certificate)) {
             chain.push(certificate.clone());
-            next = certificates.iter().map(|(_, other)| other).find(|other| certificate.is_issued_by(other));
+            next = certificates
+                .iter()
+                .map(|(_, other)| other)
+                .find(|other| certificate.is_issued_by(other));
         }
-        let key = PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Pkcs12))?;
+        let key =
+            PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Pkcs12))?;
         contents.keys.push(KeyEntry { alias: bag.alias, key, chain });
     }
-    contents.trusted = certificates.into_iter().filter(|(bag, _)| bag.is_trusted).map(|(_, certificate)| certificate).collect();
+    contents.trusted = certificates
+        .into_iter()
+        .filter(|(bag, _)| bag.is_trusted)
+        .map(|(_, certificate)| certificate)
+        .collect();
     Ok(contents)
 }

@@ -21,7 +21,10 @@ pub struct Usage {
 
 impl Usage {
     /// Takes the values of both extensions.
-    pub(crate) fn read(key_usage: Option<&[u8]>, extended: Option<&[u8]>) -> Result<Self, Malformed> {
+    pub(crate) fn read(
+        key_usage: Option<&[u8]>,
+        extended: Option<&[u8]>,
+    ) -> Result<Self, Malformed> {
         let mut usage = Self { signatures: true, certificates: true, servers: true, clients: true };
         if let Some(value) = key_usage {
             // The number of unused bits, then the bits, the first one highest.

@@ -5,7 +5,10 @@ use oxkeeper_keystore::{Certificate, is_name};
 const VECTORS: &str = concat!(include_str!("vectors/names.tsv"), include_str!("vectors/hosts.tsv"));
 
 fn bytes(hex: &str) -> Vec<u8> {
-    hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+    hex.as_bytes()
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+        .collect()
 }
 
 fn text(hex: &str) -> String {
@@ -22,12 +25,21 @@ fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 fn certificate(subject: &[u8]) -> Vec<u8> {
     let time = element(23, &[b"260101000000Z"]);
     let empty = element(0x30, &[]);
-    element(0x30, &[&element(0x30, &[&[2, 1, 1], &empty, &empty, &element(0x30, &[&time, &time]), subject, &empty])])
+    element(
+        0x30,
+        &[&element(
+            0x30,
+            &[&[2, 1, 1], &empty, &empty, &element(0x30, &[&time, &time]), subject, &empty],
+        )],
+    )
 }
 
 fn lines<'a>(kind: &str) -> Vec<(&'a str, &'a str)> {
     let fields = VECTORS.lines().map(|line| line.split('\t').collect::<Vec<_>>());
-    fields.filter(|fields| fields[0] == kind).map(|fields| (fields[1], *fields.get(2).unwrap_or(&""))).collect()
+    fields
+        .filter(|fields| fields[0] == kind)
+        .map(|fields| (fields[1], *fields.get(2).unwrap_or(&"")))
+        .collect()
 }
 
 #[test]
@@ -35,7 +47,8 @@ fn subjects_are_written_as_java_writes_them() {
     let subjects = lines("subject");
     assert!(subjects.len() > 200);
     for (der, name) in subjects {
-        let certificate = Certificate::from_der(&certificate(&bytes(der))).unwrap_or_else(|_| panic!("{der}"));
+        let certificate =
+            Certificate::from_der(&certificate(&bytes(der))).unwrap_or_else(|_| panic!("{der}"));
         assert_eq!(certificate.subject(), text(name), "{der}");
     }
 }
@@ -44,7 +57,8 @@ fn subjects_are_written_as_java_writes_them() {
 fn texts_are_names_where_java_takes_them() {
     let texts = lines("text");
     assert!(texts.len() > 400);
-    let wrong: Vec<_> = texts.iter().filter(|(name, valid)| is_name(&text(name)).to_string() != *valid).collect();
+    let wrong: Vec<_> =
+        texts.iter().filter(|(name, valid)| is_name(&text(name)).to_string() != *valid).collect();
     let shown: Vec<_> = wrong.iter().map(|(name, valid)| (text(name), valid)).collect();
     assert!(wrong.is_empty(), "{} differ: {shown:#?}", wrong.len());
 }
@@ -61,7 +75,8 @@ fn certificates_name_the_hosts_that_zookeeper_finds_in_them() {
     }
 }
 
-/// Whatever a peer's certificate says: its subject is an id that ACLs can have, or the certificate is refused.
+/// Whatever a peer's certificate says: its subject is an id that ACLs can have, or the certificate
+/// is refused.
 #[test]
 fn damaged_subjects_are_refused_or_are_names() {
     // SplitMix64: the same damage in every run.
@@ -77,7 +92,8 @@ fn damaged_subjects_are_refused_or_are_names() {
         let mut subject = bytes(der);
         for _ in 0..=below(3) {
             let at = below(subject.len());
-            subject[at] = if below(2) == 0 { below(256) as u8 } else { subject[at] ^ 1 << below(8) };
+            subject[at] =
+                if below(2) == 0 { below(256) as u8 } else { subject[at] ^ 1 << below(8) };
         }
         match Certificate::from_der(&certificate(&subject)) {
             Ok(certificate) => {

@@ -13,7 +13,8 @@ macro_rules! store {
 }
 
 fn open((name, bytes): (&str, &[u8]), password: &str) -> Contents {
-    read(bytes, password, StoreType::of_file_name(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    read(bytes, password, StoreType::of_file_name(name))
+        .unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
 fn refused((name, bytes): (&str, &[u8]), password: &str) -> StoreError {
@@ -41,7 +42,12 @@ fn keys_come_with_their_chains() {
     ] {
         let contents = open(store, password);
         let [entry] = &contents.keys[..] else { panic!("{}: {contents:?}", store.0) };
-        assert_eq!((&*entry.alias, subjects(&entry.chain)), (alias, chain.iter().map(|&name| name.to_owned()).collect()), "{}", store.0);
+        assert_eq!(
+            (&*entry.alias, subjects(&entry.chain)),
+            (alias, chain.iter().map(|&name| name.to_owned()).collect()),
+            "{}",
+            store.0
+        );
         assert!(contents.trusted.is_empty() || store.0.ends_with("pem"), "{}", store.0);
         assert!(!contents.has_needless_password);
     }
@@ -51,8 +57,13 @@ fn keys_come_with_their_chains() {
 #[test]
 fn a_key_is_the_same_in_each_form() {
     let expected = open(store!("client.pem"), "").keys[0].key.clone();
-    for store in [store!("openssl1.p12"), store!("openssl3.p12"), store!("key-pbes2.pem"), store!("key-3des.pem"), store!("key-md5des.pem")]
-    {
+    for store in [
+        store!("openssl1.p12"),
+        store!("openssl3.p12"),
+        store!("key-pbes2.pem"),
+        store!("key-3des.pem"),
+        store!("key-md5des.pem"),
+    ] {
         assert!(open(store, PASSWORD).keys[0].key == expected, "{}", store.0);
     }
     for store in [store!("plain.p12"), store!("empty-password.p12"), store!("key-sec1.pem")] {
@@ -62,7 +73,9 @@ fn a_key_is_the_same_in_each_form() {
 
 #[test]
 fn trust_stores_hold_what_keytool_has_imported() {
-    for store in [store!("trust.jks"), store!("trust8.p12"), store!("trust17.p12"), store!("ca.pem")] {
+    for store in
+        [store!("trust.jks"), store!("trust8.p12"), store!("trust17.p12"), store!("ca.pem")]
+    {
         let contents = open(store, PASSWORD);
         assert_eq!(subjects(&contents.trusted), ["CN=Test CA,O=Acme,C=DE"], "{}", store.0);
         assert!(contents.keys.is_empty());
@@ -94,7 +107,11 @@ fn a_wrong_password_is_named_as_the_cause() {
     ] {
         let kind = StoreType::of_file_name(store.0).unwrap();
         assert_eq!(refused(store, "wrong"), StoreError::WrongPassword(kind), "{}", store.0);
-        let without = if kind == StoreType::Pem { StoreError::PasswordMissing } else { StoreError::WrongPassword(kind) };
+        let without = if kind == StoreType::Pem {
+            StoreError::PasswordMissing
+        } else {
+            StoreError::WrongPassword(kind)
+        };
         assert_eq!(refused(store, ""), without, "{}", store.0);
     }
     assert!(open(store!("client.pem"), PASSWORD).has_needless_password);
@@ -104,7 +121,10 @@ fn a_wrong_password_is_named_as_the_cause() {
 fn what_is_not_supported_says_what_to_do() {
     let certificate = open(store!("ca.pem"), "").trusted[0].der().to_vec();
     // The first bytes of a store of Bouncy Castle: an algorithm where PKCS12 has its version.
-    let bcfks = [0x30, 0x0f, 0x30, 0x0d, 0x30, 0x0b, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05, 0x0d];
+    let bcfks = [
+        0x30, 0x0f, 0x30, 0x0d, 0x30, 0x0b, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01,
+        0x05, 0x0d,
+    ];
     for (store, error, remedy) in [
         (store!("trust.jceks"), StoreError::Jceks, "-deststoretype PKCS12"),
         (store!("key-traditional.pem"), StoreError::OldEncryption, "openssl pkcs8 -topk8"),
@@ -142,7 +162,12 @@ impl Chance {
 fn signed_again(store: &mut [u8]) {
     if let Some((signed, checksum)) = store.split_last_chunk_mut::<20>() {
         let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        *checksum = Sha1::new().chain_update(password).chain_update("Mighty Aphrodite").chain_update(signed).finalize().into();
+        *checksum = Sha1::new()
+            .chain_update(password)
+            .chain_update("Mighty Aphrodite")
+            .chain_update(signed)
+            .finalize()
+            .into();
     }
 }
 
@@ -151,8 +176,13 @@ fn signed_again(store: &mut [u8]) {
 fn damaged_stores_are_refused_or_read_and_never_panic() {
     let mut chance = Chance(15);
     let mut results = BTreeSet::new();
-    for (name, bytes) in [store!("plain.p12"), store!("client.pem"), store!("key-sec1.pem"), store!("keytool.jks"), store!("key-3des.pem")]
-    {
+    for (name, bytes) in [
+        store!("plain.p12"),
+        store!("client.pem"),
+        store!("key-sec1.pem"),
+        store!("keytool.jks"),
+        store!("key-3des.pem"),
+    ] {
         for _ in 0..1500 {
             let mut damaged = bytes.to_vec();
             for _ in 0..1 + chance.below(3) {
@@ -190,6 +220,11 @@ fn certificates_say_what_they_may_be_used_for() {
         (store!("chains/use-encipherment.pem"), false, true, true),
     ] {
         let usage = open(store, "").trusted[0].usage();
-        assert_eq!((usage.signatures, usage.servers, usage.clients), (signatures, servers, clients), "{}", store.0);
+        assert_eq!(
+            (usage.signatures, usage.servers, usage.clients),
+            (signatures, servers, clients),
+            "{}",
+            store.0
+        );
     }
 }

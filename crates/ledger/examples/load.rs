@@ -2,8 +2,8 @@
 //!
 //!     cargo run --release -p oxkeeper-ledger --example load -- <directory> [nodes]
 //!
-//! The directory is made, and emptied of what this program puts there. For instruction counts run it under
-//! `valgrind --tool=callgrind --toggle-collect='load::start'`.
+//! The directory is made, and emptied of what this program puts there. For instruction counts run
+//! it under `valgrind --tool=callgrind --toggle-collect='load::start'`.
 
 #![forbid(unsafe_code)]
 
@@ -23,12 +23,23 @@ use std::time::Instant;
 fn busy_ms() -> u64 {
     let text = std::fs::read_to_string("/proc/self/stat").expect("Linux");
     let (_, behind_name) = text.rsplit_once(") ").expect("a name in brackets");
-    behind_name.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number") * 10).sum()
+    behind_name
+        .split(' ')
+        .skip(11)
+        .take(2)
+        .map(|ticks| ticks.parse::<u64>().expect("a number") * 10)
+        .sum()
 }
 
 #[inline(never)]
 fn start(directories: &Directories) -> Opened<Tree> {
-    oxkeeper_ledger::open(&RealDisk::shared(), directories, &OpenOptions::default(), TreeOptions::default()).expect("opens")
+    oxkeeper_ledger::open(
+        &RealDisk::shared(),
+        directories,
+        &OpenOptions::default(),
+        TreeOptions::default(),
+    )
+    .expect("opens")
 }
 
 fn main() {
@@ -40,14 +51,20 @@ fn main() {
         let _ = std::fs::remove_dir_all(directories.snapshots());
         let disk = RealDisk::shared();
         let no_snapshot = |_: &mut _| Err::<(), _>("there is none".to_owned());
-        let store = Store::open(&disk, &directories, &OpenOptions::default(), no_snapshot).expect("opens").store;
+        let store = Store::open(&disk, &directories, &OpenOptions::default(), no_snapshot)
+            .expect("opens")
+            .store;
         let mut tree = Tree::new(TreeOptions::default());
         let mut filler = Filler::new(&mut tree);
         filler.fill(shape, nodes);
         let created = filler.nodes;
         let (zxid, digest) = (tree.last_zxid(), tree.digest());
-        let end = SnapshotEnd { digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }), last_zxid: Some(zxid) };
-        write_whole(&mut tree, store.snapshot_writer(zxid, Compression::None).expect("opens"), end).expect("there is room");
+        let end = SnapshotEnd {
+            digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
+            last_zxid: Some(zxid),
+        };
+        write_whole(&mut tree, store.snapshot_writer(zxid, Compression::None).expect("opens"), end)
+            .expect("there is room");
         drop((tree, store));
 
         let (resident, busy, begun) = (resident_bytes(), busy_ms(), Instant::now());
@@ -56,7 +73,10 @@ fn main() {
         let loaded = opened.snapshot.expect("just written").state;
         assert_eq!((loaded.digest(), loaded.node_count()), (digest, created + 5));
         let grown = resident_bytes().saturating_sub(resident) >> 20;
-        println!("{name}: {created} nodes loaded in {wall} ms, {busy} ms of CPU; {grown} MB more than before");
+        println!(
+            "{name}: {created} nodes loaded in {wall} ms, {busy} ms of CPU; {grown} MB more than \
+             before"
+        );
         let _ = std::fs::remove_dir_all(directories.snapshots());
     }
 }

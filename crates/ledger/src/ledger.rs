@@ -1,5 +1,6 @@
-//! The owner of a member's files. It appends transactions and carries out the steps of a change of role, each when everything
-//! before it is durable. After a failure the files are in doubt, and the process must end.
+//! The owner of a member's files. It appends transactions and carries out the steps of a change of
+//! role, each when everything before it is durable. After a failure the files are in doubt, and the
+//! process must end.
 
 use crate::receive::Received;
 use crate::replay::{place, replay, write_whole};
@@ -51,14 +52,14 @@ pub enum Stepped {
     Unchanged,
     /// This tree replaces it.
     Replaced(Box<Tree>),
-    /// The history of a leader is complete. Its snapshot may contain effects of transactions up to this one, so the digests in
-    /// them must not be compared.
+    /// The history of a leader is complete. Its snapshot may contain effects of transactions up to
+    /// this one, so the digests in them must not be compared.
     Adopted(Zxid),
-    /// The truncation was refused, and nothing has changed. Give the core `CutRefused`. Until it answers with
-    /// [`DiskStep::Resume`] only barriers are carried out.
+    /// The truncation was refused, and nothing has changed. Give the core `CutRefused`. Until it
+    /// answers with [`DiskStep::Resume`] only barriers are carried out.
     CutRefused,
-    /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old history counts, and nothing is
-    /// carried out before [`DiskStep::AbandonSnapshot`].
+    /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old
+    /// history counts, and nothing is carried out before [`DiskStep::AbandonSnapshot`].
     SnapshotRefused(String),
 }
 
@@ -123,12 +124,17 @@ impl Ledger {
         self.log.take().map_or(Ok(()), |log| log.close().map_err(LedgerError::new))
     }
 
-    /// Carries out a step. Everything that was appended before must have been synced. `received` is the snapshot that has come
-    /// in, if any, and `applied` the last zxid of the running tree.
+    /// Carries out a step. Everything that was appended before must have been synced. `received` is
+    /// the snapshot that has come in, if any, and `applied` the last zxid of the running tree.
     ///
     /// # Errors
     /// When the step has failed, and the files are in doubt.
-    pub fn step(&mut self, step: DiskStep, received: Option<Received>, applied: Zxid) -> Result<Stepped, LedgerError> {
+    pub fn step(
+        &mut self,
+        step: DiskStep,
+        received: Option<Received>,
+        applied: Zxid,
+    ) -> Result<Stepped, LedgerError> {
         if let Some(awaited) = self.refuses_until {
             if step != awaited {
                 return Ok(Stepped::Unchanged);
@@ -137,11 +143,17 @@ impl Ledger {
         }
         match step {
             DiskStep::SaveAccepted(epoch) => {
-                self.store().epochs().set_accepted(epoch).map_err(|e| LedgerError::new(format!("acceptedEpoch: {e}")))?;
+                self.store()
+                    .epochs()
+                    .set_accepted(epoch)
+                    .map_err(|e| LedgerError::new(format!("acceptedEpoch: {e}")))?;
                 Ok(Stepped::Unchanged)
             }
             DiskStep::AnnounceEpoch(epoch) => {
-                self.store().epochs().announce_current(epoch).map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
+                self.store()
+                    .epochs()
+                    .announce_current(epoch)
+                    .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
                 Ok(Stepped::Unchanged)
             }
             DiskStep::CommitEpoch(epoch) => {
@@ -149,7 +161,10 @@ impl Ledger {
                 if adopted.is_none() {
                     self.check_logs()?;
                 }
-                self.store().epochs().set_current(epoch).map_err(|e| LedgerError::new(format!("currentEpoch: {e}")))?;
+                self.store()
+                    .epochs()
+                    .set_current(epoch)
+                    .map_err(|e| LedgerError::new(format!("currentEpoch: {e}")))?;
                 Ok(adopted.map_or(Stepped::Unchanged, Stepped::Adopted))
             }
             DiskStep::Truncate(to) => self.truncate(to, applied),
@@ -159,7 +174,8 @@ impl Ledger {
         }
     }
 
-    /// Checks that the logs are still there. An epoch claims the history that they hold, and an election believes it.
+    /// Checks that the logs are still there. An epoch claims the history that they hold, and an
+    /// election believes it.
     fn check_logs(&mut self) -> Result<(), LedgerError> {
         let Some(lost) = self.store().lost_log().map_err(LedgerError::new)? else { return Ok(()) };
         let snapshot = self.store().newest_own_zxid().map_err(LedgerError::new)?;
@@ -168,11 +184,13 @@ impl Ledger {
             return self.log().roll().map(drop).map_err(LedgerError::new);
         }
         Err(LedgerError::new(format!(
-            "the log of {lost} was removed while the server was running. Start it again: it gets what is missing from the leader"
+            "the log of {lost} was removed while the server was running. Start it again: it gets \
+             what is missing from the leader"
         )))
     }
 
-    /// Returns whether the directory holds no history at all, because a member has lost it and has not got a leader's yet.
+    /// Returns whether the directory holds no history at all, because a member has lost it and has
+    /// not got a leader's yet.
     fn is_lost(&mut self) -> Result<bool, LedgerError> {
         let snapshot = self.store().newest_snapshot_bytes().map_err(LedgerError::new)?;
         Ok(snapshot == 0 && self.log().total_bytes() == 0)
@@ -213,14 +231,17 @@ impl Ledger {
         }
         let tree = load_tree(&self.store(), self.options.tree)?;
         if !rules::is_cut(tree.last_zxid(), zxid) {
-            return Err(LedgerError::new(format!("the files end with {} after they were cut at {zxid}", tree.last_zxid())));
+            return Err(LedgerError::new(format!(
+                "the files end with {} after they were cut at {zxid}",
+                tree.last_zxid()
+            )));
         }
         info!("The tree was built anew at {zxid}; it had been at {applied}");
         Ok(Stepped::Replaced(Box::new(tree)))
     }
 
-    /// Installs a leader's snapshot. The old history still counts after a restart until the new one is complete, since it may
-    /// hold what was acknowledged (`staged-until-complete`).
+    /// Installs a leader's snapshot. The old history still counts after a restart until the new one
+    /// is complete, since it may hold what was acknowledged (`staged-until-complete`).
     fn install(&mut self, zxid: Zxid, received: Option<Received>) -> Result<Stepped, LedgerError> {
         self.close_log()?;
         let wrong = |e: io::Error| LedgerError::new(format!("snapshot {zxid}: {e}"));
@@ -228,9 +249,15 @@ impl Ledger {
             Some(received) => match self.take_in(received) {
                 Ok(tree) => tree,
                 // The disk is full, or the body is not a snapshot. The old history is intact.
-                Err(e) if matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::InvalidData) => {
+                Err(e)
+                    if matches!(
+                        e.kind(),
+                        io::ErrorKind::StorageFull | io::ErrorKind::InvalidData
+                    ) =>
+                {
                     self.reopen_log()?;
-                    (self.staged, self.refuses_until) = (Some(zxid), Some(DiskStep::AbandonSnapshot));
+                    (self.staged, self.refuses_until) =
+                        (Some(zxid), Some(DiskStep::AbandonSnapshot));
                     return Ok(Stepped::SnapshotRefused(wrong(e).reason));
                 }
                 Err(e) => return Err(wrong(e)),
@@ -255,9 +282,11 @@ impl Ledger {
         received.writer.finish(SnapshotEnd::default())?;
         let mut reader = self.store().staged_snapshot(zxid)?;
         let tree = crate::load(&mut reader, self.options.tree);
-        let mut tree = tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
+        let mut tree =
+            tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
         tree.set_last_zxid(zxid);
-        // A Java leader writes its snapshot while it applies transactions, so digests do not match yet.
+        // A Java leader writes its snapshot while it applies transactions, so digests do not match
+        // yet.
         tree.expect_digest_at(Zxid(i64::MAX), None);
         Ok(tree)
     }
@@ -266,13 +295,17 @@ impl Ledger {
         let Some(zxid) = self.staged.take() else { return Ok(None) };
         let last = self.log().last_appended().unwrap_or(zxid).max(zxid);
         self.close_log()?;
-        // Java does not start on a history that is ahead of the announced epoch. The old history may have announced a later one,
-        // which it needs until it is replaced.
+        // Java does not start on a history that is ahead of the announced epoch. The old history
+        // may have announced a later one, which it needs until it is replaced.
         let epochs = self.store().epochs();
         let announced = epochs.announced().map_err(LedgerError::new)?.unwrap_or(0);
         let epoch = i64::from(last.epoch()).max(announced);
-        epochs.announce_current(epoch).map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
-        self.store().adopt_staged(last).map_err(|e| LedgerError::new(format!("the new history: {e}")))?;
+        epochs
+            .announce_current(epoch)
+            .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
+        self.store()
+            .adopt_staged(last)
+            .map_err(|e| LedgerError::new(format!("the new history: {e}")))?;
         info!("The history of the leader has taken the place of ours, through {last}");
         self.reopen_log()?;
         Ok(Some(last))
@@ -284,7 +317,9 @@ impl Ledger {
         }
         // The staged log is removed, so it is dropped without a sync.
         self.log = None;
-        self.store().drop_staged().map_err(|e| LedgerError::new(format!("the snapshot that was not completed: {e}")))?;
+        self.store()
+            .drop_staged()
+            .map_err(|e| LedgerError::new(format!("the snapshot that was not completed: {e}")))?;
         self.reopen_log()?;
         let tree = if self.is_lost()? {
             let mut tree = Tree::new(self.options.tree);
@@ -307,13 +342,21 @@ const LOST: Zxid = Zxid(-1);
 /// When either cannot be read.
 pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerError> {
     let newest = store.newest_snapshot().map_err(LedgerError::new)?;
-    let (zxid, mut reader) =
-        newest.ok_or_else(|| LedgerError::new("there is no snapshot: somebody has removed the files while the server was running"))?;
+    let (zxid, mut reader) = newest.ok_or_else(|| {
+        LedgerError::new(
+            "there is no snapshot: somebody has removed the files while the server was running",
+        )
+    })?;
     let mut tree = crate::load(&mut reader, options).map_err(LedgerError::new)?;
     let end = reader.finish().map_err(LedgerError::new)?;
     place(&mut tree, zxid, end.digest);
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
-    replay(&mut tree, &log, |_, _| {}, |wrong| warn!("Digests are not matching at {}", wrong.zxid))?;
+    replay(
+        &mut tree,
+        &log,
+        |_, _| {},
+        |wrong| warn!("Digests are not matching at {}", wrong.zxid),
+    )?;
     Ok(tree)
 }
 
@@ -329,30 +372,49 @@ mod tests {
     use oxkeeper_store::{Directories, DiskRef, OpenOptions};
     use oxkeeper_zab::Sid;
 
-    /// A member with a damaged log must not end when its leader goes during the installation of a snapshot.
+    /// A member with a damaged log must not end when its leader goes during the installation of a
+    /// snapshot.
     #[test]
     fn a_member_without_a_history_survives_an_unfinished_snapshot() {
         let disk: DiskRef = Arc::new(SimDisk::new());
         let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
-        let opened = Store::open(&disk, &Directories::one("/data"), &options, |_| Err::<((), SnapshotEnd), _>("no snapshot".to_owned()))
-            .expect("opens");
+        let opened = Store::open(&disk, &Directories::one("/data"), &options, |_| {
+            Err::<((), SnapshotEnd), _>("no snapshot".to_owned())
+        })
+        .expect("opens");
         assert_eq!(opened.last_zxid, LOST);
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
         let mut ledger = Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
-        let installed = ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST).expect("there is room");
+        let installed =
+            ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST).expect("there is room");
         assert!(matches!(installed, Stepped::Replaced(tree) if tree.last_zxid() == Zxid::ZERO));
-        let abandoned = ledger.step(DiskStep::AbandonSnapshot, None, Zxid::ZERO).expect("nothing has to be there");
-        assert!(matches!(abandoned, Stepped::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0));
+        let abandoned = ledger
+            .step(DiskStep::AbandonSnapshot, None, Zxid::ZERO)
+            .expect("nothing has to be there");
+        assert!(
+            matches!(abandoned, Stepped::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0)
+        );
     }
 
     fn open(disk: &DiskRef) -> oxkeeper_store::Opened<oxkeeper_tree::Tree> {
-        let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default()).map_err(|error| error.to_string());
+        let load = |reader: &mut _| {
+            oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
+                .map_err(|error| error.to_string())
+        };
         Store::open(disk, &Directories::one("/data"), &OpenOptions::default(), load).expect("opens")
     }
 
     /// The creation of session 1.
     fn created(zxid: Zxid) -> Vec<u8> {
-        [&1i64.to_be_bytes()[..], &[0; 4], &zxid.0.to_be_bytes(), &[0; 8], &(-10i32).to_be_bytes(), &[0, 0, 16, 0]].concat()
+        [
+            &1i64.to_be_bytes()[..],
+            &[0; 4],
+            &zxid.0.to_be_bytes(),
+            &[0; 8],
+            &(-10i32).to_be_bytes(),
+            &[0, 0, 16, 0],
+        ]
+        .concat()
     }
 
     /// Otherwise a short history would win the next election by its epoch.
@@ -360,20 +422,27 @@ mod tests {
     fn no_epoch_is_claimed_for_a_log_that_was_removed() {
         let disk: DiskRef = Arc::new(SimDisk::new());
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
-        let mut ledger = Ledger::new(Arc::new(Mutex::new(open(&disk).store)), options).expect("lists");
+        let mut ledger =
+            Ledger::new(Arc::new(Mutex::new(open(&disk).store)), options).expect("lists");
         ledger.step(DiskStep::SaveAccepted(1), None, Zxid::ZERO).expect("there is room");
         ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
         ledger.sync().expect("syncs");
         let directory = std::path::Path::new("/data/version-2");
-        let logs: Vec<_> = disk.list(directory).expect("lists").into_iter().filter(|entry| entry.name.starts_with("log.")).collect();
+        let logs: Vec<_> = disk
+            .list(directory)
+            .expect("lists")
+            .into_iter()
+            .filter(|entry| entry.name.starts_with("log."))
+            .collect();
         logs.iter().for_each(|log| disk.remove(&directory.join(&log.name)).expect("is there"));
         assert_eq!(logs.len(), 1);
         let refused = ledger.step(DiskStep::CommitEpoch(1), None, Zxid::ZERO);
         assert!(refused.is_err_and(|error| error.to_string().contains("was removed")));
     }
 
-    /// A member of epoch 1 has a part of a leader's history of epoch 3, which it has announced, and then gets an earlier history
-    /// as a snapshot. After a power cut at any step the announced epochs must explain the records that are left.
+    /// A member of epoch 1 has a part of a leader's history of epoch 3, which it has announced, and
+    /// then gets an earlier history as a snapshot. After a power cut at any step the announced
+    /// epochs must explain the records that are left.
     #[test]
     fn an_earlier_history_that_takes_the_place_of_a_later_one_may_be_stopped_anywhere() {
         let (mut old, mut new) = (0, 0);
@@ -382,12 +451,20 @@ mod tests {
             let disk: DiskRef = Arc::new(sim.clone());
             let opened = open(&disk);
             let mut tree = Tree::new(TreeOptions::default());
-            let writer = opened.store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
+            let writer =
+                opened.store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
             write_whole(&mut tree, writer, SnapshotEnd::default()).expect("writes");
             assert!(crate::claims(&opened.store, Sid(1), false).is_ok());
-            let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
-            let mut ledger = Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
-            for step in [DiskStep::SaveAccepted(1), DiskStep::CommitEpoch(1), DiskStep::SaveAccepted(4), DiskStep::AnnounceEpoch(3)] {
+            let options =
+                LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
+            let mut ledger =
+                Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
+            for step in [
+                DiskStep::SaveAccepted(1),
+                DiskStep::CommitEpoch(1),
+                DiskStep::SaveAccepted(4),
+                DiskStep::AnnounceEpoch(3),
+            ] {
                 ledger.step(step, None, Zxid::ZERO).expect("there is room");
             }
             let zxid = Zxid::new(3, 1);
@@ -402,12 +479,17 @@ mod tests {
             sim.power_cut(seed);
             let last = open(&disk).last_zxid;
             let epochs = crate::claims(&open(&disk).store, Sid(1), false);
-            let epochs = epochs.unwrap_or_else(|damaged| panic!("stopped before operation {nth}, seed {seed}: {}", damaged.reason));
+            let epochs = epochs.unwrap_or_else(|damaged| {
+                panic!("stopped before operation {nth}, seed {seed}: {}", damaged.reason)
+            });
             if last == zxid {
                 assert!(outcome.is_err() && epochs.current == 3, "{epochs:?}");
                 old += 1;
             } else {
-                assert!(last == Zxid::ZERO && [1, 6].contains(&epochs.current), "{last} {epochs:?}");
+                assert!(
+                    last == Zxid::ZERO && [1, 6].contains(&epochs.current),
+                    "{last} {epochs:?}"
+                );
                 new += 1;
             }
         }

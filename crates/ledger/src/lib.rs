@@ -1,9 +1,10 @@
-//! Connects the files of a server with its tree. [`Ledger`] owns a member's files and carries out the core's disk steps,
-//! [`synchronise`] sends a learner what it lacks from them, [`SnapshotReceiver`] takes a leader's snapshot, and [`last_seen`]
-//! reads the ensemble's configuration from the history.
+//! Connects the files of a server with its tree. [`Ledger`] owns a member's files and carries out
+//! the core's disk steps, [`synchronise`] sends a learner what it lacks from them,
+//! [`SnapshotReceiver`] takes a leader's snapshot, and [`last_seen`] reads the ensemble's
+//! configuration from the history.
 //!
-//! `store` does not know the tree, and `tree` knows no files. Nothing here has threads or sockets, so that the server and the
-//! simulator run the same code.
+//! `store` does not know the tree, and `tree` knows no files. Nothing here has threads or sockets,
+//! so that the server and the simulator run the same code.
 
 #![forbid(unsafe_code)]
 
@@ -31,4 +32,6 @@ pub use reader::{Arrival, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
 pub use replay::{place, replay, write_whole};
 pub use standing::claims;
-pub use sync::{LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise, synchronise_within};
+pub use sync::{
+    LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise, synchronise_within,
+};

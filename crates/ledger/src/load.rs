@@ -16,11 +16,13 @@ const ANNOUNCEMENTS: usize = 16;
 /// The file cannot be read, or its body is damaged.
 pub fn load(reader: &mut SnapshotReader, options: TreeOptions) -> Result<Tree, LoadError> {
     let (mut decoder, mut builder) = (Decoder::new(options, provider()), Builder::new(options));
-    reader.in_pieces(|reader, piece| decoder.next_piece(reader, piece), |piece| builder.add(piece))?;
+    reader
+        .in_pieces(|reader, piece| decoder.next_piece(reader, piece), |piece| builder.add(piece))?;
     builder.finish(on_two_threads)
 }
 
-/// Has a thread provide the memory that is announced. It begins with the first announcement, and ends with the result of this function.
+/// Has a thread provide the memory that is announced. It begins with the first announcement, and
+/// ends with the result of this function.
 fn provider() -> impl FnMut(Ahead) {
     let mut thread: Option<SyncSender<Ahead>> = None;
     move |ahead| {
@@ -30,7 +32,8 @@ fn provider() -> impl FnMut(Ahead) {
 
 fn provide_announced() -> SyncSender<Ahead> {
     let (sender, announced) = sync_channel::<Ahead>(ANNOUNCEMENTS);
-    let provide = move || announced.iter().for_each(|Ahead { next, block }| provide_pages(&next, &block));
+    let provide =
+        move || announced.iter().for_each(|Ahead { next, block }| provide_pages(&next, &block));
     // Without it, the memory is provided when it is used.
     let _ = thread::Builder::new().name("snapshot-memory".to_owned()).spawn(provide);
     sender

@@ -5,16 +5,17 @@ use oxkeeper_proto::{Zxid, path};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{AddressMatch, Config, KnownConfigs, Sid};
 
-/// Finds the last proposed configuration that a starting member has seen: the one in its files, or the one in its history if that
-/// is later. `epoch` is that of the history (`currentEpoch`).
+/// Finds the last proposed configuration that a starting member has seen: the one in its files, or
+/// the one in its history if that is later. `epoch` is that of the history (`currentEpoch`).
 ///
 /// A configuration in the files counts only if the history has reached its transaction or its epoch
-/// (`config-has-its-transaction`). Otherwise a file from an earlier life of this server would ask for a quorum of servers that
-/// are gone.
+/// (`config-has-its-transaction`). Otherwise a file from an earlier life of this server would ask
+/// for a quorum of servers that are gone.
 ///
-/// The history counts because a member may have acknowledged a configuration without room on the disk for its file. It may also
-/// be a copy from another ensemble, so its configuration must have this server at its present address (`config-finds-me-here`).
-/// Members that an operator has written into zoo.cfg without a version take precedence, unless the files hold something later.
+/// The history counts because a member may have acknowledged a configuration without room on the
+/// disk for its file. It may also be a copy from another ensemble, so its configuration must have
+/// this server at its present address (`config-finds-me-here`). Members that an operator has
+/// written into zoo.cfg without a version take precedence, unless the files hold something later.
 pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
     let in_force = &known.in_force;
     let has_got_to = |version: u64| {
@@ -23,10 +24,13 @@ pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
     };
     let is_kept = known.last_seen.is_some();
     let kept = known.last_seen.take().filter(|kept| {
-        let counts = kept.version <= in_force.version || known.copy.was_in_force(kept) || has_got_to(kept.version);
+        let counts = kept.version <= in_force.version
+            || known.copy.was_in_force(kept)
+            || has_got_to(kept.version);
         if !counts {
             warn!(
-                "The configuration {:x} was proposed in an earlier life of this server: its history ends with {}, before that. It is set aside",
+                "The configuration {:x} was proposed in an earlier life of this server: its \
+                 history ends with {}, before that. It is set aside",
                 kept.version,
                 tree.last_zxid()
             );
@@ -34,18 +38,22 @@ pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
         counts
     });
     let least = kept.as_ref().map_or(in_force.version, |kept| kept.version.max(in_force.version));
-    let shown = shown_by(tree).filter(|shown| (in_force.version > 0 || is_kept) && shown.version > least && has_got_to(shown.version));
+    let shown = shown_by(tree).filter(|shown| {
+        (in_force.version > 0 || is_kept) && shown.version > least && has_got_to(shown.version)
+    });
     known.last_seen = shown.filter(|shown| is_of_one_ensemble(me, in_force, shown)).or(kept);
 }
 
-/// Writes the configuration in force into `/zookeeper/config`, unless the tree has a later one of the same ensemble.
+/// Writes the configuration in force into `/zookeeper/config`, unless the tree has a later one of
+/// the same ensemble.
 pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
     let (text, version) = (in_force.to_text(), Zxid(in_force.version.cast_signed()));
     match shown_by(tree).filter(|shown| !is_of_one_ensemble(me, in_force, shown)) {
         None => tree.show_newer_config(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
         Some(other) => {
             warn!(
-                "The history is a copy: its configuration, {:x}, has this server at another address. The servers of our own files count",
+                "The history is a copy: its configuration, {:x}, has this server at another \
+                 address. The servers of our own files count",
                 other.version
             );
             tree.show_config(&text, version, time_ms);
@@ -55,7 +63,9 @@ pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
 
 /// Returns the configuration in a tree. In a new one the node is empty.
 fn shown_by(tree: &Tree) -> Option<Config> {
-    let text = tree.get(path::CONFIG).and_then(|node| std::str::from_utf8(node.data()?).ok().map(str::to_owned));
+    let text = tree
+        .get(path::CONFIG)
+        .and_then(|node| std::str::from_utf8(node.data()?).ok().map(str::to_owned));
     text.and_then(|text| Config::parse(&text).ok()).filter(|config| !config.members.is_empty())
 }
 
@@ -78,7 +88,8 @@ mod tests {
     const ME: Sid = Sid(1);
 
     fn config(host: &str, version: u64) -> Config {
-        Config::parse(&format!("server.1={host}1:1:2\nserver.2={host}2:1:2\nversion={version:x}")).unwrap()
+        Config::parse(&format!("server.1={host}1:1:2\nserver.2={host}2:1:2\nversion={version:x}"))
+            .unwrap()
     }
 
     fn known(in_force: u64, kept: Option<u64>) -> KnownConfigs {
@@ -106,7 +117,11 @@ mod tests {
         ] {
             let mut known = known(in_force, kept);
             last_seen(ME, &mut known, &tree(&config("a", shown), 9), 0);
-            assert_eq!(known.last_seen.map(|config| config.version), expected, "{in_force} {kept:?} {shown}");
+            assert_eq!(
+                known.last_seen.map(|config| config.version),
+                expected,
+                "{in_force} {kept:?} {shown}"
+            );
         }
         let mut known = known(2, None);
         last_seen(ME, &mut known, &Tree::new(TreeOptions::default()), 0);

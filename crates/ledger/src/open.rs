@@ -6,14 +6,21 @@ use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::{Directories, DiskRef, OpenError, OpenOptions, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 
-/// Opens a directory. Leaves out a snapshot of another history, which a mistaken copy may have put there, if the other files
-/// prove the state without it.
+/// Opens a directory. Leaves out a snapshot of another history, which a mistaken copy may have put
+/// there, if the other files prove the state without it.
 ///
 /// # Errors
 /// As [`Store::open`].
-pub fn open(disk: &DiskRef, directories: &Directories, options: &OpenOptions, tree: TreeOptions) -> Result<Opened<Tree>, OpenError> {
+pub fn open(
+    disk: &DiskRef,
+    directories: &Directories,
+    options: &OpenOptions,
+    tree: TreeOptions,
+) -> Result<Opened<Tree>, OpenError> {
     let open = |foreign: &[String]| {
-        Store::open_without(disk, directories, options, foreign, |reader| crate::load(reader, tree).map_err(|error| error.to_string()))
+        Store::open_without(disk, directories, options, foreign, |reader| {
+            crate::load(reader, tree).map_err(|error| error.to_string())
+        })
     };
     let mut foreign = Vec::new();
     loop {
@@ -22,7 +29,8 @@ pub fn open(disk: &DiskRef, directories: &Directories, options: &OpenOptions, tr
             return Ok(opened);
         }
         // This drops the tree and the lock, and rarely happens.
-        let name = opened.snapshot.as_ref().map(|snapshot| snapshot.name.clone()).unwrap_or_default();
+        let name =
+            opened.snapshot.as_ref().map(|snapshot| snapshot.name.clone()).unwrap_or_default();
         if !is_foreign(opened)? {
             return open(&foreign);
         }
@@ -32,7 +40,10 @@ pub fn open(disk: &DiskRef, directories: &Directories, options: &OpenOptions, tr
             Ok(opened) if !opened.is_doubtful => return Ok(opened),
             Ok(_) => {}
             Err(OpenError::Damaged(damaged)) => {
-                warn!("{} does not fit the log, and nothing else proves the state: {damaged}", foreign[foreign.len() - 1]);
+                warn!(
+                    "{} does not fit the log, and nothing else proves the state: {damaged}",
+                    foreign[foreign.len() - 1]
+                );
                 return open(&before);
             }
             Err(error) => return Err(error),
@@ -40,8 +51,9 @@ pub fn open(disk: &DiskRef, directories: &Directories, options: &OpenOptions, tr
     }
 }
 
-/// Returns whether a snapshot belongs to another history: its digest is neither the one in the log at its zxid, nor the one
-/// before the next transaction. (A start may have removed ephemerals from the tree, and then the next one fits.)
+/// Returns whether a snapshot belongs to another history: its digest is neither the one in the log
+/// at its zxid, nor the one before the next transaction. (A start may have removed ephemerals from
+/// the tree, and then the next one fits.)
 fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {
     let Some(snapshot) = opened.snapshot else { return Ok(false) };
     let mut tree = snapshot.state;

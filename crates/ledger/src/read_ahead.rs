@@ -21,15 +21,23 @@ struct Batch {
     records: Vec<(Zxid, usize)>,
 }
 
-/// Passes the records to `take`, in order. Another thread reads and checks those of a large log ahead.
+/// Passes the records to `take`, in order. Another thread reads and checks those of a large log
+/// ahead.
 ///
 /// # Errors
-/// That of `take`, which is not called again, or the log cannot be read. Then `take` has got all records before.
-pub(crate) fn each_record(log: &Replay, take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>) -> Result<(), LedgerError> {
+/// That of `take`, which is not called again, or the log cannot be read. Then `take` has got all
+/// records before.
+pub(crate) fn each_record(
+    log: &Replay,
+    take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+) -> Result<(), LedgerError> {
     if log.bytes() < FROM_BYTES { read(log, take) } else { read_on_two_threads(log, take) }
 }
 
-fn read_on_two_threads(log: &Replay, mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>) -> Result<(), LedgerError> {
+fn read_on_two_threads(
+    log: &Replay,
+    mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+) -> Result<(), LedgerError> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
         let read_ahead = move || {
@@ -38,9 +46,9 @@ fn read_on_two_threads(log: &Replay, mut take: impl FnMut(Zxid, &[u8]) -> Result
                 batch.bytes.extend_from_slice(payload);
                 batch.records.push((zxid, batch.bytes.len()));
                 if batch.bytes.len() >= BATCH_BYTES {
-                    sender
-                        .send(Ok(std::mem::take(&mut batch)))
-                        .map_err(|_| LedgerError { reason: "nobody takes the records".to_owned() })?;
+                    sender.send(Ok(std::mem::take(&mut batch))).map_err(|_| LedgerError {
+                        reason: "nobody takes the records".to_owned(),
+                    })?;
                 }
                 Ok(())
             });
@@ -48,7 +56,11 @@ fn read_on_two_threads(log: &Replay, mut take: impl FnMut(Zxid, &[u8]) -> Result
             let _ = sender.send(Ok(batch));
             let _ = sender.send(outcome.map(|()| Batch::default()));
         };
-        if thread::Builder::new().name("log-read".to_owned()).spawn_scoped(scope, read_ahead).is_err() {
+        if thread::Builder::new()
+            .name("log-read".to_owned())
+            .spawn_scoped(scope, read_ahead)
+            .is_err()
+        {
             return read(log, take);
         }
         for batch in batches {
@@ -63,9 +75,14 @@ fn read_on_two_threads(log: &Replay, mut take: impl FnMut(Zxid, &[u8]) -> Result
     })
 }
 
-fn read(log: &Replay, mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>) -> Result<(), LedgerError> {
+fn read(
+    log: &Replay,
+    mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+) -> Result<(), LedgerError> {
     let mut records = log.records();
-    while let Some(record) = records.read_next().map_err(|error| LedgerError { reason: error.to_string() })? {
+    while let Some(record) =
+        records.read_next().map_err(|error| LedgerError { reason: error.to_string() })?
+    {
         take(record.zxid, record.payload)?;
     }
     Ok(())

@@ -29,21 +29,34 @@ impl LinkReader {
         self.receiving.is_some()
     }
 
-    /// Takes bytes. `longest` bounds the data and each identity of a packet, and half of a packet. `store` takes a snapshot; a
-    /// leader expects none and gives `None`.
+    /// Takes bytes. `longest` bounds the data and each identity of a packet, and half of a packet.
+    /// `store` takes a snapshot; a leader expects none and gives `None`.
     ///
     /// # Errors
     /// When the bytes are no packets, or the snapshot cannot be written. The link must be closed.
-    pub fn feed(&mut self, bytes: &[u8], longest: usize, store: Option<&Mutex<Store>>, mut arrived: impl FnMut(Arrival)) -> io::Result<()> {
+    pub fn feed(
+        &mut self,
+        bytes: &[u8],
+        longest: usize,
+        store: Option<&Mutex<Store>>,
+        mut arrived: impl FnMut(Arrival),
+    ) -> io::Result<()> {
         let behind = self.receive(bytes, &mut arrived)?;
         self.input.extend_from_slice(behind);
         while self.receiving.is_none() {
             let decoded = Packet::decode(&mut self.input, longest);
-            let Some(packet) = decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))? else { break };
+            let Some(packet) =
+                decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?
+            else {
+                break;
+            };
             if packet.kind == PacketKind::SNAP
                 && let Some(store) = store
             {
-                let receiver = SnapshotReceiver::new(&store.lock().unwrap_or_else(PoisonError::into_inner), packet.zxid)?;
+                let receiver = SnapshotReceiver::new(
+                    &store.lock().unwrap_or_else(PoisonError::into_inner),
+                    packet.zxid,
+                )?;
                 arrived(Arrival::Packet(packet));
                 self.receiving = Some(receiver);
                 let rest = self.input.split();
@@ -61,7 +74,11 @@ impl LinkReader {
     }
 
     /// Takes a piece of a snapshot if one is coming in. Returns the bytes behind it.
-    fn receive<'a>(&mut self, bytes: &'a [u8], arrived: &mut impl FnMut(Arrival)) -> io::Result<&'a [u8]> {
+    fn receive<'a>(
+        &mut self,
+        bytes: &'a [u8],
+        arrived: &mut impl FnMut(Arrival),
+    ) -> io::Result<&'a [u8]> {
         let Some(receiver) = &mut self.receiving else { return Ok(bytes) };
         let Some(end) = receiver.feed(bytes)? else { return Ok(&[]) };
         let receiver = self.receiving.take().expect("it was there just now");
@@ -79,11 +96,19 @@ mod tests {
     fn a_packet_with_too_many_identities_is_refused() {
         const LONGEST: usize = 1 << 16;
         let mut reader = LinkReader::default();
-        let count = |reader: &mut LinkReader, bytes: &[u8]| reader.feed(bytes, LONGEST, None, |_| panic!("nothing is whole"));
-        let head = [&1i32.to_be_bytes()[..], &[0; 8], &(-1i32).to_be_bytes(), &10_000i32.to_be_bytes()].concat();
+        let count = |reader: &mut LinkReader, bytes: &[u8]| {
+            reader.feed(bytes, LONGEST, None, |_| panic!("nothing is whole"))
+        };
+        let head =
+            [&1i32.to_be_bytes()[..], &[0; 8], &(-1i32).to_be_bytes(), &10_000i32.to_be_bytes()]
+                .concat();
         count(&mut reader, &head).expect("a packet may begin so");
         let identity = [&(LONGEST as i32).to_be_bytes()[..], &vec![b'x'; LONGEST]].concat();
         let taken = (0..20_000).take_while(|_| count(&mut reader, &identity).is_ok()).count();
-        assert!(taken <= 3 && reader.input.len() <= 4 * identity.len(), "{taken} identities, {} bytes", reader.input.len());
+        assert!(
+            taken <= 3 && reader.input.len() <= 4 * identity.len(),
+            "{taken} identities, {} bytes",
+            reader.input.len()
+        );
     }
 }

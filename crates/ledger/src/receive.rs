@@ -52,7 +52,10 @@ impl SnapshotReceiver {
     pub fn feed(&mut self, piece: &[u8]) -> io::Result<Option<usize>> {
         let mut at = 0;
         if self.signed.is_none() {
-            let end = self.scanner.feed(piece).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            let end = self
+                .scanner
+                .feed(piece)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             at = end.unwrap_or(piece.len());
             self.writer.write_all(&piece[..at])?;
             self.bytes += at as u64;
@@ -61,7 +64,10 @@ impl SnapshotReceiver {
         let Some(signed) = &mut self.signed else { return Ok(None) };
         let taken = (SIGNATURE.len() - *signed).min(piece.len() - at);
         if piece[at..at + taken] != SIGNATURE[*signed..*signed + taken] {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot does not end with the leader's signature"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the snapshot does not end with the leader's signature",
+            ));
         }
         *signed += taken;
         Ok((*signed == SIGNATURE.len()).then_some(at + taken))

@@ -9,17 +9,20 @@ use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotFile, Snapsh
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
 use std::io::{self, Write as _};
 
-/// Sets the last zxid of a tree that was loaded from a snapshot. Java's snapshots are fuzzy: the digests in transactions must not
-/// be compared up to the zxid of the snapshot's own digest.
+/// Sets the last zxid of a tree that was loaded from a snapshot. Java's snapshots are fuzzy: the
+/// digests in transactions must not be compared up to the zxid of the snapshot's own digest.
 pub fn place(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDigest>) {
     tree.set_last_zxid(zxid);
-    if let Some(digest) = digest.filter(|digest| digest.version == DIGEST_VERSION && digest.zxid >= zxid) {
+    if let Some(digest) =
+        digest.filter(|digest| digest.version == DIGEST_VERSION && digest.zxid >= zxid)
+    {
         tree.expect_digest_at(digest.zxid, Some(digest.digest));
     }
 }
 
-/// Applies the log behind a snapshot, and reports each record before it is applied and each digest that differs. Returns whether
-/// the last announced digest is right: then the tree is that of its writers, whatever they have announced before.
+/// Applies the log behind a snapshot, and reports each record before it is applied and each digest
+/// that differs. Returns whether the last announced digest is right: then the tree is that of its
+/// writers, whatever they have announced before.
 ///
 /// # Errors
 /// When a record is not a transaction.
@@ -31,8 +34,9 @@ pub fn replay(
 ) -> Result<bool, LedgerError> {
     let mut is_right = true;
     each_record(log, |zxid, payload| {
-        let txn =
-            LoggedTxn::read(payload).map_err(|e| LedgerError { reason: format!("transaction {zxid} in the log cannot be read: {e}") })?;
+        let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
+            reason: format!("transaction {zxid} in the log cannot be read: {e}"),
+        })?;
         record(zxid, payload);
         let wrong = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if txn.digest.is_some() {
@@ -50,9 +54,15 @@ pub fn replay(
 ///
 /// # Errors
 /// When it cannot be written, or another snapshot of the tree is being written.
-pub fn write_whole(tree: &mut Tree, mut writer: SnapshotWriter, end: SnapshotEnd) -> io::Result<SnapshotFile> {
+pub fn write_whole(
+    tree: &mut Tree,
+    mut writer: SnapshotWriter,
+    end: SnapshotEnd,
+) -> io::Result<SnapshotFile> {
     const CHUNK_BYTES: usize = 1 << 20;
-    let mut view = tree.begin_view().map_err(|_| io::Error::other("the tree is being read for another snapshot"))?;
+    let mut view = tree
+        .begin_view()
+        .map_err(|_| io::Error::other("the tree is being read for another snapshot"))?;
     let mut chunk = Vec::new();
     loop {
         chunk.clear();

@@ -1,7 +1,8 @@
-//! The rules by which files follow a change of role, each as one function. `docs/internals/consensus.md` lists them by name.
+//! The rules by which files follow a change of role, each as one function.
+//! `docs/internals/consensus.md` lists them by name.
 //!
-//! Builds with debug assertions use `mutants.rs` in place of this module. It calls these functions, and breaks a rule where a
-//! test asks for it.
+//! Builds with debug assertions use `mutants.rs` in place of this module. It calls these functions,
+//! and breaks a rule where a test asks for it.
 
 use oxkeeper_proto::{Mark, Zxid};
 use oxkeeper_store::{Damaged, OpenError};
@@ -16,7 +17,8 @@ pub(crate) enum Cut {
     Failed(OpenError),
 }
 
-/// `truncated-everywhere`: judges the outcome of a truncation. Any failure but a refusal may have left files half truncated.
+/// `truncated-everywhere`: judges the outcome of a truncation. Any failure but a refusal may have
+/// left files half truncated.
 pub(crate) fn judge_cut(outcome: Result<(), OpenError>) -> Cut {
     match outcome {
         Ok(()) => Cut::Done,
@@ -30,7 +32,8 @@ pub(crate) fn is_tree_ahead(applied: Zxid, end: Zxid) -> bool {
     applied > end
 }
 
-/// `truncated-everywhere`: returns whether the files make a tree that ends where they were truncated.
+/// `truncated-everywhere`: returns whether the files make a tree that ends where they were
+/// truncated.
 pub(crate) fn is_cut(tree_end: Zxid, end: Zxid) -> bool {
     tree_end == end
 }

@@ -5,23 +5,29 @@ use oxkeeper_proto::{Begins, Standing};
 use oxkeeper_store::{Damaged, StartFindings, Store};
 use oxkeeper_zab::{Durable, Sid};
 
-/// Returns what the files say about the member with this number. `is_counted`: the operator has confirmed that a new server may
-/// vote although a voter is missing.
+/// Returns what the files say about the member with this number. `is_counted`: the operator has
+/// confirmed that a new server may vote although a voter is missing.
 ///
 /// # Errors
 /// When an epoch file is damaged or cannot be written.
 pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damaged> {
     let (found, logged) = (store.found(), store.logged());
-    let epochs = store.epochs().load(StartFindings { server: Some(me.0), ..found }, logged, |zxid| store.mark_at(zxid))?;
+    let epochs =
+        store.epochs().load(StartFindings { server: Some(me.0), ..found }, logged, |zxid| {
+            store.mark_at(zxid)
+        })?;
     match epochs.standing {
         Standing::Gap => warn!(
-            "{} This server has no vote before a leader has synchronised it. Is the disk of dataLogDir mounted? \
-             Otherwise wait until the others serve. Only if they never will, since what is missing is gone for good or an older copy was put \
-             on all members: start the others first, then create the file `initialize` in dataLogDir (dataDir without one) and start this \
-             server again.",
+            "{} This server has no vote before a leader has synchronised it. Is the disk of \
+             dataLogDir mounted? Otherwise wait until the others serve. Only if they never will, \
+             since what is missing is gone for good or an older copy was put on all members: \
+             start the others first, then create the file `initialize` in dataLogDir (dataDir \
+             without one) and start this server again.",
             epochs.reason
         ),
-        Standing::New if !epochs.reason.is_empty() => warn!("{} This server begins like a new member.", epochs.reason),
+        Standing::New if !epochs.reason.is_empty() => {
+            warn!("{} This server begins like a new member.", epochs.reason)
+        }
         Standing::New | Standing::Whole => {}
     }
     Ok(Durable {

@@ -1,6 +1,7 @@
-//! Sends a learner what it lacks from the leader's files. These are the transactions behind its last one if the log reaches back
-//! so far and is not too long, otherwise a snapshot and the log behind it; then the transactions from the leader's memory. If the
-//! files cannot serve, a new snapshot is taken.
+//! Sends a learner what it lacks from the leader's files. These are the transactions behind its
+//! last one if the log reaches back so far and is not too long, otherwise a snapshot and the log
+//! behind it; then the transactions from the leader's memory. If the files cannot serve, a new
+//! snapshot is taken.
 //!
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
 
@@ -21,10 +22,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The bytes of packets that are sent at once.
 const PIECE_BYTES: usize = 64 << 10;
-/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner holds everything behind DIFF, TRUNC
-/// or SNAP in memory until it is up to date, so a newer snapshot is better beyond that.
+/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner holds
+/// everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer snapshot is
+/// better beyond that.
 pub const LONGEST_LOG_BYTES: u64 = 16 << 20;
-/// The error of [`Store::log_bytes_from`]: zeros written ahead, and the distance from the last indexed record.
+/// The error of [`Store::log_bytes_from`]: zeros written ahead, and the distance from the last
+/// indexed record.
 const SPARE_BYTES: u64 = 16 << 20;
 
 /// The reason why a synchronisation has failed.
@@ -32,7 +35,8 @@ const SPARE_BYTES: u64 = 16 << 20;
 pub enum SyncError {
     /// The files lack something that the learner needs.
     Files(String),
-    /// The log ends too early: a quorum may have committed what this server is still writing. Nothing was sent.
+    /// The log ends too early: a quorum may have committed what this server is still writing.
+    /// Nothing was sent.
     TooEarly(String),
     /// The link has failed.
     Link(io::Error),
@@ -61,18 +65,21 @@ impl From<io::Error> for SyncError {
     }
 }
 
-/// Writes a snapshot of the running tree that reaches this zxid, or finds one that was just written. Fails while the tree may
-/// hold transactions that are not committed.
+/// Writes a snapshot of the running tree that reaches this zxid, or finds one that was just
+/// written. Fails while the tree may hold transactions that are not committed.
 pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<()>;
 
 /// The means of a synchronisation.
 #[derive(Default)]
 pub struct Means<'a> {
-    /// The longest part of the log that is sent, as a share of the newest snapshot; negative for none.
+    /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
+    /// none.
     pub log_share: Option<f64>,
-    /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a snapshot.
+    /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a
+    /// snapshot.
     pub waits_for_log: bool,
-    /// Takes a snapshot if the files cannot serve. The learner may then get more than the job asks for, see [`Served::last`].
+    /// Takes a snapshot if the files cannot serve. The learner may then get more than the job asks
+    /// for, see [`Served::last`].
     pub take: Option<TakeSnapshot<'a>>,
 }
 
@@ -81,8 +88,8 @@ pub struct Means<'a> {
 pub struct Served {
     /// Its first step.
     pub plan: SyncPlan,
-    /// The last transaction that was sent: [`SyncJob::through`], or the end of a later snapshot. Broadcasts up to here must not
-    /// be sent again.
+    /// The last transaction that was sent: [`SyncJob::through`], or the end of a later snapshot.
+    /// Broadcasts up to here must not be sent again.
     pub last: Zxid,
 }
 
@@ -94,7 +101,12 @@ struct Outflow<'a> {
 }
 
 impl Outflow<'_> {
-    fn packet(&mut self, kind: PacketKind, zxid: Zxid, data: Option<&[u8]>) -> Result<(), SyncError> {
+    fn packet(
+        &mut self,
+        kind: PacketKind,
+        zxid: Zxid,
+        data: Option<&[u8]>,
+    ) -> Result<(), SyncError> {
         self.piece.int(kind.0);
         self.piece.long(zxid.0);
         self.piece.buffer(data);
@@ -129,11 +141,16 @@ impl Outflow<'_> {
     }
 }
 
-/// Sends a learner everything that it lacks of the committed history. The store is not locked while anything is sent.
+/// Sends a learner everything that it lacks of the committed history. The store is not locked while
+/// anything is sent.
 ///
 /// # Errors
 /// When the files or the link fail. The learner must connect again.
-pub fn synchronise(store: &Mutex<Store>, job: &SyncJob, send: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> Result<SyncPlan, SyncError> {
+pub fn synchronise(
+    store: &Mutex<Store>,
+    job: &SyncJob,
+    send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
+) -> Result<SyncPlan, SyncError> {
     synchronise_within(store, job, Means::default(), send).map(|served| served.plan)
 }
 
@@ -162,10 +179,15 @@ pub fn synchronise_within(
             out.packet(kind, zxid, marks.as_deref())?;
             (plan, Some(replay))
         }
-        Err(SyncError::TooEarly(reason)) if means.waits_for_log => return Err(SyncError::TooEarly(reason)),
+        Err(SyncError::TooEarly(reason)) if means.waits_for_log => {
+            return Err(SyncError::TooEarly(reason));
+        }
         other => {
             if let Err(reason) = other {
-                warn!("The log cannot serve a learner whose history ends with {}: {reason}", job.peer_last);
+                warn!(
+                    "The log cannot serve a learner whose history ends with {}: {reason}",
+                    job.peer_last
+                );
             }
             let base = find_snapshot(store, job, means)?;
             out.last = base.zxid;
@@ -181,14 +203,21 @@ pub fn synchronise_within(
         out.txn(*zxid, payload)?;
     }
     if out.last < job.through {
-        return Err(SyncError::Files(format!("the files end with {}, and {} is committed", out.last, job.through)));
+        return Err(SyncError::Files(format!(
+            "the files end with {}, and {} is committed",
+            out.last, job.through
+        )));
     }
     out.flush()?;
     Ok(Served { plan, last: out.last })
 }
 
 /// Plans a synchronisation from the log alone; `None` if a snapshot is needed.
-fn plan_by_log(store: &Mutex<Store>, job: &SyncJob, log_share: Option<f64>) -> Result<Option<(SyncPlan, Replay)>, SyncError> {
+fn plan_by_log(
+    store: &Mutex<Store>,
+    job: &SyncJob,
+    log_share: Option<f64>,
+) -> Result<Option<(SyncPlan, Replay)>, SyncError> {
     let snapshot_bytes = lock(store).newest_snapshot_bytes()?;
     let most = match log_share {
         Some(share) if share < 0.0 => return Ok(None),
@@ -198,7 +227,10 @@ fn plan_by_log(store: &Mutex<Store>, job: &SyncJob, log_share: Option<f64>) -> R
     // An estimate first, so that no gigabytes are read only to be counted.
     let about = lock(store).log_bytes_from(job.peer_last)?;
     if about > most.saturating_add(SPARE_BYTES) {
-        info!("A learner is about {about} bytes of the log behind, the newest snapshot has {snapshot_bytes}: a snapshot");
+        info!(
+            "A learner is about {about} bytes of the log behind, the newest snapshot has \
+             {snapshot_bytes}: a snapshot"
+        );
         return Ok(None);
     }
     // The common part must end within the committed history.
@@ -213,7 +245,9 @@ fn plan_by_log(store: &Mutex<Store>, job: &SyncJob, log_share: Option<f64>) -> R
             return Ok(None);
         }
     }
-    let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else { return Ok(None) };
+    let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else {
+        return Ok(None);
+    };
     if !reaches(zxid, &replay, job)? {
         return Ok(None);
     }
@@ -221,10 +255,14 @@ fn plan_by_log(store: &Mutex<Store>, job: &SyncJob, log_share: Option<f64>) -> R
     let in_memory: usize = job.cached.iter().map(|(_, payload)| payload.len()).sum();
     let log_bytes = replay.bytes().saturating_sub(in_memory as u64);
     if log_bytes > most {
-        info!("A learner is {log_bytes} bytes of the log behind, the newest snapshot has {snapshot_bytes}: a snapshot");
+        info!(
+            "A learner is {log_bytes} bytes of the log behind, the newest snapshot has \
+             {snapshot_bytes}: a snapshot"
+        );
         return Ok(None);
     }
-    let cached = job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
+    let cached =
+        job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
     let plan = plan_from_log(job.peer_last, job.is_ours, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
@@ -236,7 +274,11 @@ fn plan_by_log(store: &Mutex<Store>, job: &SyncJob, log_share: Option<f64>) -> R
 /// When the log ends before them.
 fn reaches(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError> {
     if from < job.files_through && replay.last() < job.files_through {
-        return Err(SyncError::TooEarly(format!("the log ends with {} and does not reach {}", replay.last(), job.files_through)));
+        return Err(SyncError::TooEarly(format!(
+            "the log ends with {} and does not reach {}",
+            replay.last(),
+            job.files_through
+        )));
     }
     Ok(from >= job.files_through || replay.contains(job.files_through))
 }
@@ -248,19 +290,24 @@ struct Base {
     log: Option<Replay>,
 }
 
-/// Opens the newest usable snapshot, or takes one. Usable are only those that this process has written or started with, since
-/// other files may belong to another history.
+/// Opens the newest usable snapshot, or takes one. Usable are only those that this process has
+/// written or started with, since other files may belong to another history.
 fn find_snapshot(store: &Mutex<Store>, job: &SyncJob, means: Means<'_>) -> Result<Base, SyncError> {
     let Some(take) = means.take else {
         let base = open_snapshot(store, job, false)?;
         return match base.zxid > job.through {
-            true => Err(SyncError::Files(format!("the snapshot {} is ahead of what is committed, {}", base.zxid, job.through))),
+            true => Err(SyncError::Files(format!(
+                "the snapshot {} is ahead of what is committed, {}",
+                base.zxid, job.through
+            ))),
             false => Ok(base),
         };
     };
     let reason = match open_snapshot(store, job, true) {
         Ok(base) => return Ok(base),
-        Err(SyncError::TooEarly(reason)) if means.waits_for_log => return Err(SyncError::TooEarly(reason)),
+        Err(SyncError::TooEarly(reason)) if means.waits_for_log => {
+            return Err(SyncError::TooEarly(reason));
+        }
         Err(reason) => reason,
     };
     match take(job.files_through) {
@@ -270,7 +317,9 @@ fn find_snapshot(store: &Mutex<Store>, job: &SyncJob, means: Means<'_>) -> Resul
         }
         // The files are all there is, however long the log.
         Err(error) => {
-            let failed = |_| SyncError::Files(format!("{reason}; and no new snapshot could be taken: {error}"));
+            let failed = |_| {
+                SyncError::Files(format!("{reason}; and no new snapshot could be taken: {error}"))
+            };
             open_snapshot(store, job, false).map_err(failed)
         }
     }
@@ -282,19 +331,25 @@ fn open_snapshot(store: &Mutex<Store>, job: &SyncJob, only_short: bool) -> Resul
         None if !only_short => store.newest_snapshot()?,
         own => own,
     };
-    let (zxid, reader) = newest.ok_or_else(|| SyncError::Files("there is no snapshot".to_owned()))?;
+    let (zxid, reader) =
+        newest.ok_or_else(|| SyncError::Files("there is no snapshot".to_owned()))?;
     if zxid >= job.files_through {
         return Ok(Base { zxid, reader, log: None });
     }
     let most = LONGEST_LOG_BYTES.max(store.newest_snapshot_bytes()?);
-    let too_long = |bytes: u64| SyncError::Files(format!("about {bytes} bytes of log follow the snapshot {zxid}"));
+    let too_long = |bytes: u64| {
+        SyncError::Files(format!("about {bytes} bytes of log follow the snapshot {zxid}"))
+    };
     let about = store.log_bytes_from(zxid)?;
     if only_short && about > most + SPARE_BYTES {
         return Err(too_long(about));
     }
     let log = store.read_log(zxid)?;
     if !reaches(zxid, &log, job)? {
-        return Err(SyncError::Files(format!("the log behind the snapshot {zxid} leaves {} out", job.files_through)));
+        return Err(SyncError::Files(format!(
+            "the log behind the snapshot {zxid} leaves {} out",
+            job.files_through
+        )));
     }
     if only_short && log.bytes() > most {
         return Err(too_long(log.bytes()));
@@ -302,7 +357,12 @@ fn open_snapshot(store: &Mutex<Store>, job: &SyncJob, only_short: bool) -> Resul
     Ok(Base { zxid, reader, log: Some(log) })
 }
 
-fn send_snapshot(zxid: Zxid, mut reader: SnapshotReader, job: &SyncJob, out: &mut Outflow<'_>) -> Result<(), SyncError> {
+fn send_snapshot(
+    zxid: Zxid,
+    mut reader: SnapshotReader,
+    job: &SyncJob,
+    out: &mut Outflow<'_>,
+) -> Result<(), SyncError> {
     info!("Sending the snapshot {zxid} to a learner whose history ends with {}", job.peer_last);
     out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
     out.flush()?;
@@ -310,7 +370,9 @@ fn send_snapshot(zxid: Zxid, mut reader: SnapshotReader, job: &SyncJob, out: &mu
     loop {
         let piece = reader.fill_buf()?;
         if piece.is_empty() {
-            return Err(SyncError::Files(format!("the snapshot {zxid} ends in the middle of its body")));
+            return Err(SyncError::Files(format!(
+                "the snapshot {zxid} ends in the middle of its body"
+            )));
         }
         let end = scanner.feed(piece).map_err(|error| SyncError::Files(error.to_string()))?;
         let length = end.unwrap_or(piece.len());
@@ -320,7 +382,8 @@ fn send_snapshot(zxid: Zxid, mut reader: SnapshotReader, job: &SyncJob, out: &mu
             break;
         }
     }
-    // The body is sent already. If the file is damaged, the link is closed and the learner drops it.
+    // The body is sent already. If the file is damaged, the link is closed and the learner drops
+    // it.
     reader.finish()?;
     (out.send)(SIGNATURE).map_err(SyncError::Link)
 }

@@ -15,20 +15,31 @@ use std::sync::Arc;
 const DIRECTORY: &str = "/data/version-2";
 const FILE: &str = "/data/version-2/snapshot.0";
 
-/// Writes a snapshot of 3 MB whose children come in turns, so that most nodes have another parent than the one before.
+/// Writes a snapshot of 3 MB whose children come in turns, so that most nodes have another parent
+/// than the one before.
 fn written() -> (SimDisk, Tree) {
     let sim = SimDisk::new();
     let disk: DiskRef = Arc::new(sim.clone());
     let mut tree = Tree::new(TreeOptions::default());
     for number in 0..20_000_i64 {
-        let path = if number < 100 { format!("/parent-{number}") } else { format!("/parent-{}/child-{number}", number % 100) };
+        let path = if number < 100 {
+            format!("/parent-{number}")
+        } else {
+            format!("/parent-{}/child-{number}", number % 100)
+        };
         let data = vec![number as u8; number as usize % 120];
-        let txn = Txn::Create(CreateTxn { path: Some(path.into()), data: Some(&data), parent_c_version: -1, ..CreateTxn::default() });
+        let txn = Txn::Create(CreateTxn {
+            path: Some(path.into()),
+            data: Some(&data),
+            parent_c_version: -1,
+            ..CreateTxn::default()
+        });
         let header = TxnHeader { zxid: number + 1, ..TxnHeader::default() };
         tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
     }
     disk.create_directories(Path::new(DIRECTORY)).expect("makes a directory");
-    let writer = SnapshotWriter::create(&disk, Path::new(DIRECTORY), Zxid::ZERO, Compression::None).expect("there is room");
+    let writer = SnapshotWriter::create(&disk, Path::new(DIRECTORY), Zxid::ZERO, Compression::None)
+        .expect("there is room");
     write_whole(&mut tree, writer, SnapshotEnd::default()).expect("there is room");
     (sim, tree)
 }
@@ -46,10 +57,12 @@ fn a_large_snapshot_loads_as_a_small_one_does() {
     reader.finish().expect("the checksum fits");
     assert_eq!((loaded.digest(), loaded.node_count()), (tree.digest(), tree.node_count()));
     assert_eq!(loaded.approximate_data_size(), tree.approximate_data_size());
-    let inline = oxkeeper_tree::snapshot::load(&mut open(&sim), TreeOptions::default()).expect("loads");
+    let inline =
+        oxkeeper_tree::snapshot::load(&mut open(&sim), TreeOptions::default()).expect("loads");
     assert_eq!((inline.digest(), inline.node_count()), (tree.digest(), tree.node_count()));
     for path in ["/parent-7", "/parent-7/child-19907", "/zookeeper/config"] {
-        let (node, expected) = (loaded.get(path).expect("loaded"), tree.get(path).expect("created"));
+        let (node, expected) =
+            (loaded.get(path).expect("loaded"), tree.get(path).expect("created"));
         assert_eq!((node.stat(), node.data()), (expected.stat(), expected.data()), "{path}");
     }
 }
@@ -57,7 +70,8 @@ fn a_large_snapshot_loads_as_a_small_one_does() {
 #[test]
 fn damage_in_a_large_snapshot_ends_the_load() {
     let (sim, _) = written();
-    // The highest byte of some length, a path's or the data's, or text that is no name of this parent.
+    // The highest byte of some length, a path's or the data's, or text that is no name of this
+    // parent.
     for offset in (100_000..2_000_000).step_by(190_001) {
         sim.rot(Path::new(FILE), offset, |byte| byte ^ 0xff);
         let mut reader = open(&sim);

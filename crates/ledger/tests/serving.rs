@@ -1,8 +1,10 @@
-//! What a leader sends to a learner from its files, and when it takes a new snapshot instead: of memory no more than a window of
-//! the log is held meanwhile. Bytes of memory are counted, so the tests take turns.
+//! What a leader sends to a learner from its files, and when it takes a new snapshot instead: of
+//! memory no more than a window of the log is held meanwhile. Bytes of memory are counted, so the
+//! tests take turns.
 
 use oxkeeper_ledger::{
-    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SnapshotReceiver, Stepped, SyncError, synchronise_within, write_whole,
+    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SnapshotReceiver, Stepped, SyncError,
+    synchronise_within, write_whole,
 };
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
@@ -30,7 +32,14 @@ fn at(counter: u32) -> Zxid {
 
 /// The creation of session 1, with data behind it that nobody reads.
 fn txn(zxid: Zxid, more: usize) -> Vec<u8> {
-    let parts = [&1i64.to_be_bytes()[..], &[0; 4], &zxid.0.to_be_bytes(), &[0; 8], &(-10i32).to_be_bytes(), &[0, 0, 16, 0]];
+    let parts = [
+        &1i64.to_be_bytes()[..],
+        &[0; 4],
+        &zxid.0.to_be_bytes(),
+        &[0; 8],
+        &(-10i32).to_be_bytes(),
+        &[0, 0, 16, 0],
+    ];
     [parts.concat(), vec![7; more]].concat()
 }
 
@@ -64,10 +73,18 @@ impl Leader {
     fn behind(base: u32, count: u32, bytes: usize) -> Self {
         let disk = SimDisk::new();
         let shared: DiskRef = Arc::new(disk.clone());
-        let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default()).map_err(|error| error.to_string());
-        let mut store = Store::open(&shared, &Directories::one("/data"), &OpenOptions::default(), load).expect("opens").store;
+        let load = |reader: &mut _| {
+            oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
+                .map_err(|error| error.to_string())
+        };
+        let mut store =
+            Store::open(&shared, &Directories::one("/data"), &OpenOptions::default(), load)
+                .expect("opens")
+                .store;
         take(&mut store, if base == 0 { Zxid::ZERO } else { at(base) });
-        let mut log = store.txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() }).expect("lists");
+        let mut log = store
+            .txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() })
+            .expect("lists");
         for counter in base + 1..=count {
             log.append(&[txn(at(counter), bytes)]).expect("there is room");
         }
@@ -79,8 +96,13 @@ impl Leader {
         self.store.lock().unwrap()
     }
 
-    /// Serves a learner whose history ends here; how, how many bytes that took, and how often a new snapshot was taken.
-    fn serve(&self, peer_last: Zxid, log_share: Option<f64>) -> (Result<Served, SyncError>, usize, usize) {
+    /// Serves a learner whose history ends here; how, how many bytes that took, and how often a new
+    /// snapshot was taken.
+    fn serve(
+        &self,
+        peer_last: Zxid,
+        log_share: Option<f64>,
+    ) -> (Result<Served, SyncError>, usize, usize) {
         let job = job(peer_last, self.last);
         let (mut sent, mut taken) = (0, 0);
         let mut take = |through| {
@@ -101,7 +123,8 @@ impl Leader {
 /// Writes a snapshot of an empty tree as that of this zxid.
 fn take(store: &mut Store, zxid: Zxid) {
     let writer = store.snapshot_writer(zxid, Compression::None).expect("there is room");
-    let file = write_whole(&mut Tree::new(TreeOptions::default()), writer, SnapshotEnd::default()).expect("there is room");
+    let file = write_whole(&mut Tree::new(TreeOptions::default()), writer, SnapshotEnd::default())
+        .expect("there is room");
     store.note_verified(&file);
 }
 
@@ -125,7 +148,10 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
     let (served, sent, taken) = leader.serve(at(count - 10), None);
     let read = leader.disk.counts().read_bytes - read_before;
     assert!(read < 12 << 20, "{read} bytes were read for ten transactions");
-    assert_eq!((served.unwrap(), taken), (Served { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0));
+    assert_eq!(
+        (served.unwrap(), taken),
+        (Served { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0)
+    );
     assert!((200_000..220_000).contains(&sent), "{sent} bytes for ten transactions");
 }
 
@@ -133,7 +159,9 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
 fn a_transaction_that_only_a_snapshot_has_may_be_another_one() {
     let _turn = TURN.lock();
     let leader = Leader::behind(3, 5, 10);
-    for (peer_mark, expected) in [(Mark::UNKNOWN, SyncPlan::Diff { after: at(3) }), (Mark(7), SyncPlan::Snap)] {
+    for (peer_mark, expected) in
+        [(Mark::UNKNOWN, SyncPlan::Diff { after: at(3) }), (Mark(7), SyncPlan::Snap)]
+    {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
         let means = Means { log_share: None, waits_for_log: false, take: None };
         let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
@@ -159,11 +187,17 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
     let names = |leader: &Leader| {
         let disk: DiskRef = Arc::new(leader.disk.clone());
         let entries = disk.list(Path::new(DIRECTORY)).unwrap();
-        entries.into_iter().map(|entry| entry.name).filter(|name| !name.starts_with("oxkeeper.")).collect::<Vec<_>>()
+        entries
+            .into_iter()
+            .map(|entry| entry.name)
+            .filter(|name| !name.starts_with("oxkeeper."))
+            .collect::<Vec<_>>()
     };
     type Harm = fn(&Leader, &[String]);
     let cases: [(&str, Harm); 3] = [
-        ("one byte of the log has changed", |leader, _| leader.disk.rot(&Path::new(DIRECTORY).join("log.100000001"), 900, |byte| byte ^ 1)),
+        ("one byte of the log has changed", |leader, _| {
+            leader.disk.rot(&Path::new(DIRECTORY).join("log.100000001"), 900, |byte| byte ^ 1)
+        }),
         ("all is removed", |leader, names| {
             let disk: DiskRef = Arc::new(leader.disk.clone());
             names.iter().for_each(|name| disk.remove(&Path::new(DIRECTORY).join(name)).unwrap());
@@ -172,7 +206,10 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
             let disk: DiskRef = Arc::new(leader.disk.clone());
             let foreign = disk.read(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
             leader.disk.put(&Path::new(DIRECTORY).join("snapshot.100000020"), &foreign);
-            names.iter().filter(|name| name.starts_with("log.")).for_each(|name| disk.remove(&Path::new(DIRECTORY).join(name)).unwrap());
+            names
+                .iter()
+                .filter(|name| name.starts_with("log."))
+                .for_each(|name| disk.remove(&Path::new(DIRECTORY).join(name)).unwrap());
         }),
     ];
     for (case, harm) in cases {
@@ -180,12 +217,19 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
         harm(&leader, &names(&leader));
         for peer_last in [Zxid::ZERO, at(5)] {
             let (served, ..) = leader.serve(peer_last, None);
-            assert_eq!(served.unwrap_or_else(|error| panic!("{case}: {error}")), snap(&leader), "{case}");
+            assert_eq!(
+                served.unwrap_or_else(|error| panic!("{case}: {error}")),
+                snap(&leader),
+                "{case}"
+            );
         }
     }
     // A snapshot that this process does not know is no answer, with a healthy log either.
     let leader = Leader::new(40, 100);
-    leader.disk.put(&Path::new(DIRECTORY).join("snapshot.100000020"), b"ZKSN, and of somebody else\0\0\0\x01/");
+    leader.disk.put(
+        &Path::new(DIRECTORY).join("snapshot.100000020"),
+        b"ZKSN, and of somebody else\0\0\0\x01/",
+    );
     let (served, sent, taken) = leader.serve(Zxid::ZERO, None);
     assert_eq!((served.unwrap(), taken), (Served { plan: SyncPlan::Snap, last: leader.last }, 0));
     assert!(sent > 40 * 100, "the log behind the leader's own snapshot");
@@ -200,7 +244,8 @@ fn a_log_that_is_still_being_written_is_waited_for() {
         let job = job(peer_last, later);
         let mut take = |_| panic!("a snapshot costs more than patience");
         let means = Means { log_share: None, waits_for_log: true, take: Some(&mut take) };
-        let served = synchronise_within(&leader.store, &job, means, &mut |_| panic!("nothing is sent"));
+        let served =
+            synchronise_within(&leader.store, &job, means, &mut |_| panic!("nothing is sent"));
         assert!(matches!(served, Err(SyncError::TooEarly(_))), "{served:?}");
     }
 }
@@ -216,12 +261,18 @@ fn a_snapshot_that_cannot_be_read_costs_the_link_and_not_the_member() {
     let node = [&4i32.to_be_bytes()[..], b"/a/b", &(-1i32).to_be_bytes(), &[0; 8 + 60]].concat();
     let body = [&[0; 8][..], &node, b"\0\0\0\x01/", b"\0\0\0\x0aBenWasHere"].concat();
     assert_eq!(receiver.feed(&body).expect("it has the form of one"), Some(body.len()));
-    let refused = ledger.step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last).expect("nothing is in doubt");
+    let refused = ledger
+        .step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last)
+        .expect("nothing is in doubt");
     assert!(matches!(refused, Stepped::SnapshotRefused(_)));
     // What was to follow is passed over, until the core has given it up.
     assert!(ledger.is_refusing());
-    assert!(matches!(ledger.step(DiskStep::CommitEpoch(7), None, leader.last), Ok(Stepped::Unchanged)));
-    let given_up = ledger.step(DiskStep::AbandonSnapshot, None, leader.last).expect("nothing is in doubt");
+    assert!(matches!(
+        ledger.step(DiskStep::CommitEpoch(7), None, leader.last),
+        Ok(Stepped::Unchanged)
+    ));
+    let given_up =
+        ledger.step(DiskStep::AbandonSnapshot, None, leader.last).expect("nothing is in doubt");
     assert!(matches!(given_up, Stepped::Replaced(tree) if tree.last_zxid() == leader.last));
     assert!(!ledger.is_refusing());
     ledger.append(&[txn(leader.last.next(), 0)]).expect("the old history goes on");
@@ -232,8 +283,17 @@ fn a_snapshot_that_cannot_be_read_costs_the_link_and_not_the_member() {
 fn created(tree: &mut Tree, zxid: Zxid, data: &[u8]) -> Vec<u8> {
     let header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 1, kind: OpCode::CREATE.0 };
     let path = format!("/n{}", zxid.counter());
-    let txn = Txn::Create(CreateTxn { path: Some(path.into()), data: Some(data), acl: None, ephemeral: false, parent_c_version: -1 });
-    tree.apply(&LoggedTxn::read(&encode(&header, &txn, None)).expect("a transaction"), &mut NoopSink);
+    let txn = Txn::Create(CreateTxn {
+        path: Some(path.into()),
+        data: Some(data),
+        acl: None,
+        ephemeral: false,
+        parent_c_version: -1,
+    });
+    tree.apply(
+        &LoggedTxn::read(&encode(&header, &txn, None)).expect("a transaction"),
+        &mut NoopSink,
+    );
     encode(&header, &txn, Some(tree.digest()))
 }
 
@@ -241,17 +301,28 @@ fn created(tree: &mut Tree, zxid: Zxid, data: &[u8]) -> Vec<u8> {
 fn history(data: u8) -> (SimDisk, u64) {
     let disk = SimDisk::new();
     let shared: DiskRef = Arc::new(disk.clone());
-    let open = || oxkeeper_ledger::open(&shared, &Directories::one("/data"), &OpenOptions::default(), TreeOptions::default());
+    let open = || {
+        oxkeeper_ledger::open(
+            &shared,
+            &Directories::one("/data"),
+            &OpenOptions::default(),
+            TreeOptions::default(),
+        )
+    };
     let mut store = open().expect("opens").store;
     let mut tree = Tree::new(TreeOptions::default());
     let snapshot = |store: &mut Store, tree: &mut Tree, zxid| {
         let digest = SnapshotDigest { zxid, version: 2, digest: tree.digest() };
         let writer = store.snapshot_writer(zxid, Compression::None).expect("there is room");
-        let file = write_whole(tree, writer, SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) }).expect("there is room");
+        let file =
+            write_whole(tree, writer, SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) })
+                .expect("there is room");
         store.note_verified(&file);
     };
     snapshot(&mut store, &mut tree, Zxid::ZERO);
-    let mut log = store.txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() }).expect("lists");
+    let mut log = store
+        .txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() })
+        .expect("lists");
     for counter in 1..=20 {
         log.append(&[created(&mut tree, at(counter), &[data; 10])]).expect("there is room");
         if counter == 10 {
@@ -274,12 +345,18 @@ fn a_snapshot_of_another_history_is_not_started_from() {
         let disk = ours.fork();
         disk.put(&Path::new(DIRECTORY).join(format!("snapshot.{zxid:x}")), &foreign);
         let shared: DiskRef = Arc::new(disk);
-        let opened =
-            oxkeeper_ledger::open(&shared, &Directories::one("/data"), &OpenOptions::default(), TreeOptions::default()).expect("opens");
+        let opened = oxkeeper_ledger::open(
+            &shared,
+            &Directories::one("/data"),
+            &OpenOptions::default(),
+            TreeOptions::default(),
+        )
+        .expect("opens");
         let snapshot = opened.snapshot.expect("an older one");
         let mut tree = snapshot.state;
         oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
-        oxkeeper_ledger::replay(&mut tree, &opened.log, |_, _| {}, |wrong| panic!("{wrong:?}")).expect("reads");
+        oxkeeper_ledger::replay(&mut tree, &opened.log, |_, _| {}, |wrong| panic!("{wrong:?}"))
+            .expect("reads");
         assert_eq!((tree.digest(), tree.last_zxid()), (expected, at(20)), "as snapshot {zxid}");
     }
 }

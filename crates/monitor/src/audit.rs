@@ -1,8 +1,9 @@
-//! The audit log: a line for each change with its author and its outcome, in the format of ZooKeeper's `Slf4jAuditLogger`:
+//! The audit log: a line for each change with its author and its outcome, in the format of
+//! ZooKeeper's `Slf4jAuditLogger`:
 //! `session=0x..<TAB>user=..<TAB>ip=..<TAB>operation=..<TAB>znode=..<TAB>result=success`.
 //!
-//! Lines go to `auditlog.file`, else to the log, whatever its level is. Values lose their control characters, as in ZooKeeper 3.9.6, so that no
-//! client can forge a field or a line.
+//! Lines go to `auditlog.file`, else to the log, whatever its level is. Values lose their control
+//! characters, as in ZooKeeper 3.9.6, so that no client can forge a field or a line.
 
 use std::fmt::Write as _;
 use std::io;
@@ -43,7 +44,10 @@ impl AuditLog {
         let open = |path| RollingFile::open(path, FILE_BYTES, FILES_KEPT).map(Mutex::new);
         let file = config.audit_file.as_deref().map(open).transpose()?;
         let environment = crate::four_letter::environment::gather("");
-        let user = environment.into_iter().find(|(key, _)| *key == "user.name").map_or_else(String::new, |(_, user)| user);
+        let user = environment
+            .into_iter()
+            .find(|(key, _)| *key == "user.name")
+            .map_or_else(String::new, |(_, user)| user);
         Ok(Some(Self { file, zone: Zone::local(), server_user: user }))
     }
 
@@ -58,7 +62,11 @@ impl AuditLog {
         }
         add("ip", &Identity::ip(line.peer).id);
         add("operation", line.operation);
-        for (key, value) in [("znode", line.path.as_deref()), ("znode_type", line.mode), ("acl", line.acl.as_deref())] {
+        for (key, value) in [
+            ("znode", line.path.as_deref()),
+            ("znode_type", line.mode),
+            ("acl", line.acl.as_deref()),
+        ] {
             if let Some(value) = value {
                 add(key, value);
             }
@@ -71,26 +79,43 @@ impl AuditLog {
     pub fn operation(&self, ids: &[Identity], peer: IpAddr, operation: &str, success: bool) {
         let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
         let (users, address) = (cleaned(&names.join(",")), Identity::ip(peer).id);
-        let (level, result) = if success { (Level::Info, "success") } else { (Level::Error, "failure") };
-        self.write(level, &format!("user={users}\tip={address}\toperation={operation}\tresult={result}"));
+        let (level, result) =
+            if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        self.write(
+            level,
+            &format!("user={users}\tip={address}\toperation={operation}\tresult={result}"),
+        );
     }
 
     /// Records that an ephemeral node was deleted with its session.
     pub fn ephemeral_gone(&self, session: SessionId, path: &str) {
         let user = &self.server_user;
         let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
-        self.write(Level::Info, &format!("session={session}\tuser={user}\toperation={operation}\tznode={path}\tresult=success"));
+        self.write(
+            Level::Info,
+            &format!(
+                "session={session}\tuser={user}\toperation={operation}\tznode={path}\t\
+                 result=success"
+            ),
+        );
     }
 
     /// Records that the server has started, or has failed to.
     pub fn started(&self, success: bool) {
-        let (level, result) = if success { (Level::Info, "success") } else { (Level::Error, "failure") };
-        self.write(level, &format!("user={}\toperation=serverStart\tresult={result}", self.server_user));
+        let (level, result) =
+            if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        self.write(
+            level,
+            &format!("user={}\toperation=serverStart\tresult={result}", self.server_user),
+        );
     }
 
     /// Records that the server is stopping.
     pub fn stopping(&self) {
-        self.write(Level::Info, &format!("user={}\toperation=serverStop\tresult=invoked", self.server_user));
+        self.write(
+            Level::Info,
+            &format!("user={}\toperation=serverStop\tresult=invoked", self.server_user),
+        );
     }
 
     fn write(&self, level: Level, text: &str) {

@@ -1,5 +1,5 @@
-//! Writes JSON in the layout of Jackson's default pretty printer, which ZooKeeper's AdminServer uses: one member of an object a line,
-//! indented by two blanks, and arrays on one line.
+//! Writes JSON in the layout of Jackson's default pretty printer, which ZooKeeper's AdminServer
+//! uses: one member of an object a line, indented by two blanks, and arrays on one line.
 
 use std::fmt::{self, Write as _};
 
@@ -148,7 +148,8 @@ mod tests {
         json.object(|json| {
             json.key("empty").array(|_| {});
             json.key("none").object(|_| {});
-            json.key("numbers").array(|json| [1, -2].into_iter().for_each(|number| json.integer(number)));
+            json.key("numbers")
+                .array(|json| [1, -2].into_iter().for_each(|number| json.integer(number)));
             json.key("connections").array(|json| {
                 for address in ["a", "b"] {
                     json.object(|json| {
@@ -164,9 +165,11 @@ mod tests {
         // The layout of what AdminServer 3.9.5 sends for `connections` and `monitor`.
         assert_eq!(
             json.into_text(),
-            "{\n  \"empty\" : [ ],\n  \"none\" : { },\n  \"numbers\" : [ 1, -2 ],\n  \"connections\" : [ {\n    \"address\" : \"a\",\n    \
-             \"deep\" : {\n      \"x\" : 11.0\n    }\n  }, {\n    \"address\" : \"b\",\n    \"deep\" : {\n      \"x\" : 11.0\n    }\n  } ],\n  \
-             \"nan\" : \"NaN\",\n  \"large\" : 1.0E10,\n  \"error\" : null\n}"
+            "{\n  \"empty\" : [ ],\n  \"none\" : { },\n  \"numbers\" : [ 1, -2 ],\n  \
+             \"connections\" : [ {\n    \"address\" : \"a\",\n    \"deep\" : {\n      \"x\" : \
+             11.0\n    }\n  }, {\n    \"address\" : \"b\",\n    \"deep\" : {\n      \"x\" : \
+             11.0\n    }\n  } ],\n  \"nan\" : \"NaN\",\n  \"large\" : 1.0E10,\n  \"error\" : \
+             null\n}"
         );
     }
 
@@ -174,6 +177,9 @@ mod tests {
     fn texts_are_escaped() {
         let mut json = Json::default();
         json.text("a\"b\\c/\u{8}\t\n\u{c}\r\u{1b}\u{0}é<script>\u{7f}");
-        assert_eq!(json.into_text(), "\"a\\\"b\\\\c/\\b\\t\\n\\f\\r\\u001B\\u0000é<script>\u{7f}\"");
+        assert_eq!(
+            json.into_text(),
+            "\"a\\\"b\\\\c/\\b\\t\\n\\f\\r\\u001B\\u0000é<script>\u{7f}\""
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! The log: standard error and a rolling file, in the layout of ZooKeeper's logback.xml.
 //!
-//! `2026-11-23 01:39:00,123 [myid:1] - INFO  [main:server@42] - message`, with the name of the thread, and the last part of the
-//! Rust module in place of the Java class. Times are local, as in Java. Control characters are escaped, so that no client can
-//! forge a line.
+//! `2026-11-23 01:39:00,123 [myid:1] - INFO  [main:server@42] - message`, with the name of the
+//! thread, and the last part of the Rust module in place of the Java class. Times are local, as in
+//! Java. Control characters are escaped, so that no client can forge a line.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -19,8 +19,8 @@ use oxkeeper_java_text::{Civil, Zone};
 /// Where and how the log is written.
 #[derive(Clone, Debug, Default)]
 pub struct LogOptions {
-    /// The value of `-Dzookeeper.root.logger`: a level and appenders. `CONSOLE` is standard error and `ROLLINGFILE` the file; without
-    /// a known appender it is standard error.
+    /// The value of `-Dzookeeper.root.logger`: a level and appenders. `CONSOLE` is standard error
+    /// and `ROLLINGFILE` the file; without a known appender it is standard error.
     pub root_logger: Option<String>,
     /// `myid`, which each line contains.
     pub my_id: Option<i64>,
@@ -34,7 +34,8 @@ pub struct LogOptions {
     pub json: bool,
 }
 
-/// Starts the log. The level is that of `RUST_LOG`, else of the root logger, else INFO. A second call has no effect.
+/// Starts the log. The level is that of `RUST_LOG`, else of the root logger, else INFO. A second
+/// call has no effect.
 pub fn start(options: &LogOptions) {
     let mut builder = env_logger::Builder::new();
     match std::env::var("RUST_LOG") {
@@ -43,7 +44,8 @@ pub fn start(options: &LogOptions) {
     };
     let appenders = Appenders::of(options.root_logger.as_deref());
     let mut problem = None;
-    let file = (appenders != Appenders::Console).then(|| RollingFile::open(&options.file, options.file_bytes, options.files_kept));
+    let file = (appenders != Appenders::Console)
+        .then(|| RollingFile::open(&options.file, options.file_bytes, options.files_kept));
     let file = file.and_then(|opened| opened.map_err(|error| problem = Some(error)).ok());
     let server_log = ServerLog {
         filter: builder.build(),
@@ -63,7 +65,10 @@ pub fn start(options: &LogOptions) {
         log::set_max_level(server_log.filter.filter());
     }
     if let Some(error) = problem {
-        log::warn!("The log file {} cannot be written, the log goes to standard error: {error}", options.file.display());
+        log::warn!(
+            "The log file {} cannot be written, the log goes to standard error: {error}",
+            options.file.display()
+        );
     }
 }
 
@@ -158,7 +163,8 @@ impl RollingFile {
     /// # Errors
     /// Those of the system.
     pub fn open(path: &Path, most_bytes: u64, kept: u32) -> io::Result<Self> {
-        if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
+        if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty())
+        {
             fs::create_dir_all(directory)?;
         }
         let file = File::options().create(true).append(true).open(path)?;
@@ -183,14 +189,19 @@ impl RollingFile {
         }
     }
 
-    /// Renames the files. Errors are ignored: the log continues in the present file, and the next attempt may succeed.
+    /// Renames the files. Errors are ignored: the log continues in the present file, and the next
+    /// attempt may succeed.
     fn roll(&mut self) {
         let name = |number: u32| PathBuf::from(format!("{}.{number}", self.path.display()));
         for number in (1..self.kept).rev() {
             let _ = fs::rename(name(number), name(number + 1));
         }
         self.file = None;
-        let aside = if self.kept > 0 { fs::rename(&self.path, name(1)) } else { fs::remove_file(&self.path) };
+        let aside = if self.kept > 0 {
+            fs::rename(&self.path, name(1))
+        } else {
+            fs::remove_file(&self.path)
+        };
         if aside.is_err() {
             // If renaming failed, the file may grow to twice its size.
             self.most_bytes = self.most_bytes.saturating_mul(2);
@@ -210,7 +221,12 @@ enum Appenders {
 impl Appenders {
     /// Returns the appenders in a value of `zookeeper.root.logger`.
     fn of(root_logger: Option<&str>) -> Self {
-        let words: Vec<String> = root_logger.unwrap_or_default().split(',').skip(1).map(|word| word.trim().to_ascii_uppercase()).collect();
+        let words: Vec<String> = root_logger
+            .unwrap_or_default()
+            .split(',')
+            .skip(1)
+            .map(|word| word.trim().to_ascii_uppercase())
+            .collect();
         let has = |name: &str| words.iter().any(|word| word == name);
         match (has("CONSOLE"), has("ROLLINGFILE")) {
             (true, true) => Self::Both,
@@ -232,7 +248,14 @@ pub fn level_of(root_logger: Option<&str>) -> LevelFilter {
 }
 
 /// Writes one line without allocating.
-fn write_line(out: &mut impl io::Write, at: SystemTime, zone: &Zone, my_id: &str, thread: &str, record: &Record<'_>) -> io::Result<()> {
+fn write_line(
+    out: &mut impl io::Write,
+    at: SystemTime,
+    zone: &Zone,
+    my_id: &str,
+    thread: &str,
+    record: &Record<'_>,
+) -> io::Result<()> {
     let module = record.module_path().unwrap_or_default();
     let module = module.rsplit("::").next().unwrap_or(module);
     write!(
@@ -247,15 +270,34 @@ fn write_line(out: &mut impl io::Write, at: SystemTime, zone: &Zone, my_id: &str
 }
 
 /// Writes one line of JSON, with the time in UTC.
-fn write_json(out: &mut impl io::Write, at: SystemTime, my_id: &str, thread: &str, record: &Record<'_>) -> io::Result<()> {
+fn write_json(
+    out: &mut impl io::Write,
+    at: SystemTime,
+    my_id: &str,
+    thread: &str,
+    record: &Record<'_>,
+) -> io::Result<()> {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let Civil { year, month, day, hour, minute, second, .. } = Civil::from_epoch_seconds(since.as_secs() as i64);
-    write!(out, "{{\"time\":\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z\"", since.subsec_millis())?;
+    let Civil { year, month, day, hour, minute, second, .. } =
+        Civil::from_epoch_seconds(since.as_secs() as i64);
+    write!(
+        out,
+        "{{\"time\":\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z\"",
+        since.subsec_millis()
+    )?;
     write!(out, ",\"level\":\"{}\",\"myid\":\"{my_id}\"", record.level())?;
-    for (key, text) in [("thread", format_args!("{thread}")), ("module", format_args!("{}", record.module_path().unwrap_or_default()))] {
+    for (key, text) in [
+        ("thread", format_args!("{thread}")),
+        ("module", format_args!("{}", record.module_path().unwrap_or_default())),
+    ] {
         write!(out, ",\"{key}\":\"{}\"", JsonEscaped(text))?;
     }
-    writeln!(out, ",\"line\":{},\"message\":\"{}\"}}", record.line().unwrap_or(0), JsonEscaped(*record.args()))
+    writeln!(
+        out,
+        ",\"line\":{},\"message\":\"{}\"}}",
+        record.line().unwrap_or(0),
+        JsonEscaped(*record.args())
+    )
 }
 
 /// Shows a text as a JSON string, without the quotes.
@@ -268,7 +310,9 @@ impl fmt::Display for JsonEscaped<'_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
                 text.chars().try_for_each(|character| match character {
                     '"' | '\\' => write!(self.0, "\\{character}"),
-                    other if breaks_lines(other) || other == '\t' => write!(self.0, "\\u{:04x}", u32::from(other)),
+                    other if breaks_lines(other) || other == '\t' => {
+                        write!(self.0, "\\u{:04x}", u32::from(other))
+                    }
                     other => fmt::Write::write_char(self.0, other),
                 })
             }
@@ -278,8 +322,19 @@ impl fmt::Display for JsonEscaped<'_> {
 }
 
 /// Writes a line of the audit log in the layout that ZooKeeper's logback.xml has for its file.
-pub fn write_audit_line(out: &mut Vec<u8>, at: SystemTime, zone: &Zone, level: Level, message: &str) {
-    let _ = writeln!(out, "{} {level} o.a.z.a.Slf4jAuditLogger: {}", Timestamp(at, zone), Escaped(format_args!("{message}")));
+pub fn write_audit_line(
+    out: &mut Vec<u8>,
+    at: SystemTime,
+    zone: &Zone,
+    level: Level,
+    message: &str,
+) {
+    let _ = writeln!(
+        out,
+        "{} {level} o.a.z.a.Slf4jAuditLogger: {}",
+        Timestamp(at, zone),
+        Escaped(format_args!("{message}"))
+    );
 }
 
 /// Shows a time as `2026-11-23 01:39:00,123` in a time zone.
@@ -292,7 +347,11 @@ impl fmt::Display for Timestamp<'_> {
         let seconds = since.as_secs() as i64;
         let local = seconds + i64::from(self.1.offset_seconds(seconds));
         let Civil { year, month, day, hour, minute, second, .. } = Civil::from_epoch_seconds(local);
-        write!(formatter, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{:03}", since.subsec_millis())
+        write!(
+            formatter,
+            "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{:03}",
+            since.subsec_millis()
+        )
     }
 }
 
@@ -323,7 +382,9 @@ struct Escaper<'a, 'b>(&'a mut fmt::Formatter<'b>);
 impl fmt::Write for Escaper<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let mut clean = 0;
-        for (index, character) in text.char_indices().filter(|&(_, character)| breaks_lines(character)) {
+        for (index, character) in
+            text.char_indices().filter(|&(_, character)| breaks_lines(character))
+        {
             self.0.write_str(&text[clean..index])?;
             clean = index + character.len_utf8();
             write!(self.0, "{}", character.escape_default())?;
@@ -332,8 +393,8 @@ impl fmt::Write for Escaper<'_, '_> {
     }
 }
 
-/// Returns whether a character is escaped: control characters except tabs, which one of Java's messages has, and those that
-/// terminals take for the end of a line or a change of direction.
+/// Returns whether a character is escaped: control characters except tabs, which one of Java's
+/// messages has, and those that terminals take for the end of a line or a change of direction.
 fn breaks_lines(character: char) -> bool {
     (character.is_control() && character != '\t')
         || matches!(character, '\u{2028}' | '\u{2029}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -370,7 +431,10 @@ mod tests {
             line(1_795_397_940_007, "1", "main", Level::Info, "binding to port 2181"),
             "2026-11-23 01:39:00,007 [myid:1] - INFO  [main:build@42] - binding to port 2181\n"
         );
-        assert_eq!(line(0, "", "log", Level::Error, "a\\b é"), "1970-01-01 00:00:00,000 [myid:] - ERROR [log:build@42] - a\\b é\n");
+        assert_eq!(
+            line(0, "", "log", Level::Error, "a\\b é"),
+            "1970-01-01 00:00:00,000 [myid:] - ERROR [log:build@42] - a\\b é\n"
+        );
     }
 
     #[test]
@@ -397,11 +461,19 @@ mod tests {
             .line(Some(7))
             .args(format_args!("a \"b\" \\ \n\t\u{1b}\u{2028}é"))
             .build();
-        write_json(&mut out, UNIX_EPOCH + Duration::from_millis(1_795_397_940_007), "1", "main", &record).unwrap();
+        write_json(
+            &mut out,
+            UNIX_EPOCH + Duration::from_millis(1_795_397_940_007),
+            "1",
+            "main",
+            &record,
+        )
+        .unwrap();
         assert_eq!(
             String::from_utf8(out).unwrap(),
-            "{\"time\":\"2026-11-23T01:39:00.007Z\",\"level\":\"WARN\",\"myid\":\"1\",\"thread\":\"main\",\
-             \"module\":\"oxkeeper_server::config\",\"line\":7,\"message\":\"a \\\"b\\\" \\\\ \\u000a\\u0009\\u001b\\u2028é\"}\n"
+            "{\"time\":\"2026-11-23T01:39:00.007Z\",\"level\":\"WARN\",\"myid\":\"1\",\"thread\":\"\
+             main\",\"module\":\"oxkeeper_server::config\",\"line\":7,\"message\":\"a \\\"b\\\" \
+             \\\\ \\u000a\\u0009\\u001b\\u2028é\"}\n"
         );
     }
 
@@ -425,7 +497,14 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("oxkeeper-log-{}", std::process::id()));
         let path = directory.join("deep/zookeeper.log");
         let mut file = RollingFile::open(&path, 10, 2).unwrap();
-        for line in ["one\n", "two\n", "three\n", "a line that is too long for any file\n", "four\n", "five\n"] {
+        for line in [
+            "one\n",
+            "two\n",
+            "three\n",
+            "a line that is too long for any file\n",
+            "four\n",
+            "five\n",
+        ] {
             file.write(line.as_bytes());
         }
         let read = |suffix: &str| fs::read_to_string(format!("{}{suffix}", path.display())).ok();
@@ -451,7 +530,10 @@ mod tests {
             (1_782_863_999, "2026-07-01 01:59:59,000"),
             (1_798_757_999, "2026-12-31 23:59:59,000"),
         ] {
-            assert_eq!(Timestamp(UNIX_EPOCH + Duration::from_secs(seconds), &zone).to_string(), text);
+            assert_eq!(
+                Timestamp(UNIX_EPOCH + Duration::from_secs(seconds), &zone).to_string(),
+                text
+            );
         }
     }
 

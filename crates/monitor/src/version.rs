@@ -1,10 +1,12 @@
 //! The version that this server reports.
 //!
-//! `srvr`, `stat`, `mntr` and `envi` print `3.9.5-<revision>, built on <date>`, as ZooKeeper 3.9.5 does. Monitoring programs and
-//! clients parse it: the revision must not contain an underscore, a blank or a comma.
+//! `srvr`, `stat`, `mntr` and `envi` print `3.9.5-<revision>, built on <date>`, as ZooKeeper 3.9.5
+//! does. Monitoring programs and clients parse it: the revision must not contain an underscore, a
+//! blank or a comma.
 //!
-//! The build reads `OXKEEPER_REVISION` (40 hexadecimal digits), `OXKEEPER_COMMIT` and `SOURCE_DATE_EPOCH` (seconds since 1970), and
-//! nothing else of its machine, so that it can be reproduced.
+//! The build reads `OXKEEPER_REVISION` (40 hexadecimal digits), `OXKEEPER_COMMIT` and
+//! `SOURCE_DATE_EPOCH` (seconds since 1970), and nothing else of its machine, so that it can be
+//! reproduced.
 
 use oxkeeper_java_text::Civil;
 
@@ -20,20 +22,28 @@ pub fn full() -> String {
     text(option_env!("OXKEEPER_REVISION"), option_env!("SOURCE_DATE_EPOCH"))
 }
 
-/// Returns the output of `oxkeeper --version`, without a newline. Packages name the commit that they were built from.
+/// Returns the output of `oxkeeper --version`, without a newline. Packages name the commit that
+/// they were built from.
 pub fn banner() -> String {
-    let commit = option_env!("OXKEEPER_COMMIT").map_or(String::new(), |commit| format!(", commit {commit}"));
+    let commit =
+        option_env!("OXKEEPER_COMMIT").map_or(String::new(), |commit| format!(", commit {commit}"));
     format!("oxkeeper {OXKEEPER}{commit} (Apache ZooKeeper {})", full())
 }
 
 fn text(revision: Option<&str>, built_epoch_seconds: Option<&str>) -> String {
     let revision = match revision {
-        Some(hash) if hash.len() == 40 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => hash.to_owned(),
+        Some(hash) if hash.len() == 40 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            hash.to_owned()
+        }
         _ => format!("oxkeeper-{OXKEEPER}"),
     };
-    let built = built_epoch_seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or(RELEASED_EPOCH_SECONDS);
+    let built = built_epoch_seconds
+        .and_then(|seconds| seconds.parse().ok())
+        .unwrap_or(RELEASED_EPOCH_SECONDS);
     let Civil { year, month, day, hour, minute, .. } = Civil::from_epoch_seconds(built);
-    format!("{ZOOKEEPER}-{revision}, built on {year:04}-{month:02}-{day:02} {hour:02}:{minute:02} UTC")
+    format!(
+        "{ZOOKEEPER}-{revision}, built on {year:04}-{month:02}-{day:02} {hour:02}:{minute:02} UTC"
+    )
 }
 
 #[cfg(test)]
@@ -46,7 +56,11 @@ mod tests {
         let ours = format!("3.9.5-oxkeeper-{OXKEEPER}, built on 2026-11-23 00:00 UTC");
         for (revision, built, expected) in [
             // The text of ZooKeeper 3.9.5.
-            (Some(hash), Some("1770841080"), format!("3.9.5-{hash}, built on 2026-02-11 20:18 UTC")),
+            (
+                Some(hash),
+                Some("1770841080"),
+                format!("3.9.5-{hash}, built on 2026-02-11 20:18 UTC"),
+            ),
             (None, None, ours.clone()),
             (Some("v1, dirty"), Some("yesterday"), ours),
         ] {
@@ -58,8 +72,19 @@ mod tests {
     fn readers_find_what_they_look_for() {
         let full = full();
         let (version, date) = full.split_once(", built on ").expect("the separator");
-        assert!(version.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'-'), "{version}");
-        let numbers: Vec<u32> = version.split('-').next().unwrap().split('.').map(|part| part.parse().unwrap()).collect();
+        assert!(
+            version
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'-'),
+            "{version}"
+        );
+        let numbers: Vec<u32> = version
+            .split('-')
+            .next()
+            .unwrap()
+            .split('.')
+            .map(|part| part.parse().unwrap())
+            .collect();
         assert_eq!(numbers, [3, 9, 5]);
         assert_eq!(date.len(), "2026-02-11 20:18 UTC".len());
         assert!(banner().starts_with("oxkeeper ") && banner().contains(&full));

@@ -1,9 +1,12 @@
-//! What a member of an ensemble answers to the AdminServer's commands, against answers of ZooKeeper 3.9.5 (see
-//! `vectors/admin/capture.sh`). Commands of a standalone server are compared live in compat-tests.
+//! What a member of an ensemble answers to the AdminServer's commands, against answers of ZooKeeper
+//! 3.9.5 (see `vectors/admin/capture.sh`). Commands of a standalone server are compared live in
+//! compat-tests.
 
 use std::path::Path;
 
-use oxkeeper_monitor::admin::commands::{AdminCommand, AdminView, MemberView, ObserverView, QuorumView, Traffic, answer, data, own_error};
+use oxkeeper_monitor::admin::commands::{
+    AdminCommand, AdminView, MemberView, ObserverView, QuorumView, Traffic, answer, data, own_error,
+};
 use oxkeeper_monitor::four_letter::{MetricsView, Mode, ServerView, Statistics};
 use oxkeeper_monitor::metrics::{GaugeValues, Metrics};
 use oxkeeper_proto::Zxid;
@@ -56,22 +59,31 @@ fn captured(role: &str, command: AdminCommand) -> String {
 
 #[test]
 fn members_answer_as_java() {
-    for (role, my_id, zxid) in [("follower", 1, 0), ("leader", 2, 0x1_0000_0000), ("observer", 3, 0x1_0000_0000)] {
-        let server = ServerView { statistics: Statistics { zxid: Zxid(zxid), ..Statistics::default() }, ..ServerView::default() };
+    for (role, my_id, zxid) in
+        [("follower", 1, 0), ("leader", 2, 0x1_0000_0000), ("observer", 3, 0x1_0000_0000)]
+    {
+        let server = ServerView {
+            statistics: Statistics { zxid: Zxid(zxid), ..Statistics::default() },
+            ..ServerView::default()
+        };
         let quorum = quorum(my_id);
         for command in [AdminCommand::Leader, AdminCommand::VotingView] {
             assert_eq!(said(command, &quorum, &server), captured(role, command), "{role}");
         }
-        // The order of an address's parts is that of Java's reflection, which no run promises to the next.
-        let mine: Value = serde_json::from_str(&said(AdminCommand::ZabState, &quorum, &server)).expect("JSON");
-        let theirs: Value = serde_json::from_str(&captured(role, AdminCommand::ZabState)).expect("JSON");
+        // The order of an address's parts is that of Java's reflection, which no run promises to
+        // the next.
+        let mine: Value =
+            serde_json::from_str(&said(AdminCommand::ZabState, &quorum, &server)).expect("JSON");
+        let theirs: Value =
+            serde_json::from_str(&captured(role, AdminCommand::ZabState)).expect("JSON");
         assert_eq!(mine, theirs, "{role}");
     }
 }
 
 #[test]
 fn a_leader_names_its_observers() {
-    let theirs: Value = serde_json::from_str(&captured("leader", AdminCommand::Observers)).expect("JSON");
+    let theirs: Value =
+        serde_json::from_str(&captured("leader", AdminCommand::Observers)).expect("JSON");
     let seen = &theirs["observers"][0];
     let number = |key: &str| seen[key].as_i64().expect("a number");
     let mut quorum = quorum(2);
@@ -93,7 +105,8 @@ fn a_leader_names_its_observers() {
     let size = number("queued_packets_size");
     assert_eq!(
         mine,
-        captured("leader", AdminCommand::Observers).replace(&format!("\"queued_packets_size\" : {size}"), "\"queued_packets_size\" : 0")
+        captured("leader", AdminCommand::Observers)
+            .replace(&format!("\"queued_packets_size\" : {size}"), "\"queued_packets_size\" : 0")
     );
     for role in ["follower", "observer"] {
         let mine = said(AdminCommand::Observers, &QuorumView::default(), &ServerView::default());
@@ -112,16 +125,25 @@ fn a_leader_shows_its_proposals() {
         observer_master_id: None,
     };
     let statistics = Statistics { proposal_sizes: [-1; 3], ..Statistics::default() };
-    let server = ServerView { mode: Mode::Leader, metrics: Some(metrics), statistics, ..ServerView::default() };
-    let mine: Value = serde_json::from_str(&said(AdminCommand::ServerStats, &quorum(2), &server)).expect("JSON");
-    let theirs: Value = serde_json::from_str(&captured("leader", AdminCommand::ServerStats)).expect("JSON");
-    let keys = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
+    let server = ServerView {
+        mode: Mode::Leader,
+        metrics: Some(metrics),
+        statistics,
+        ..ServerView::default()
+    };
+    let mine: Value =
+        serde_json::from_str(&said(AdminCommand::ServerStats, &quorum(2), &server)).expect("JSON");
+    let theirs: Value =
+        serde_json::from_str(&captured("leader", AdminCommand::ServerStats)).expect("JSON");
+    let keys =
+        |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
     assert_eq!(keys(&mine), keys(&theirs));
     assert_eq!(keys(&mine["server_stats"]), keys(&theirs["server_stats"]));
     for key in ["proposal_stats", "client_response", "error", "command", "read_only"] {
         assert_eq!(mine[key], theirs[key], "{key}");
     }
     assert_eq!(mine["server_stats"]["server_state"], theirs["server_stats"]["server_state"]);
-    let monitor: Value = serde_json::from_str(&said(AdminCommand::Monitor, &quorum(2), &server)).expect("JSON");
+    let monitor: Value =
+        serde_json::from_str(&said(AdminCommand::Monitor, &quorum(2), &server)).expect("JSON");
     assert_eq!(monitor["peer_state"], Value::String("leading - broadcast".to_owned()));
 }

@@ -1,6 +1,6 @@
-//! The answers to the four-letter words against those that a Java 3.9.5 standalone server gave.
-//! The vectors and the script that captured them are in `vectors/four_letter`; each test builds the state
-//! that the script brought the Java server into.
+//! The answers to the four-letter words against those that a Java 3.9.5 standalone server gave. The
+//! vectors and the script that captured them are in `vectors/four_letter`; each test builds the
+//! state that the script brought the Java server into.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
@@ -22,7 +22,8 @@ const ONE: SessionId = SessionId(0x0100_0000_0000_000a);
 const TWO: SessionId = SessionId(0x0100_0000_0000_000b);
 /// 2026-11-23 01:40:00 UTC, the date that the script puts in place of every expiry.
 const EXPIRY_MS: i64 = 1_795_398_000_000;
-const JAVA_VERSION: &str = "3.9.5-293c895a8d966a3ecb92872be4a1daf87d725da2, built on 2026-02-11 20:18 UTC";
+const JAVA_VERSION: &str =
+    "3.9.5-293c895a8d966a3ecb92872be4a1daf87d725da2, built on 2026-02-11 20:18 UTC";
 
 fn answer(command: Command, view: &ServerView<'_>) -> String {
     let mut out = String::new();
@@ -31,10 +32,20 @@ fn answer(command: Command, view: &ServerView<'_>) -> String {
 }
 
 fn serving<'a>() -> ServerView<'a> {
-    ServerView { serving: true, version: JAVA_VERSION, trace_mask: TRACE_MASK_DEFAULT, ..ServerView::default() }
+    ServerView {
+        serving: true,
+        version: JAVA_VERSION,
+        trace_mask: TRACE_MASK_DEFAULT,
+        ..ServerView::default()
+    }
 }
 
-fn session(id: SessionId, last_operation: &'static str, last_cxid: i64, last_zxid: i64) -> Option<ConnectionSession> {
+fn session(
+    id: SessionId,
+    last_operation: &'static str,
+    last_cxid: i64,
+    last_zxid: i64,
+) -> Option<ConnectionSession> {
     Some(ConnectionSession {
         id,
         last_operation,
@@ -50,7 +61,13 @@ fn session(id: SessionId, last_operation: &'static str, last_cxid: i64, last_zxi
     })
 }
 
-fn connection(address: &str, interest_ops: u32, received: u64, sent: u64, session: Option<ConnectionSession>) -> ConnectionView {
+fn connection(
+    address: &str,
+    interest_ops: u32,
+    received: u64,
+    sent: u64,
+    session: Option<ConnectionSession>,
+) -> ConnectionView {
     ConnectionView {
         address: address.parse().expect("an address"),
         interest_ops,
@@ -64,9 +81,21 @@ fn connection(address: &str, interest_ops: u32, received: u64, sent: u64, sessio
 
 fn connections() -> Vec<ConnectionView> {
     vec![
-        connection("[::1]:40002", 1, 4, 5, session(TWO, oxkeeper_proto::OpCode::GET_CHILDREN.short_name(), 3, 6)),
+        connection(
+            "[::1]:40002",
+            1,
+            4,
+            5,
+            session(TWO, oxkeeper_proto::OpCode::GET_CHILDREN.short_name(), 3, 6),
+        ),
         connection("127.0.0.1:49999", 0, 1, 0, None),
-        connection("127.0.0.1:40001", 1, 266, 267, session(ONE, oxkeeper_proto::OpCode::SET_DATA.short_name(), 0x109, 0x10a)),
+        connection(
+            "127.0.0.1:40001",
+            1,
+            266,
+            267,
+            session(ONE, oxkeeper_proto::OpCode::SET_DATA.short_name(), 0x109, 0x10a),
+        ),
         connection("127.0.0.1:40003", 1, 0, 0, session(SessionId::NONE, "NA", -1, -1)),
     ]
 }
@@ -96,7 +125,11 @@ fn short_answers() {
 
 #[test]
 fn a_server_that_does_not_serve_says_so() {
-    let view = ServerView { serving: false, health: Some(Health::starting(1_700_000_000_000)), ..serving() };
+    let view = ServerView {
+        serving: false,
+        health: Some(Health::starting(1_700_000_000_000)),
+        ..serving()
+    };
     let sentence = "This ZooKeeper instance is not currently serving requests";
     for command in Command::ALL {
         let expected = match command {
@@ -127,7 +160,13 @@ fn srvr_and_stat() {
     };
     assert_eq!(answer(Command::Srvr, &ServerView { statistics, ..serving() }), vector!("srvr"));
     let later = Statistics { packets_received: 287, packets_sent: 289, ..statistics };
-    assert_eq!(answer(Command::Stat, &ServerView { statistics: later, connections: connections_of_stat(), ..serving() }), vector!("stat"));
+    assert_eq!(
+        answer(
+            Command::Stat,
+            &ServerView { statistics: later, connections: connections_of_stat(), ..serving() }
+        ),
+        vector!("stat")
+    );
 
     let metrics = Metrics::new();
     metrics.record(|recorder| recorder.request_done(RequestKind::Update, 30));
@@ -136,8 +175,16 @@ fn srvr_and_stat() {
         recorder.batch().packets_received(1);
         recorder.batch().packets_sent(1);
     });
-    let reset = Statistics { connections: 4, zxid: Zxid(0x10a), nodes: 9, ..Statistics::from_reading(&metrics.read()) };
-    assert_eq!(answer(Command::Srvr, &ServerView { statistics: reset, ..serving() }), vector!("srvr.reset"));
+    let reset = Statistics {
+        connections: 4,
+        zxid: Zxid(0x10a),
+        nodes: 9,
+        ..Statistics::from_reading(&metrics.read())
+    };
+    assert_eq!(
+        answer(Command::Srvr, &ServerView { statistics: reset, ..serving() }),
+        vector!("srvr.reset")
+    );
 }
 
 /// The order in which the Java server had them at that moment.
@@ -150,23 +197,34 @@ fn connections_of_stat() -> Vec<ConnectionView> {
 #[test]
 fn srvr_of_other_roles() {
     let view = ServerView { mode: Mode::ReadOnly, ..serving() };
-    assert!(answer(Command::Srvr, &view).contains("UTC\nREAD-ONLY mode; serving only read-only clients\nLatency"));
+    assert!(
+        answer(Command::Srvr, &view)
+            .contains("UTC\nREAD-ONLY mode; serving only read-only clients\nLatency")
+    );
     assert!(answer(Command::Srvr, &view).contains("\nMode: read-only\n"));
     let statistics = Statistics { proposal_sizes: [48, 32, 112], ..Statistics::default() };
     let leader = answer(Command::Srvr, &ServerView { mode: Mode::Leader, statistics, ..serving() });
-    assert!(leader.ends_with("Mode: leader\nNode count: 0\nProposal sizes last/min/max: 48/32/112\n"));
+    assert!(
+        leader.ends_with("Mode: leader\nNode count: 0\nProposal sizes last/min/max: 48/32/112\n")
+    );
 }
 
 #[test]
 fn cons() {
-    assert_eq!(answer(Command::Cons, &ServerView { connections: connections(), ..serving() }), vector!("cons"));
+    assert_eq!(
+        answer(Command::Cons, &ServerView { connections: connections(), ..serving() }),
+        vector!("cons")
+    );
     let reset = vec![
         connection("127.0.0.1:49999", 0, 1, 0, None),
         connection("[::1]:40002", 1, 0, 0, session(TWO, "NA", -1, -1)),
         connection("127.0.0.1:40001", 1, 0, 0, session(ONE, "NA", -1, -1)),
         connection("127.0.0.1:40003", 1, 0, 0, None),
     ];
-    assert_eq!(answer(Command::Cons, &ServerView { connections: reset, ..serving() }), vector!("cons.reset"));
+    assert_eq!(
+        answer(Command::Cons, &ServerView { connections: reset, ..serving() }),
+        vector!("cons.reset")
+    );
 }
 
 fn configuration() -> ConfigurationView {
@@ -187,11 +245,16 @@ fn configuration() -> ConfigurationView {
 
 #[test]
 fn conf_and_dirs() {
-    let mut view =
-        ServerView { configuration: configuration(), data_dir_size_bytes: 67_108_880, log_dir_size_bytes: 67_108_880, ..serving() };
+    let mut view = ServerView {
+        configuration: configuration(),
+        data_dir_size_bytes: 67_108_880,
+        log_dir_size_bytes: 67_108_880,
+        ..serving()
+    };
     assert_eq!(answer(Command::Conf, &view), vector!("conf"));
     assert_eq!(answer(Command::Dirs, &view), vector!("dirs"));
-    let membership = "server.1=127.0.0.1:32121:32131:participant;127.0.0.1:32111\nversion=100000000";
+    let membership =
+        "server.1=127.0.0.1:32121:32131:participant;127.0.0.1:32111\nversion=100000000";
     view.configuration.quorum = Some(QuorumConfigurationView {
         init_limit: 10,
         sync_limit: 5,
@@ -201,16 +264,23 @@ fn conf_and_dirs() {
         observer: false,
         membership: Some(membership.to_owned()),
     });
-    let rows = "initLimit=10\nsyncLimit=5\nelectionAlg=3\nelectionPort=32131|32132\nquorumPort=32121\npeerType=0\nmembership: \n";
+    let rows = "initLimit=10\nsyncLimit=5\nelectionAlg=3\nelectionPort=32131|32132\n\
+                quorumPort=32121\npeerType=0\nmembership: \n";
     assert_eq!(answer(Command::Conf, &view), format!("{}{rows}{membership}", vector!("conf")));
 }
 
 #[test]
 fn dump() {
-    let ephemerals = vec![(ONE, vec!["/a/e2".to_owned(), "/a/e1".to_owned()]), (TWO, vec!["/q\u{e9}".to_owned()])];
+    let ephemerals = vec![
+        (ONE, vec!["/a/e2".to_owned(), "/a/e1".to_owned()]),
+        (TWO, vec!["/q\u{e9}".to_owned()]),
+    ];
     let address = |text: &str| text.parse().expect("an address");
     let view = ServerView {
-        sessions: SessionsView::Tracked { local: None, global: vec![SessionBucket { expires_ms: EXPIRY_MS, sessions: vec![ONE, TWO] }] },
+        sessions: SessionsView::Tracked {
+            local: None,
+            global: vec![SessionBucket { expires_ms: EXPIRY_MS, sessions: vec![ONE, TWO] }],
+        },
         ephemerals: Some(&ephemerals),
         ephemeral_sessions: 2,
         // Not in order of time: the answer is.
@@ -221,7 +291,10 @@ fn dump() {
             },
             ConnectionBucket {
                 expires_ms: EXPIRY_MS,
-                connections: vec![(address("127.0.0.1:49999"), SessionId::NONE), (address("127.0.0.1:40003"), SessionId::NONE)],
+                connections: vec![
+                    (address("127.0.0.1:49999"), SessionId::NONE),
+                    (address("127.0.0.1:40003"), SessionId::NONE),
+                ],
             },
         ],
         ..serving()
@@ -232,17 +305,26 @@ fn dump() {
 #[test]
 fn dump_of_other_roles() {
     let bucket = |session| vec![SessionBucket { expires_ms: EXPIRY_MS, sessions: vec![session] }];
-    let sets = |session| format!("Session Sets (1)/(1):\n1 expire at Mon Nov 23 01:40:00 UTC 2026:\n\t{session}\n");
+    let sets = |session| {
+        format!("Session Sets (1)/(1):\n1 expire at Mon Nov 23 01:40:00 UTC 2026:\n\t{session}\n")
+    };
     for (sessions, expected) in [
-        (SessionsView::Tracked { local: Some(bucket(ONE)), global: bucket(TWO) }, format!("Local {}Global {}", sets(ONE), sets(TWO))),
+        (
+            SessionsView::Tracked { local: Some(bucket(ONE)), global: bucket(TWO) },
+            format!("Local {}Global {}", sets(ONE), sets(TWO)),
+        ),
         (
             SessionsView::Learner { local: None, global: vec![(TWO, 4000), (ONE, 30_000)] },
             format!("Global Sessions(2):\n{ONE}\t30000ms\n{TWO}\t4000ms\n"),
         ),
-        (SessionsView::Learner { local: Some(bucket(ONE)), global: Vec::new() }, format!("Local {}Global Sessions(0):\n", sets(ONE))),
+        (
+            SessionsView::Learner { local: Some(bucket(ONE)), global: Vec::new() },
+            format!("Local {}Global Sessions(0):\n", sets(ONE)),
+        ),
     ] {
         let text = answer(Command::Dump, &ServerView { sessions, ..serving() });
-        let rest = "ephemeral nodes dump:\nSessions with Ephemerals (0):\nConnections dump:\nConnections Sets (0)/(0):\n";
+        let rest = "ephemeral nodes dump:\nSessions with Ephemerals (0):\nConnections \
+                    dump:\nConnections Sets (0)/(0):\n";
         assert_eq!(text, format!("SessionTracker dump:\n{expected}{rest}"));
     }
 }
@@ -250,7 +332,10 @@ fn dump_of_other_roles() {
 #[test]
 fn busy_tells_rates_and_paths() {
     let rate = |path: &str, reads, writes| PathRate { path: path.to_owned(), reads, writes };
-    let view = ServerView { busy_paths: vec![rate("/a b", 1500.04, 0.5), rate("/c", 0.0, 2.0)], ..serving() };
+    let view = ServerView {
+        busy_paths: vec![rate("/a b", 1500.04, 0.5), rate("/c", 0.0, 2.0)],
+        ..serving()
+    };
     assert_eq!(answer(Command::Busy, &view), "1500.0\t0.5\t/a b\n0.0\t2.0\t/c\n");
 }
 
@@ -277,8 +362,14 @@ fn hash_and_watches() {
             digest: digest.parse().expect("decimal"),
         })
         .collect();
-    assert_eq!(captured.iter().map(|entry| entry.zxid).collect::<Vec<_>>(), [Zxid(0x80), Zxid(0x100)]);
-    assert_eq!(answer(Command::Hash, &ServerView { digests: captured, ..serving() }), vector!("hash"));
+    assert_eq!(
+        captured.iter().map(|entry| entry.zxid).collect::<Vec<_>>(),
+        [Zxid(0x80), Zxid(0x100)]
+    );
+    assert_eq!(
+        answer(Command::Hash, &ServerView { digests: captured, ..serving() }),
+        vector!("hash")
+    );
 }
 
 #[test]
@@ -301,7 +392,13 @@ fn monitor(metrics: &Metrics, gauges: &GaugeValues, peer_state: Option<&str>) ->
     answer(
         Command::Mntr,
         &ServerView {
-            metrics: Some(MetricsView { reading: &reading, gauges, families: None, peer_state, observer_master_id: None }),
+            metrics: Some(MetricsView {
+                reading: &reading,
+                gauges,
+                families: None,
+                peer_state,
+                observer_master_id: None,
+            }),
             ..serving()
         },
     )
@@ -333,8 +430,10 @@ fn mntr_of_a_fresh_server_has_java_s_keys_and_kinds_of_values() {
     assert_eq!(keys(&ours), keys(vector!("mntr.fresh")));
     // Whatever Java has at zero or -1 on a fresh server is so here; the rest depends on the run.
     let values: BTreeSet<&str> = ours.lines().collect();
-    let neutral: Vec<&str> =
-        vector!("mntr.fresh").lines().filter(|line| line.ends_with("\t0") || line.ends_with("\t0.0") || line.ends_with("\t-1")).collect();
+    let neutral: Vec<&str> = vector!("mntr.fresh")
+        .lines()
+        .filter(|line| line.ends_with("\t0") || line.ends_with("\t0.0") || line.ends_with("\t-1"))
+        .collect();
     assert!(neutral.len() > 450);
     for line in neutral {
         assert!(values.contains(line), "{line}");
@@ -354,21 +453,30 @@ fn mntr_after_requests_and_after_a_reset_has_java_s_keys() {
     assert_eq!(keys(&text), keys(vector!("mntr")));
     for suffix in ["a_read_per_namespace", "q\u{e9}_write_per_namespace"] {
         let of = |text: &str| {
-            let mut lines: Vec<String> = text.lines().filter(|line| line.contains(&format!("_{suffix}\t"))).map(str::to_owned).collect();
+            let mut lines: Vec<String> = text
+                .lines()
+                .filter(|line| line.contains(&format!("_{suffix}\t")))
+                .map(str::to_owned)
+                .collect();
             lines.sort_unstable();
             lines
         };
         assert_eq!(of(&text), of(vector!("mntr")));
     }
     metrics.reset();
-    assert_eq!(keys(&monitor(&metrics, &GaugeValues::default(), None)), keys(vector!("mntr.reset")));
+    assert_eq!(
+        keys(&monitor(&metrics, &GaugeValues::default(), None)),
+        keys(vector!("mntr.reset"))
+    );
 }
 
 #[test]
 fn mntr_begins_with_version_and_state() {
     let text = monitor(&Metrics::new(), &GaugeValues::default(), Some("following - broadcast"));
-    let head =
-        format!("zk_version\t{JAVA_VERSION}\nzk_server_state\tstandalone\nzk_peer_state\tfollowing - broadcast\nzk_avg_latency\t0.0\n");
+    let head = format!(
+        "zk_version\t{JAVA_VERSION}\nzk_server_state\tstandalone\nzk_peer_state\tfollowing - \
+         broadcast\nzk_avg_latency\t0.0\n"
+    );
     assert!(text.starts_with(&head), "{text}");
 }
 
@@ -376,8 +484,18 @@ fn mntr_begins_with_version_and_state() {
 fn an_observer_names_the_member_that_it_follows() {
     let metrics = Metrics::new();
     let (reading, gauges) = (metrics.read(), GaugeValues::default());
-    for (master, line) in [(Some(3), "\nzk_observer_master_id\t3\n"), (Some(-1), "\nzk_observer_master_id\t-1\n"), (None, "")] {
-        let view = MetricsView { reading: &reading, gauges: &gauges, families: None, peer_state: None, observer_master_id: master };
+    for (master, line) in [
+        (Some(3), "\nzk_observer_master_id\t3\n"),
+        (Some(-1), "\nzk_observer_master_id\t-1\n"),
+        (None, ""),
+    ] {
+        let view = MetricsView {
+            reading: &reading,
+            gauges: &gauges,
+            families: None,
+            peer_state: None,
+            observer_master_id: master,
+        };
         let text = answer(Command::Mntr, &ServerView { metrics: Some(view), ..serving() });
         assert!(text.contains(line), "{text}");
         assert_eq!(text.contains("observer_master_id"), master.is_some());
@@ -414,7 +532,10 @@ fn a_long_answer_comes_in_pieces_and_can_be_cut_short() {
     });
     render(Command::Wchp, &view, &mut chunks).expect("all is taken");
     chunks.finish().expect("all is taken");
-    assert_eq!(bytes, 1_000_000 * ("/application/node-0000000\n".len() + "\t0x10000000000000a\n".len()) + 1);
+    assert_eq!(
+        bytes,
+        1_000_000 * ("/application/node-0000000\n".len() + "\t0x10000000000000a\n".len()) + 1
+    );
     assert!(longest < 17 * 1024, "{longest}");
 
     let mut pieces = 0;
@@ -453,7 +574,8 @@ fn needs_name_all_that_a_word_prints() {
                 view.sessions = SessionsView::Learner { local: None, global: vec![(ONE, 1)] };
                 view.ephemerals = Some(&ephemerals);
                 view.ephemeral_sessions = 1;
-                view.connection_buckets = vec![ConnectionBucket { expires_ms: 0, connections: vec![] }];
+                view.connection_buckets =
+                    vec![ConnectionBucket { expires_ms: 0, connections: vec![] }];
             }
             if needs.digests {
                 view.digests = vec![DigestView { zxid: Zxid(1), digest: 2 }];
@@ -477,8 +599,13 @@ fn needs_name_all_that_a_word_prints() {
                 view.health = Some(Health::starting(1_700_000_000_000));
             }
             if needs.metrics {
-                view.metrics =
-                    Some(MetricsView { reading: &reading, gauges: &gauges, families: None, peer_state: None, observer_master_id: None });
+                view.metrics = Some(MetricsView {
+                    reading: &reading,
+                    gauges: &gauges,
+                    families: None,
+                    peer_state: None,
+                    observer_master_id: None,
+                });
             }
             view
         };
@@ -497,7 +624,11 @@ fn needs_name_all_that_a_word_prints() {
             busy_paths: true,
             health: true,
         };
-        assert_eq!(answer(command, &view(command.needs())), answer(command, &view(all)), "{command:?}");
+        assert_eq!(
+            answer(command, &view(command.needs())),
+            answer(command, &view(all)),
+            "{command:?}"
+        );
     }
 }
 
@@ -505,7 +636,11 @@ fn needs_name_all_that_a_word_prints() {
 fn conf_prints_options_of_the_table_in_javas_order() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("zoo.cfg");
-    std::fs::write(&file, "dataDir=/nonexistent/data\nclientPort=2181\ntickTime=2000\nmaxClientCnxns=0").unwrap();
+    std::fs::write(
+        &file,
+        "dataDir=/nonexistent/data\nclientPort=2181\ntickTime=2000\nmaxClientCnxns=0",
+    )
+    .unwrap();
     let Ok(Invocation::Serve(request)) = args::parse([file.display().to_string()], |_| None) else {
         panic!("a file is a request to serve")
     };
@@ -521,9 +656,10 @@ fn conf_prints_options_of_the_table_in_javas_order() {
     render(Command::Conf, &view, &mut text).unwrap();
     assert_eq!(
         text,
-        "clientPort=31181\nsecureClientPort=-1\ndataDir=/nonexistent/data/version-2\ndataDirSize=478\n\
-         dataLogDir=/nonexistent/data/version-2\ndataLogSize=479\ntickTime=2000\nmaxClientCnxns=0\n\
-         minSessionTimeout=4000\nmaxSessionTimeout=40000\nclientPortListenBacklog=-1\nserverId=0\n"
+        "clientPort=31181\nsecureClientPort=-1\ndataDir=/nonexistent/data/version-2\n\
+         dataDirSize=478\ndataLogDir=/nonexistent/data/version-2\ndataLogSize=479\ntickTime=2000\n\
+         maxClientCnxns=0\nminSessionTimeout=4000\nmaxSessionTimeout=40000\n\
+         clientPortListenBacklog=-1\nserverId=0\n"
     );
     for (name, _) in text.lines().map(|line| line.split_once('=').unwrap()) {
         let computed = matches!(name, "dataDirSize" | "dataLogSize" | "serverId");

@@ -29,7 +29,9 @@ impl Read for Endless<'_> {
 
 fn main() {
     let mut shared = vec![0; 256 * 1024];
-    for (frame_bytes, segment) in [(40, 1 << 18), (40, 1460), (40, 100), (1064, 1 << 18), (1064, 1460), (1 << 20, 1 << 18)] {
+    for (frame_bytes, segment) in
+        [(40, 1 << 18), (40, 1460), (40, 100), (1064, 1 << 18), (1064, 1460), (1 << 20, 1 << 18)]
+    {
         let mut bytes = Vec::new();
         for _ in 0..((4 << 20) / frame_bytes).max(1) {
             bytes.extend_from_slice(&(frame_bytes as i32).to_be_bytes());
@@ -44,12 +46,15 @@ fn main() {
                 sum += frame.len();
                 ControlFlow::Continue(())
             };
-            let outcome = input.read_frames(&mut source, &mut shared, 1 << 20, false, each).expect("no socket, no error");
+            let outcome = input
+                .read_frames(&mut source, &mut shared, 1 << 20, false, each)
+                .expect("no socket, no error");
             assert!(matches!(outcome, ReadOutcome::WouldBlock | ReadOutcome::More));
         }
         let seconds = begun.elapsed().as_secs_f64();
         println!(
-            "frames of {frame_bytes:>7} B in segments of {segment:>6} B: {:>7.2} M frames/s, {:>6.2} GB/s",
+            "frames of {frame_bytes:>7} B in segments of {segment:>6} B: {:>7.2} M frames/s, \
+             {:>6.2} GB/s",
             frames as f64 / seconds / 1e6,
             sum as f64 / seconds / 1e9
         );

@@ -1,4 +1,5 @@
-//! Sockets for the server: connections, listeners, buffers and queues, on top of mio. The caller owns the event loop and the protocol.
+//! Sockets for the server: connections, listeners, buffers and queues, on top of mio. The caller
+//! owns the event loop and the protocol.
 
 #![forbid(unsafe_code)]
 

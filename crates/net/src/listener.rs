@@ -8,14 +8,15 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The default length of the queue of connections that wait for `accept`: Linux allows no more by default
-/// (`net.core.somaxconn`). After a restart all clients connect at once.
+/// The default length of the queue of connections that wait for `accept`: Linux allows no more by
+/// default (`net.core.somaxconn`). After a restart all clients connect at once.
 const BACKLOG: i32 = 4096;
 
 /// Whether this process uses IPv4 only.
 static IS_IPV4_ONLY: AtomicBool = AtomicBool::new(false);
 
-/// Limits wildcard addresses to IPv4 from now on, as `-Djava.net.preferIPv4Stack=true` does in Java.
+/// Limits wildcard addresses to IPv4 from now on, as `-Djava.net.preferIPv4Stack=true` does in
+/// Java.
 pub fn set_ipv4_only(is_ipv4_only: bool) {
     IS_IPV4_ONLY.store(is_ipv4_only, Ordering::Relaxed);
 }
@@ -32,15 +33,21 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds with SO_REUSEADDR and listens. Port 0 takes any free port, and `backlog` -1 is the default length of the queue.
+    /// Binds with SO_REUSEADDR and listens. Port 0 takes any free port, and `backlog` -1 is the
+    /// default length of the queue.
     ///
-    /// As in Java, a wildcard of either family accepts both. On a machine without IPv6, and after [`set_ipv4_only`], it accepts IPv4.
+    /// As in Java, a wildcard of either family accepts both. On a machine without IPv6, and after
+    /// [`set_ipv4_only`], it accepts IPv4.
     pub fn bind(address: SocketAddr, backlog: i32) -> io::Result<Self> {
         let backlog = if backlog < 0 { BACKLOG } else { backlog };
         if !address.ip().is_unspecified() {
             // An IPv6 address keeps its zone, without which a link-local one has no meaning.
             let is_mapped = address.ip().to_canonical() != address.ip();
-            let address = if is_mapped { SocketAddr::new(address.ip().to_canonical(), address.port()) } else { address };
+            let address = if is_mapped {
+                SocketAddr::new(address.ip().to_canonical(), address.port())
+            } else {
+                address
+            };
             return Self::bind_one(address, backlog);
         }
         let ipv4 = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port());
@@ -71,11 +78,12 @@ impl Listener {
         self.socket.local_addr()
     }
 
-    /// Returns the next connection and its peer; a mapped IPv4 address becomes a plain one. `None` if none is waiting.
+    /// Returns the next connection and its peer; a mapped IPv4 address becomes a plain one. `None`
+    /// if none is waiting.
     ///
     /// # Errors
-    /// The process or the machine lacks descriptors or memory. The connection still waits and causes no new event, so the caller has
-    /// to try again after a pause.
+    /// The process or the machine lacks descriptors or memory. The connection still waits and
+    /// causes no new event, so the caller has to try again after a pause.
     pub fn accept(&self) -> io::Result<Option<(Stream, SocketAddr)>> {
         loop {
             match self.socket.accept() {
@@ -84,7 +92,11 @@ impl Listener {
                     return Ok(Some((Stream::plain(socket), peer)));
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::Interrupted | ErrorKind::ConnectionAborted
+                    ) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -99,11 +111,21 @@ fn lacks_ipv6(error: &io::Error) -> bool {
 }
 
 impl Source for Listener {
-    fn register(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn register(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         self.socket.register(registry, token, interests)
     }
 
-    fn reregister(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn reregister(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         self.socket.reregister(registry, token, interests)
     }
 

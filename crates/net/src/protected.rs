@@ -1,7 +1,8 @@
 //! The stage of a [`Stream`](crate::Stream) that encrypts: TLS, once its handshake is over.
 //!
-//! Received bytes are decrypted where the caller wants them. What cannot be passed on yet is kept: an incomplete record, plaintext that
-//! does not fit a small buffer, and encrypted bytes that the socket does not take.
+//! Received bytes are decrypted where the caller wants them. What cannot be passed on yet is kept:
+//! an incomplete record, plaintext that does not fit a small buffer, and encrypted bytes that the
+//! socket does not take.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
@@ -51,7 +52,8 @@ pub(crate) struct Protected {
     /// Encrypted bytes, of which the socket has taken the first ones.
     sealed: Vec<u8>,
     sent: usize,
-    /// Bytes of the caller behind those in `sealed`. They count as written when the socket has taken all of these.
+    /// Bytes of the caller behind those in `sealed`. They count as written when the socket has
+    /// taken all of these.
     promised: usize,
     has_ended: bool,
 }
@@ -64,7 +66,15 @@ impl fmt::Debug for Protected {
 
 impl Protected {
     pub fn new(protection: Box<dyn Protection>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
-        Self { protection, incomplete, ready, sealed: Vec::new(), sent: 0, promised: 0, has_ended: false }
+        Self {
+            protection,
+            incomplete,
+            ready,
+            sealed: Vec::new(),
+            sent: 0,
+            promised: 0,
+            has_ended: false,
+        }
     }
 
     /// Whether another read has something to tell that causes no event.
@@ -72,7 +82,8 @@ impl Protected {
         self.has_ended || !self.ready.is_empty()
     }
 
-    /// Reads until the socket is empty or `into` is full, so that a short read means what it does without encryption.
+    /// Reads until the socket is empty or `into` is full, so that a short read means what it does
+    /// without encryption.
     pub fn read(&mut self, socket: &mut impl Read, into: &mut [u8]) -> io::Result<usize> {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
@@ -81,7 +92,9 @@ impl Protected {
             let received = if is_aside {
                 let mut aside = vec![0; LONGEST_RECORD];
                 let received = self.receive(socket, &mut aside);
-                self.ready.extend_from_slice(&aside[..received.as_ref().map_or(0, |received| received.data)]);
+                self.ready.extend_from_slice(
+                    &aside[..received.as_ref().map_or(0, |received| received.data)],
+                );
                 received
             } else {
                 self.receive(socket, rest)
@@ -127,7 +140,8 @@ impl Protected {
         Ok(Received { data, is_drained: kept + count < buffer.len() })
     }
 
-    /// Encrypts data and sends them. After `WouldBlock` the next call must begin with the same bytes; more may follow them.
+    /// Encrypts data and sends them. After `WouldBlock` the next call must begin with the same
+    /// bytes; more may follow them.
     pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         if self.promised == 0 {
             let data = &data[..data.len().min(MOST_SEALED)];

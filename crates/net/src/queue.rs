@@ -24,7 +24,8 @@ enum Sleeper {
 }
 
 impl Wakeup {
-    /// For a thread that sleeps in the poll of this registry. Waking causes an event with this token. A poll can have one.
+    /// For a thread that sleeps in the poll of this registry. Waking causes an event with this
+    /// token. A poll can have one.
     pub fn of_poll(registry: &Registry, token: Token) -> io::Result<Arc<Self>> {
         Ok(Self::new(Sleeper::Poll(mio::Waker::new(registry, token)?)))
     }
@@ -57,8 +58,9 @@ impl Wakeup {
         self.asleep.load(Ordering::SeqCst)
     }
 
-    /// Announces that the thread is about to sleep. `has_work` must check all of its queues under their locks, so that no item is
-    /// missed. Returns false if there is work. Otherwise the thread sleeps, and calls [`Self::awake`] afterwards.
+    /// Announces that the thread is about to sleep. `has_work` must check all of its queues under
+    /// their locks, so that no item is missed. Returns false if there is work. Otherwise the thread
+    /// sleeps, and calls [`Self::awake`] afterwards.
     #[must_use]
     pub fn fall_asleep(&self, has_work: impl FnOnce() -> bool) -> bool {
         self.asleep.store(true, Ordering::SeqCst);
@@ -109,8 +111,9 @@ impl<T> Queue<T> {
         Ok(())
     }
 
-    /// Appends all items under one lock, or none if there is no room for all. It does not wake the reader: the caller may hold a lock
-    /// that the reader needs, and calls [`Self::wake`] after releasing it.
+    /// Appends all items under one lock, or none if there is no room for all. It does not wake the
+    /// reader: the caller may hold a lock that the reader needs, and calls [`Self::wake`] after
+    /// releasing it.
     pub fn put_all(&self, batch: &mut Vec<T>) -> Result<(), Full<()>> {
         if batch.is_empty() {
             return Ok(());
@@ -128,7 +131,8 @@ impl<T> Queue<T> {
         self.wakeup.wake();
     }
 
-    /// Moves all items to `into`, which must be empty. Its memory is used for the next items, so that nothing is allocated.
+    /// Moves all items to `into`, which must be empty. Its memory is used for the next items, so
+    /// that nothing is allocated.
     pub fn take(&self, into: &mut Vec<T>) {
         assert!(into.is_empty(), "what was taken before has been worked off");
         mem::swap(&mut *self.lock(), into);

@@ -1,7 +1,8 @@
 //! Splits the input of a connection into frames, each behind its length.
 //!
-//! All connections of a reactor are read into one buffer, and complete frames are passed on without a copy. A connection keeps only
-//! the bytes of an incomplete frame, or those behind a stop. A length that was only announced allocates nothing.
+//! All connections of a reactor are read into one buffer, and complete frames are passed on without
+//! a copy. A connection keeps only the bytes of an incomplete frame, or those behind a stop. A
+//! length that was only announced allocates nothing.
 
 use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
@@ -67,8 +68,9 @@ impl ReadBuffer {
         self.kept.len() == self.start
     }
 
-    /// Reads exactly the first bytes of a connection, before any frame, so that the caller can inspect them with [`Self::prefix`]. Unless
-    /// they are discarded, they count as the beginning of the first frame.
+    /// Reads exactly the first bytes of a connection, before any frame, so that the caller can
+    /// inspect them with [`Self::prefix`]. Unless they are discarded, they count as the beginning
+    /// of the first frame.
     pub fn read_prefix(&mut self, stream: &mut impl Read, wanted: usize) -> io::Result<Prefix> {
         assert_eq!(self.start, 0, "a prefix is read before any frame");
         let mut small = [0; 16];
@@ -94,11 +96,12 @@ impl ReadBuffer {
         self.start = 0;
     }
 
-    /// Reads the socket and calls `each` for every complete frame, without its length. Frames behind an earlier stop come first.
-    /// `Break` stops behind the present frame.
+    /// Reads the socket and calls `each` for every complete frame, without its length. Frames
+    /// behind an earlier stop come first. `Break` stops behind the present frame.
     ///
-    /// `shared` is scratch memory of 64 KiB or more, and `max_frame` the limit for a frame. `peer_closed` must be true after an event
-    /// with `is_read_closed`: a short read does not show the end of the stream, so reading goes on then.
+    /// `shared` is scratch memory of 64 KiB or more, and `max_frame` the limit for a frame.
+    /// `peer_closed` must be true after an event with `is_read_closed`: a short read does not show
+    /// the end of the stream, so reading goes on then.
     pub fn read_frames(
         &mut self,
         stream: &mut impl Read,
@@ -123,7 +126,8 @@ impl ReadBuffer {
                 Parsed::Stopped => return Ok(ReadOutcome::Stopped),
                 Parsed::BadLength(length) => return Ok(ReadOutcome::BadLength(length)),
             }
-            // A short read has emptied the socket, so epoll(7) allows to omit the read that would confirm it.
+            // A short read has emptied the socket, so epoll(7) allows to omit the read that would
+            // confirm it.
             if count < shared.len() && !peer_closed {
                 return Ok(ReadOutcome::WouldBlock);
             }
@@ -132,7 +136,11 @@ impl ReadBuffer {
     }
 
     /// Passes on the complete frames among the kept bytes.
-    fn take_kept(&mut self, max_frame: usize, each: &mut impl FnMut(&[u8]) -> ControlFlow<()>) -> Parsed {
+    fn take_kept(
+        &mut self,
+        max_frame: usize,
+        each: &mut impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> Parsed {
         if self.kept.is_empty() {
             return Parsed::All;
         }
@@ -150,7 +158,12 @@ impl ReadBuffer {
     }
 
     /// Passes on the frames in new bytes. The kept bytes are an incomplete frame, and `start` is 0.
-    fn take_bytes(&mut self, mut bytes: &[u8], max_frame: usize, each: &mut impl FnMut(&[u8]) -> ControlFlow<()>) -> Parsed {
+    fn take_bytes(
+        &mut self,
+        mut bytes: &[u8],
+        max_frame: usize,
+        each: &mut impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> Parsed {
         if !self.kept.is_empty() {
             bytes = self.complete_length(bytes);
             let length = match length_at(&self.kept, max_frame) {
@@ -206,7 +219,11 @@ impl ReadBuffer {
 }
 
 /// Calls `each` for the complete frames. Returns their length in bytes, and why it has stopped.
-fn split(bytes: &[u8], max_frame: usize, each: &mut impl FnMut(&[u8]) -> ControlFlow<()>) -> (usize, Parsed) {
+fn split(
+    bytes: &[u8],
+    max_frame: usize,
+    each: &mut impl FnMut(&[u8]) -> ControlFlow<()>,
+) -> (usize, Parsed) {
     let mut used = 0;
     loop {
         let rest = &bytes[used..];
@@ -223,7 +240,8 @@ fn split(bytes: &[u8], max_frame: usize, each: &mut impl FnMut(&[u8]) -> Control
     }
 }
 
-/// Returns the length at the beginning, or the number that is not allowed as one; `None` if it is incomplete.
+/// Returns the length at the beginning, or the number that is not allowed as one; `None` if it is
+/// incomplete.
 #[inline]
 fn length_at(bytes: &[u8], max_frame: usize) -> Option<Result<usize, i32>> {
     let announced = i32::from_be_bytes(*bytes.first_chunk::<PREFIX>()?);

@@ -19,10 +19,12 @@ pub struct Stream {
     stage: Stage,
 }
 
-/// The socket of a connection, which several threads may hold: none closes it while another one sends.
+/// The socket of a connection, which several threads may hold: none closes it while another one
+/// sends.
 ///
-/// Reads and writes with one system call each, and nothing around it: the functions of the C library are points at which a thread may be
-/// cancelled, which costs as much as some steps of a request.
+/// Reads and writes with one system call each, and nothing around it: the functions of the C
+/// library are points at which a thread may be cancelled, which costs as much as some steps of a
+/// request.
 #[derive(Clone, Debug)]
 pub struct Socket(Arc<mio::net::TcpStream>);
 
@@ -58,11 +60,19 @@ impl Stream {
         Self { socket: Socket(Arc::new(socket)), stage: Stage::Plain }
     }
 
-    /// Encrypts the connection from now on. `received` are decrypted bytes that have not been read, and `incomplete` are those of a
-    /// record that has not come completely.
+    /// Encrypts the connection from now on. `received` are decrypted bytes that have not been read,
+    /// and `incomplete` are those of a record that has not come completely.
     #[must_use]
-    pub fn protect(self, protection: Box<dyn Protection>, received: Vec<u8>, incomplete: Vec<u8>) -> Self {
-        Self { stage: Stage::Protected(Box::new(Protected::new(protection, received, incomplete))), ..self }
+    pub fn protect(
+        self,
+        protection: Box<dyn Protection>,
+        received: Vec<u8>,
+        incomplete: Vec<u8>,
+    ) -> Self {
+        Self {
+            stage: Stage::Protected(Box::new(Protected::new(protection, received, incomplete))),
+            ..self
+        }
     }
 
     /// Whether the connection is encrypted.
@@ -76,7 +86,8 @@ impl Stream {
         matches!(self.stage, Stage::Plain).then(|| self.socket.clone())
     }
 
-    /// Whether there is something to read that causes no event, after a read that was short or would have blocked.
+    /// Whether there is something to read that causes no event, after a read that was short or
+    /// would have blocked.
     #[inline]
     pub fn has_more(&self) -> bool {
         match &self.stage {
@@ -85,20 +96,22 @@ impl Stream {
         }
     }
 
-    /// Tells the peer of an encrypted connection that nothing more will be sent. Without it a peer may suspect that somebody else has cut
-    /// the connection. Costs a plain one nothing.
+    /// Tells the peer of an encrypted connection that nothing more will be sent. Without it a peer
+    /// may suspect that somebody else has cut the connection. Costs a plain one nothing.
     pub fn end(&mut self) {
         if let Stage::Protected(protected) = &mut self.stage {
             protected.end(&mut self.socket);
         }
     }
 
-    /// Begins to connect. After the first writable event, [`Self::take_error`] and [`Self::peer_address`] tell the outcome.
+    /// Begins to connect. After the first writable event, [`Self::take_error`] and
+    /// [`Self::peer_address`] tell the outcome.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
         mio::net::TcpStream::connect(address).map(Self::plain)
     }
 
-    /// Sets the options that ZooKeeper sets on connections: no delay, and keep-alive if it is configured.
+    /// Sets the options that ZooKeeper sets on connections: no delay, and keep-alive if it is
+    /// configured.
     pub fn set_client_options(&self, keep_alive: bool) -> io::Result<()> {
         self.socket.0.set_nodelay(true)?;
         if keep_alive {
@@ -107,12 +120,14 @@ impl Stream {
         Ok(())
     }
 
-    /// Breaks the connection when sent bytes have not been acknowledged for so long. The system would try for a quarter of an hour.
+    /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
+    /// would try for a quarter of an hour.
     pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
         SockRef::from(&*self.socket.0).set_tcp_user_timeout(Some(patience))
     }
 
-    /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused connections.
+    /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused
+    /// connections.
     pub fn abort(self) {
         // If this fails, the socket is closed in the ordinary way.
         let _ = SockRef::from(&*self.socket.0).set_linger(Some(Duration::ZERO));
@@ -179,11 +194,21 @@ impl Write for Stream {
 }
 
 impl Source for Stream {
-    fn register(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn register(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         SourceFd(&self.socket.0.as_raw_fd()).register(registry, token, interests)
     }
 
-    fn reregister(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn reregister(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         SourceFd(&self.socket.0.as_raw_fd()).reregister(registry, token, interests)
     }
 

@@ -38,7 +38,8 @@ impl WriteBuffer {
         let at = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
         let result = encode(&mut self.bytes);
-        let length = i32::try_from(self.bytes.len() - at - 4).expect("a frame is shorter than 2 GiB");
+        let length =
+            i32::try_from(self.bytes.len() - at - 4).expect("a frame is shorter than 2 GiB");
         self.bytes[at..at + 4].copy_from_slice(&length.to_be_bytes());
         result
     }

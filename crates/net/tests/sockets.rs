@@ -2,8 +2,8 @@
 
 use mio::{Events, Interest, Poll, Token};
 use oxkeeper_net::{
-    ConnectionLimits, FlushOutcome, Full, Listener, Opened, Prefix, Protection, Queue, ReadBuffer, ReadOutcome, Refusal, Stream, Wakeup,
-    WriteBuffer, mio,
+    ConnectionLimits, FlushOutcome, Full, Listener, Opened, Prefix, Protection, Queue, ReadBuffer,
+    ReadOutcome, Refusal, Stream, Wakeup, WriteBuffer, mio,
 };
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
@@ -45,12 +45,25 @@ impl Pair {
         let (mut near, _) = accept(&mut listener);
         near.set_client_options(true).unwrap();
         let poll = Poll::new().unwrap();
-        poll.registry().register(&mut near, Token(1), Interest::READABLE | Interest::WRITABLE).unwrap();
-        Self { poll, near, far, shared: vec![0; shared_bytes], input: ReadBuffer::default(), frames: Vec::new() }
+        poll.registry()
+            .register(&mut near, Token(1), Interest::READABLE | Interest::WRITABLE)
+            .unwrap();
+        Self {
+            poll,
+            near,
+            far,
+            shared: vec![0; shared_bytes],
+            input: ReadBuffer::default(),
+            frames: Vec::new(),
+        }
     }
 
     /// Reads until something other than WouldBlock or More comes of it, or `enough` frames are in.
-    fn read(&mut self, enough: usize, mut flow: impl FnMut(usize) -> ControlFlow<()>) -> ReadOutcome {
+    fn read(
+        &mut self,
+        enough: usize,
+        mut flow: impl FnMut(usize) -> ControlFlow<()>,
+    ) -> ReadOutcome {
         let mut peer_closed = false;
         loop {
             let frames = &mut self.frames;
@@ -58,7 +71,10 @@ impl Pair {
                 frames.push(frame.to_vec());
                 flow(frames.len())
             };
-            let outcome = self.input.read_frames(&mut self.near, &mut self.shared, MAX_FRAME, peer_closed, each).unwrap();
+            let outcome = self
+                .input
+                .read_frames(&mut self.near, &mut self.shared, MAX_FRAME, peer_closed, each)
+                .unwrap();
             match outcome {
                 ReadOutcome::More => continue,
                 ReadOutcome::WouldBlock if self.frames.len() < enough => {}
@@ -105,7 +121,8 @@ fn frames_split_at_every_byte_come_out_whole() {
 
 #[test]
 fn many_frames_in_one_segment_and_more_than_a_turn_holds() {
-    let frames: Vec<Vec<u8>> = (0..5000_u32).map(|n| n.to_be_bytes().repeat(n as usize % 30)).collect();
+    let frames: Vec<Vec<u8>> =
+        (0..5000_u32).map(|n| n.to_be_bytes().repeat(n as usize % 30)).collect();
     let bytes = framed(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
     let mut pair = Pair::new(1000);
     let mut far = pair.far.try_clone().unwrap();
@@ -126,7 +143,11 @@ fn a_large_frame_grows_by_what_comes_and_is_given_back() {
     while pair.input.prefix().len() < 104 {
         pair.read(0, |_| Continue(()));
     }
-    assert!(pair.input.held_bytes() <= 512, "an announced mebibyte costs {} bytes", pair.input.held_bytes());
+    assert!(
+        pair.input.held_bytes() <= 512,
+        "an announced mebibyte costs {} bytes",
+        pair.input.held_bytes()
+    );
     let mut far = pair.far.try_clone().unwrap();
     let writer = std::thread::spawn(move || far.write_all(&bytes[104..]).unwrap());
     pair.read(1, |_| Continue(()));
@@ -137,7 +158,9 @@ fn a_large_frame_grows_by_what_comes_and_is_given_back() {
 
 #[test]
 fn bad_lengths_end_it_after_the_frames_before() {
-    for (length, in_pieces) in [(-1, false), (i32::MIN, true), (MAX_FRAME as i32 + 1, false), (i32::MAX, true)] {
+    for (length, in_pieces) in
+        [(-1, false), (i32::MIN, true), (MAX_FRAME as i32 + 1, false), (i32::MAX, true)]
+    {
         let mut pair = Pair::new(4096);
         let mut bytes = framed(&[b"good"]);
         bytes.extend_from_slice(&length.to_be_bytes());
@@ -224,7 +247,11 @@ fn a_slow_reader_gets_every_byte_in_the_end() {
     let bytes: Vec<u8> = (0..32 << 20).map(|n: u32| (n % 253) as u8).collect();
     let mut output = WriteBuffer::default();
     output.tail().extend_from_slice(&bytes);
-    assert_eq!(output.flush(&mut pair.near).unwrap(), FlushOutcome::WouldBlock, "more than the kernel buffers");
+    assert_eq!(
+        output.flush(&mut pair.near).unwrap(),
+        FlushOutcome::WouldBlock,
+        "more than the kernel buffers"
+    );
     let pending = output.pending_bytes();
     assert!(pending > 0 && pending < bytes.len());
     let mut later = WriteBuffer::default();
@@ -244,7 +271,9 @@ fn a_slow_reader_gets_every_byte_in_the_end() {
     assert!(output.held_bytes() <= 4096);
     pair.near.shutdown_write().unwrap();
     let all = reader.join().unwrap();
-    assert!(all.len() == bytes.len() + 7 && all[..bytes.len()] == bytes && all.ends_with(b"the end"));
+    assert!(
+        all.len() == bytes.len() + 7 && all[..bytes.len()] == bytes && all.ends_with(b"the end")
+    );
 }
 
 #[test]
@@ -348,7 +377,8 @@ fn only_a_sleeper_is_woken() {
     assert_eq!(taken, [2, 3, 4]);
     taken.clear();
 
-    // What is put without a word is seen before the reader sleeps, and else waits until somebody wakes it.
+    // What is put without a word is seen before the reader sleeps, and else waits until somebody
+    // wakes it.
     queue.put_all(&mut vec![5]).unwrap();
     assert!(!wakeup.fall_asleep(|| !queue.is_empty()), "there is work");
     queue.take(&mut taken);
@@ -409,13 +439,16 @@ fn a_parked_thread_is_woken() {
     assert_eq!(sleeper.join().unwrap(), ["work"]);
 }
 
-/// Records of up to 1000 bytes behind their length, with each bit turned. Data that begin with 9 end the stream.
+/// Records of up to 1000 bytes behind their length, with each bit turned. Data that begin with 9
+/// end the stream.
 struct Turned;
 
 impl Protection for Turned {
     fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Opened> {
         let (mut at, mut data) = (0, 0);
-        while let Some(length) = bytes[at..].first_chunk::<2>().map(|length| usize::from(u16::from_be_bytes(*length))) {
+        while let Some(length) =
+            bytes[at..].first_chunk::<2>().map(|length| usize::from(u16::from_be_bytes(*length)))
+        {
             let end = at + 2 + length;
             if end > bytes.len() {
                 break;
@@ -426,7 +459,11 @@ impl Protection for Turned {
             }
             at = end;
         }
-        Ok(Opened { data, incomplete: bytes.len() - at, has_ended: bytes[..data].last() == Some(&9) })
+        Ok(Opened {
+            data,
+            incomplete: bytes.len() - at,
+            has_ended: bytes[..data].last() == Some(&9),
+        })
     }
 
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> std::io::Result<()> {
@@ -445,8 +482,10 @@ impl Protection for Turned {
 #[test]
 fn a_protected_stream_reads_and_writes_like_a_plain_one() {
     let mut pair = Pair::new(64 * 1024);
-    let near = std::mem::replace(&mut pair.near, Stream::connect(pair.far.peer_addr().unwrap()).unwrap());
-    // The first bytes came with the handshake: a frame and the beginning of another one, and of a record.
+    let near =
+        std::mem::replace(&mut pair.near, Stream::connect(pair.far.peer_addr().unwrap()).unwrap());
+    // The first bytes came with the handshake: a frame and the beginning of another one, and of a
+    // record.
     let first = framed(&[b"first", b"second"]);
     let mut rest = Vec::new();
     Turned.seal(&first[12..], &mut rest).unwrap();
@@ -460,7 +499,9 @@ fn a_protected_stream_reads_and_writes_like_a_plain_one() {
     let mut records = Vec::new();
     Turned.seal(&framed(&[&large, b"small"]), &mut records).unwrap();
     let mut far = pair.far.try_clone().unwrap();
-    let writer = std::thread::spawn(move || records.chunks(7777).for_each(|piece| far.write_all(piece).unwrap()));
+    let writer = std::thread::spawn(move || {
+        records.chunks(7777).for_each(|piece| far.write_all(piece).unwrap())
+    });
     pair.read(4, |_| Continue(()));
     writer.join().unwrap();
     assert!(pair.frames[2] == large && pair.frames[3] == b"small");
@@ -481,7 +522,10 @@ fn a_protected_stream_reads_and_writes_like_a_plain_one() {
     pair.near.shutdown_write().unwrap();
     let mut records = reader.join().unwrap();
     let opened = Turned.open(&mut records).unwrap();
-    assert!(opened == Opened { data: sent.len() + 1, incomplete: 0, has_ended: true } && records.starts_with(&sent));
+    assert!(
+        opened == Opened { data: sent.len() + 1, incomplete: 0, has_ended: true }
+            && records.starts_with(&sent)
+    );
     // The peer's farewell is the end of the stream, though the socket stays open.
     let mut end = Vec::new();
     Turned.seal_end(&mut end);

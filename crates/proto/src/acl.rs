@@ -35,8 +35,10 @@ pub fn from_records(acl: &[Acl<'_>]) -> AclList {
 pub(crate) const ENCODED_OPEN: &[u8] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
 
 /// The same as records.
-static OPEN_RECORDS: [Acl<'static>; 1] =
-    [Acl { perms: crate::perms::ALL, id: Id { scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) } }];
+static OPEN_RECORDS: [Acl<'static>; 1] = [Acl {
+    perms: crate::perms::ALL,
+    id: Id { scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) },
+}];
 
 /// Decodes a list of records. The one that nearly all clients send is recognised as a whole.
 ///
@@ -80,7 +82,12 @@ fn has_same_entries(acl: &[AclEntry], records: &[Acl<'_>]) -> bool {
 
 /// Returns the records of an ACL.
 pub fn to_records(acl: &[AclEntry]) -> Vec<Acl<'_>> {
-    acl.iter().map(|a| Acl { perms: a.perms, id: Id { scheme: Some((&*a.scheme).into()), id: Some((&*a.id).into()) } }).collect()
+    acl.iter()
+        .map(|a| Acl {
+            perms: a.perms,
+            id: Id { scheme: Some((&*a.scheme).into()), id: Some((&*a.id).into()) },
+        })
+        .collect()
 }
 
 /// Returns the ACL that allows everything to everybody, which clients call `OPEN_ACL_UNSAFE`.
@@ -88,14 +95,16 @@ pub fn open() -> AclList {
     OPEN.clone()
 }
 
-/// Returns whether this is the very list that [`open`] returns. Another one may still allow the same.
+/// Returns whether this is the very list that [`open`] returns. Another one may still allow the
+/// same.
 #[inline]
 pub fn is_open(acl: &AclList) -> bool {
     Arc::ptr_eq(acl, &OPEN)
 }
 
-static OPEN: LazyLock<AclList> =
-    LazyLock::new(|| Arc::new([AclEntry { perms: crate::perms::ALL, scheme: "world".into(), id: "anyone".into() }]));
+static OPEN: LazyLock<AclList> = LazyLock::new(|| {
+    Arc::new([AclEntry { perms: crate::perms::ALL, scheme: "world".into(), id: "anyone".into() }])
+});
 
 /// Returns the ACL that allows everybody to read, which `/zookeeper/config` has at first.
 pub fn read_only() -> AclList {

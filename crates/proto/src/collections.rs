@@ -1,7 +1,8 @@
-//! Hash tables with a seed that the process sets, so that simulated runs iterate in the same order each time.
+//! Hash tables with a seed that the process sets, so that simulated runs iterate in the same order
+//! each time.
 //!
-//! Clients choose paths, and could provoke collisions if they knew the seed. The server therefore calls [`set_seed`] with a random
-//! one, while the simulator uses the default.
+//! Clients choose paths, and could provoke collisions if they knew the seed. The server therefore
+//! calls [`set_seed`] with a random one, while the simulator uses the default.
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -12,7 +13,8 @@ pub type HashMap<K, V> = std::collections::hash_map::HashMap<K, V, Seeded>;
 /// A hash set with a repeatable order.
 pub type HashSet<K> = std::collections::hash_set::HashSet<K, Seeded>;
 
-static SEED: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0x9e37_79b9_7f4a_7c15);
+static SEED: std::sync::atomic::AtomicU64 =
+    std::sync::atomic::AtomicU64::new(0x9e37_79b9_7f4a_7c15);
 
 /// Sets the seed of all tables that are created from now on.
 pub fn set_seed(seed: u64) {

@@ -1,7 +1,8 @@
 //! Decodes and encodes strings as Java does.
 //!
-//! Malformed UTF-8 becomes U+FFFD, as often as Java's decoder does it, which differs from Rust's. ZooKeeper encodes each UTF-16
-//! code unit by itself (CESU-8), so that a character beyond U+FFFF takes two sequences of three bytes.
+//! Malformed UTF-8 becomes U+FFFD, as often as Java's decoder does it, which differs from Rust's.
+//! ZooKeeper encodes each UTF-16 code unit by itself (CESU-8), so that a character beyond U+FFFF
+//! takes two sequences of three bytes.
 
 use ascii::AsAsciiStr as _;
 use std::borrow::Cow;
@@ -25,7 +26,8 @@ pub fn is_ascii(bytes: &[u8]) -> bool {
     let Some(last) = bytes.last_chunk::<8>() else { return bytes.is_ascii() };
     // The last word may contain bytes of the one before it.
     let (words, _) = bytes.as_chunks::<8>();
-    words.iter().fold(u64::from_ne_bytes(*last), |all, word| all | u64::from_ne_bytes(*word)) & HIGH == 0
+    words.iter().fold(u64::from_ne_bytes(*last), |all, word| all | u64::from_ne_bytes(*word)) & HIGH
+        == 0
 }
 
 /// Encodes a string as ZooKeeper does.
@@ -87,14 +89,18 @@ fn is_continuation(byte: u8) -> bool {
     byte & 0xc0 == 0x80
 }
 
-/// Returns whether the second byte of a three-byte sequence is no continuation, or makes the sequence overlong.
+/// Returns whether the second byte of a three-byte sequence is no continuation, or makes the
+/// sequence overlong.
 fn second_of_three_is_wrong(first: u8, second: u8) -> bool {
     (first == 0xe0 && second & 0xe0 == 0x80) || !is_continuation(second)
 }
 
-/// Returns whether the second byte of a four-byte sequence is no continuation, or leads outside of U+10000..U+10FFFF.
+/// Returns whether the second byte of a four-byte sequence is no continuation, or leads outside of
+/// U+10000..U+10FFFF.
 fn second_of_four_is_wrong(first: u8, second: u8) -> bool {
-    (first == 0xf0 && !(0x90..=0xbf).contains(&second)) || (first == 0xf4 && second & 0xf0 != 0x80) || !is_continuation(second)
+    (first == 0xf0 && !(0x90..=0xbf).contains(&second))
+        || (first == 0xf4 && second & 0xf0 != 0x80)
+        || !is_continuation(second)
 }
 
 fn step(bytes: &[u8]) -> Step {

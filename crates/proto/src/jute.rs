@@ -1,4 +1,5 @@
-//! The jute encoding: big-endian numbers, and strings, buffers and lists that begin with their length.
+//! The jute encoding: big-endian numbers, and strings, buffers and lists that begin with their
+//! length.
 
 use crate::java_string;
 use std::borrow::Cow;
@@ -143,7 +144,9 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, JuteError> {
         match self.int()? {
-            length if (0..=self.max_length).contains(&length) => self.bytes(length as usize).map(Some),
+            length if (0..=self.max_length).contains(&length) => {
+                self.bytes(length as usize).map(Some)
+            }
             -1 => Ok(None),
             length => Err(JuteError::UnreasonableLength(length)),
         }
@@ -158,12 +161,15 @@ impl<'a> Reader<'a> {
         Ok(self.buffer()?.map(java_string::decode))
     }
 
-    /// Decodes a count and as many elements. A count of -1 stands for null. Memory for more than a few is allocated as elements are
-    /// decoded, since the count may be wrong.
+    /// Decodes a count and as many elements. A count of -1 stands for null. Memory for more than a
+    /// few is allocated as elements are decoded, since the count may be wrong.
     ///
     /// # Errors
     /// An element cannot be decoded.
-    pub fn vector<T>(&mut self, mut element: impl FnMut(&mut Self) -> Result<T, JuteError>) -> Result<Option<Vec<T>>, JuteError> {
+    pub fn vector<T>(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<T, JuteError>,
+    ) -> Result<Option<Vec<T>>, JuteError> {
         let count = self.int()?;
         if count == -1 {
             return Ok(None);
@@ -223,7 +229,9 @@ impl Write for Vec<u8> {
     fn ustring(&mut self, value: Option<&str>) {
         match value {
             None => self.int(-1),
-            Some(text) if java_string::is_ascii(text.as_bytes()) => self.buffer(Some(text.as_bytes())),
+            Some(text) if java_string::is_ascii(text.as_bytes()) => {
+                self.buffer(Some(text.as_bytes()))
+            }
             Some(text) => {
                 let encoded = java_string::encode(text);
                 self.int(length(encoded.len()));

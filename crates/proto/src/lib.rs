@@ -1,4 +1,5 @@
-//! ZooKeeper's formats: the jute encoding and its records, the table of operations, error codes, paths, zxids and transactions.
+//! ZooKeeper's formats: the jute encoding and its records, the table of operations, error codes,
+//! paths, zxids and transactions.
 
 #![forbid(unsafe_code)]
 

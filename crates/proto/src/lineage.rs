@@ -1,12 +1,14 @@
-//! Distinguishes histories by marks of their transactions, and describes what a member may have forgotten.
+//! Distinguishes histories by marks of their transactions, and describes what a member may have
+//! forgotten.
 //!
-//! No epoch has two leaders, so a zxid identifies a transaction within one history. Equal zxids with different marks mean two
-//! histories. See `docs/internals/consensus.md`.
+//! No epoch has two leaders, so a zxid identifies a transaction within one history. Equal zxids
+//! with different marks mean two histories. See `docs/internals/consensus.md`.
 
 use crate::txn::HEADER_LENGTH;
 use crate::zxid::Zxid;
 
-/// A hash of a transaction's header (session, cxid, zxid, time, type), which all members log alike, Java's too.
+/// A hash of a transaction's header (session, cxid, zxid, time, type), which all members log alike,
+/// Java's too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Mark(pub u64);
 
@@ -14,10 +16,13 @@ impl Mark {
     /// Stands for a transaction that is known from a snapshot only.
     pub const UNKNOWN: Mark = Mark(0);
 
-    /// Computes the mark of a logged transaction. It takes four multiplications, since commits may need it.
+    /// Computes the mark of a logged transaction. It takes four multiplications, since commits may
+    /// need it.
     pub fn of(payload: &[u8]) -> Self {
         let Some(header) = payload.get(..HEADER_LENGTH) else { return Self::UNKNOWN };
-        let words = header.chunks_exact(8).map(|word| u64::from_be_bytes(word.try_into().expect("eight bytes")));
+        let words = header
+            .chunks_exact(8)
+            .map(|word| u64::from_be_bytes(word.try_into().expect("eight bytes")));
         let mixed = words.fold(0xcbf2_9ce4_8422_2325_u64, |sum, word| {
             let sum = (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             sum ^ (sum >> 32)
@@ -63,7 +68,8 @@ pub enum Standing {
     /// It has forgotten nothing, and votes.
     #[default]
     Whole,
-    /// Its files are empty or restored, or the server has run alone. It votes by the rule `newcomer-waits`.
+    /// Its files are empty or restored, or the server has run alone. It votes by the rule
+    /// `newcomer-waits`.
     New,
     /// Its files have contained more than they do now. It has no vote (`gap-has-no-vote`).
     Gap,
@@ -106,7 +112,9 @@ impl Begins {
 
     /// Adds a transaction that follows `last`, if it is the first of its epoch.
     pub fn note(&mut self, last: Zxid, zxid: Zxid, payload: &[u8]) {
-        if zxid.epoch() != last.epoch() || (last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last)) {
+        if zxid.epoch() != last.epoch()
+            || (last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last))
+        {
             if self.0.len() >= Self::MOST {
                 self.0.remove(0);
             }
@@ -114,8 +122,9 @@ impl Begins {
         }
     }
 
-    /// Combines this list up to a snapshot with that of the log behind it. If this list does not reach the epoch of the snapshot,
-    /// other software has written the epochs in between, and only the log's list counts.
+    /// Combines this list up to a snapshot with that of the log behind it. If this list does not
+    /// reach the epoch of the snapshot, other software has written the epochs in between, and only
+    /// the log's list counts.
     #[must_use]
     pub fn joined(mut self, snapshot: Zxid, log: Self) -> Self {
         self.cut(snapshot);
@@ -127,10 +136,14 @@ impl Begins {
         self.extended(&log)
     }
 
-    /// Returns the first transaction of this list, up to `through`, that the log behind a snapshot should contain and does not. A log
-    /// file is missing then.
+    /// Returns the first transaction of this list, up to `through`, that the log behind a snapshot
+    /// should contain and does not. A log file is missing then.
     pub fn missing_in(&self, snapshot: Zxid, log: &Self, through: Zxid) -> Option<Zxid> {
-        let known = self.0.iter().map(|begin| begin.zxid).filter(|zxid| *zxid > snapshot && *zxid <= through);
+        let known = self
+            .0
+            .iter()
+            .map(|begin| begin.zxid)
+            .filter(|zxid| *zxid > snapshot && *zxid <= through);
         let is_missing = |zxid: &Zxid| log.0.iter().all(|begin| begin.zxid != *zxid);
         // A full list of the log may have lost its oldest epochs.
         known.into_iter().find(is_missing).filter(|_| log.0.len() < Self::MOST)
@@ -156,7 +169,8 @@ impl Begins {
         if self.0.first().is_none_or(|oldest| oldest.zxid.epoch() > epoch) {
             return EpochBegin::Unknown;
         }
-        let of_epoch = self.0.iter().find(|begin| begin.zxid.epoch() == epoch && begin.zxid != Zxid::ZERO);
+        let of_epoch =
+            self.0.iter().find(|begin| begin.zxid.epoch() == epoch && begin.zxid != Zxid::ZERO);
         of_epoch.map_or(EpochBegin::Absent, |begin| EpochBegin::At(*begin))
     }
 }
@@ -202,12 +216,23 @@ mod tests {
             EpochBegin::At(begin) => Some(begin.zxid),
             _ => None,
         };
-        assert_eq!([0, 2, 5].map(|epoch| at(&begins, epoch)), [z(0, 1), z(2, 1), z(5, 1)].map(Some));
+        assert_eq!(
+            [0, 2, 5].map(|epoch| at(&begins, epoch)),
+            [z(0, 1), z(2, 1), z(5, 1)].map(Some)
+        );
         assert_eq!([1, 3, 6].map(|epoch| begins.of_epoch(epoch)), [EpochBegin::Absent; 3]);
         let log = Begins::new(vec![Milestone { zxid: z(6, 1), mark: Mark(1) }]);
         assert_eq!(begins.clone().joined(z(5, 3), log.clone()).list().len(), 5);
-        assert_eq!(begins.clone().joined(z(7, 3), log.clone()), log, "epoch 7 was written by somebody else");
-        assert_eq!(Begins::of_nothing().joined(z(0, 3), log.clone()), log, "the first transaction was not written down");
+        assert_eq!(
+            begins.clone().joined(z(7, 3), log.clone()),
+            log,
+            "epoch 7 was written by somebody else"
+        );
+        assert_eq!(
+            Begins::of_nothing().joined(z(0, 3), log.clone()),
+            log,
+            "the first transaction was not written down"
+        );
         begins.cut(z(2, 2));
         assert_eq!(begins.of_epoch(5), EpochBegin::Absent);
         let mut later = Begins::default();

@@ -1,8 +1,9 @@
 //! Bugs of the past that can be put back, one at a time, to see whether the simulator finds them.
 //!
-//! Only in a build with debug assertions, and only in the thread that asks for it: elsewhere [`is`] is `false` at compile
-//! time and costs nothing. A mutant is the smallest change that brings its bug back, at the place where the rule stands
-//! that keeps it out. The table is read by the simulator's test.
+//! Only in a build with debug assertions, and only in the thread that asks for it: elsewhere [`is`]
+//! is `false` at compile time and costs nothing. A mutant is the smallest change that brings its
+//! bug back, at the place where the rule stands that keeps it out. The table is read by the
+//! simulator's test.
 
 /// A bug that can be put back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +98,8 @@ pub enum Mutant {
     HandedOnThoughCommitted,
     /// Requests are handed on while the last leader may still carry them out.
     SettledEarly,
-    /// What a client wrote before it left for another server is carried out behind what it has written there.
+    /// What a client wrote before it left for another server is carried out behind what it has
+    /// written there.
     StrayedClientWrites,
     /// Only what comes in on a link is a sign of life, although data and work delay it there.
     BeatsQueue,
@@ -115,12 +117,14 @@ pub enum Mutant {
     WaitsWithoutProspect,
     /// A request is handed on to one leader after the other.
     HandedOnAgain,
-    /// A connection that has resumed a session sends the leader its own xids, which the connection before it may use, too.
+    /// A connection that has resumed a session sends the leader its own xids, which the connection
+    /// before it may use, too.
     XidsShared,
 }
 
 impl Mutant {
-    /// All of them, each with the rule that it breaks (see `docs/internals`) and ZooKeeper's issue where there is one.
+    /// All of them, each with the rule that it breaks (see `docs/internals`) and ZooKeeper's issue
+    /// where there is one.
     pub const ALL: &[(Self, &str)] = &[
         (Self::TailNotCut, "common-prefix-decides (ZOOKEEPER-1154, 1156)"),
         (Self::CutNotSynced, "truncated-everywhere (ZOOKEEPER-1489)"),
@@ -172,18 +176,24 @@ impl Mutant {
         (Self::HandedOnAgain, "handed-on-once"),
     ];
 
-    /// Those that members with files of another history show, which the simulator seldom makes: conversations of `zab` find them.
+    /// Those that members with files of another history show, which the simulator seldom makes:
+    /// conversations of `zab` find them.
     pub const OF_HISTORIES: &[(Self, &str)] = &[
         (Self::CommittedGivenUp, "committed-stays"),
         (Self::HistoriesMixed, "one-history"),
         (Self::StrangerDeposes, "stranger-deposes-nobody"),
     ];
 
-    /// Those that need a client's request in one certain place at the moment of an election: `tests/ensemble` of `replica` finds them.
-    pub const OF_ELECTIONS: &[(Self, &str)] =
-        &[(Self::SettledEarly, "settled-first"), (Self::StrayedClientWrites, "newest-home"), (Self::XidsShared, "own-answer")];
+    /// Those that need a client's request in one certain place at the moment of an election:
+    /// `tests/ensemble` of `replica` finds them.
+    pub const OF_ELECTIONS: &[(Self, &str)] = &[
+        (Self::SettledEarly, "settled-first"),
+        (Self::StrayedClientWrites, "newest-home"),
+        (Self::XidsShared, "own-answer"),
+    ];
 
-    /// One that needs a standstill of all members at once, which is rare: `tests/silence.rs` of `zab` finds it.
+    /// One that needs a standstill of all members at once, which is rare: `tests/silence.rs` of
+    /// `zab` finds it.
     pub const OF_STANDSTILLS: &[(Self, &str)] = &[(Self::StandstillCounts, "silence-while-awake")];
 }
 

@@ -1,9 +1,10 @@
 //! The table of operations: one row for each code that ZooKeeper knows.
 //!
-//! Code that treats operations differently matches on [`OpKind`] without a `_` arm. The compiler then names each place
-//! that a new row needs.
+//! Code that treats operations differently matches on [`OpKind`] without a `_` arm. The compiler
+//! then names each place that a new row needs.
 
-/// The number of an operation in requests, and of its transaction in logs. It may be an unknown one.
+/// The number of an operation in requests, and of its transaction in logs. It may be an unknown
+/// one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct OpCode(pub i32);
 
@@ -19,7 +20,8 @@ macro_rules! has_path {
 /// Lowest code of an operation. [`KINDS`] begins with it.
 const LOWEST: i32 = -11;
 
-/// The kinds of all codes that are near those of operations. Each request looks its code up several times.
+/// The kinds of all codes that are near those of operations. Each request looks its code up several
+/// times.
 const KINDS: [Option<OpKind>; 128] = {
     let mut kinds = [None; 128];
     let mut index = 0;
@@ -155,7 +157,8 @@ impl OpCode {
         matches!(self.kind(), Some(OpKind::Write(_)))
     }
 
-    /// Returns whether this counts as a read in metrics and logs. `sync` does, although the leader answers it.
+    /// Returns whether this counts as a read in metrics and logs. `sync` does, although the leader
+    /// answers it.
     #[inline]
     pub const fn is_read(self) -> bool {
         matches!(self.kind(), Some(OpKind::Read(_) | OpKind::Control(ControlKind::Sync)))
@@ -177,7 +180,10 @@ mod tests {
             assert!(op.name().is_some() && !(op.is_read() && op.is_write()), "{op:?}");
         }
         for unknown in [OpCode(10), OpCode(23), OpCode(i32::MIN)] {
-            assert_eq!((unknown.kind(), unknown.name(), unknown.short_name(), unknown.has_path()), (None, None, "NA", false));
+            assert_eq!(
+                (unknown.kind(), unknown.name(), unknown.short_name(), unknown.has_path()),
+                (None, None, "NA", false)
+            );
         }
     }
 }

@@ -75,7 +75,8 @@ fn validate_by_character(path: &str) -> Result<(), PathError> {
     Ok(())
 }
 
-/// Returns whether a path is obviously valid: printable ASCII without components that are empty or begin with a dot.
+/// Returns whether a path is obviously valid: printable ASCII without components that are empty or
+/// begin with a dot.
 fn is_plain(path: &[u8]) -> bool {
     if path.len() < 2 || path[0] != b'/' || path[path.len() - 1] == b'/' {
         return false;
@@ -98,8 +99,8 @@ const ONES: u64 = 0x0101_0101_0101_0101;
 /// The high bit of each byte.
 const HIGH: u64 = 0x80 * ONES;
 
-/// Sets no high bit if eight bytes may be in a plain path: they are printable ASCII, and no slash comes before another one or a dot.
-/// The other bits have no meaning.
+/// Sets no high bit if eight bytes may be in a plain path: they are printable ASCII, and no slash
+/// comes before another one or a dot. The other bits have no meaning.
 #[inline]
 fn faults(bytes: [u8; 8]) -> u64 {
     let word = u64::from_le_bytes(bytes);
@@ -113,7 +114,8 @@ fn faults(bytes: [u8; 8]) -> u64 {
     word | is_delete | !(is_visible & is_no_pair)
 }
 
-/// Splits a path into the parent's path and the last component. The parent of `/a` is the empty string, which also names the root.
+/// Splits a path into the parent's path and the last component. The parent of `/a` is the empty
+/// string, which also names the root.
 pub fn split(path: &str) -> Option<(&str, &str)> {
     let slash = last_slash(path.as_bytes())?;
     Some((&path[..slash], &path[slash + 1..]))
@@ -153,7 +155,18 @@ mod tests {
 
     #[test]
     fn paths_are_judged_as_java_does() {
-        for good in ["/", "/a", "/a/b c", "/.a", "/a.", "/...", "/\u{a0}", "/\u{d7ff}", "/\u{f900}", "/\u{ffef}"] {
+        for good in [
+            "/",
+            "/a",
+            "/a/b c",
+            "/.a",
+            "/a.",
+            "/...",
+            "/\u{a0}",
+            "/\u{d7ff}",
+            "/\u{f900}",
+            "/\u{ffef}",
+        ] {
             assert_eq!(validate(good), Ok(()), "{good:?}");
         }
         for bad in [
@@ -190,7 +203,9 @@ mod tests {
             let good = format!("/{}", "a".repeat(length - 1));
             assert_eq!(validate(&good), Ok(()));
             for at in 1..length {
-                for (bad, needs) in [("\x1f", 1), ("\x7f", 1), ("//", 2), ("/.", 2), ("\u{e000}", 3)] {
+                for (bad, needs) in
+                    [("\x1f", 1), ("\x7f", 1), ("//", 2), ("/.", 2), ("\u{e000}", 3)]
+                {
                     let Some(rest) = good.get(at + needs..) else { continue };
                     // Only a component that is a dot, or two, is wrong.
                     let is_wrong = bad != "/." || rest.is_empty() || at == 1;

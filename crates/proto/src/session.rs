@@ -10,8 +10,8 @@ impl SessionId {
     /// Stands for no session: in requests for a new one, and in transactions of the server itself.
     pub const NONE: SessionId = SessionId(0);
 
-    /// Returns the first id of a server that starts at `time_ms` (since 1970). The top byte is the number of the server, the time
-    /// follows, and the last 16 bits count.
+    /// Returns the first id of a server that starts at `time_ms` (since 1970). The top byte is the
+    /// number of the server, the time follows, and the last 16 bits count.
     pub const fn first(server_id: u8, time_ms: u64) -> Self {
         let id = (((time_ms << 24) >> 8) | ((server_id as u64) << 56)) as i64;
         // As `ephemeralOwner`, the smallest number marks containers.
@@ -29,8 +29,8 @@ impl SessionId {
         Self(self.0.wrapping_add(1))
     }
 
-    /// Computes the password that a client needs to resume the session: 16 bytes of Java's `Random` with the id as seed. Without a
-    /// secret, all servers of an ensemble compute the same.
+    /// Computes the password that a client needs to resume the session: 16 bytes of Java's `Random`
+    /// with the id as seed. Without a secret, all servers of an ensemble compute the same.
     pub fn password(self) -> [u8; 16] {
         const SALT: i64 = 0xB341_5C00;
         const MULTIPLIER: u64 = 0x5_DEEC_E66D;

@@ -1,11 +1,12 @@
-//! Transactions as log records and PROPOSAL packets contain them: a `TxnHeader`, a body and an optional `TxnDigest`.
+//! Transactions as log records and PROPOSAL packets contain them: a `TxnHeader`, a body and an
+//! optional `TxnDigest`.
 
 use crate::acl::ENCODED_OPEN;
 use crate::jute::{JuteError, Reader, Record, Write};
 use crate::op::{ControlKind, InternalKind, OpCode, OpKind, WriteKind};
 use crate::records::{
-    Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, CreateTxnV0, DeleteTxn, ErrorTxn,
-    SetAclTxn, SetDataTxn, TxnDigest, TxnHeader,
+    Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,
+    CreateTxn, CreateTxnV0, DeleteTxn, ErrorTxn, SetAclTxn, SetDataTxn, TxnDigest, TxnHeader,
 };
 use std::fmt;
 
@@ -23,7 +24,8 @@ pub enum Txn<'a> {
     CreateSession(CreateSessionTxn),
     /// Closes a session. Older servers write no body.
     CloseSession(Option<CloseSessionTxn<'a>>),
-    /// `create`. Unlike the other creates, it updates the parent's counter even if the node exists during a replay.
+    /// `create`. Unlike the other creates, it updates the parent's counter even if the node exists
+    /// during a replay.
     Create(CreateTxn<'a>),
     /// `create2`.
     Create2(CreateTxn<'a>),
@@ -146,9 +148,15 @@ impl Txn<'_> {
                 WriteKind::SetAcl => Txn::SetAcl(SetAclTxn::read(r)?),
                 WriteKind::Multi => Txn::Multi(read_multi(r)?),
             },
-            Some(OpKind::Internal(InternalKind::CreateSession)) => Txn::CreateSession(CreateSessionTxn::read(r)?),
-            Some(OpKind::Control(ControlKind::CloseSession)) => Txn::CloseSession(read_close_session(r)),
-            Some(OpKind::Internal(InternalKind::DeleteContainer)) => Txn::DeleteContainer(DeleteTxn::read(r)?),
+            Some(OpKind::Internal(InternalKind::CreateSession)) => {
+                Txn::CreateSession(CreateSessionTxn::read(r)?)
+            }
+            Some(OpKind::Control(ControlKind::CloseSession)) => {
+                Txn::CloseSession(read_close_session(r))
+            }
+            Some(OpKind::Internal(InternalKind::DeleteContainer)) => {
+                Txn::DeleteContainer(DeleteTxn::read(r)?)
+            }
             Some(OpKind::Internal(InternalKind::Error)) => Txn::Error(ErrorTxn::read(r)?),
             Some(
                 OpKind::Read(_)
@@ -161,16 +169,19 @@ impl Txn<'_> {
 }
 
 impl<'a> LoggedTxn<'a> {
-    /// Decodes a transaction. As in Java, trailing bytes that are too short for a digest are ignored.
+    /// Decodes a transaction. As in Java, trailing bytes that are too short for a digest are
+    /// ignored.
     ///
     /// # Errors
     /// The bytes are no transaction of a known type.
     pub fn read(payload: &'a [u8]) -> Result<Self, TxnError> {
-        // Without a limit, since logs must stay readable after `jute.maxbuffer` was reduced (ZOOKEEPER-4306).
+        // Without a limit, since logs must stay readable after `jute.maxbuffer` was reduced
+        // (ZOOKEEPER-4306).
         let mut r = Reader::with_max_length(payload, i32::MAX);
         let header = TxnHeader::read(&mut r)?;
         let txn = Txn::read(header.kind, &mut r)?;
-        let digest = if r.rest().len() >= DIGEST_LENGTH { Some(TxnDigest::read(&mut r)?) } else { None };
+        let digest =
+            if r.rest().len() >= DIGEST_LENGTH { Some(TxnDigest::read(&mut r)?) } else { None };
         Ok(Self { header, txn, digest })
     }
 }
@@ -192,7 +203,8 @@ pub enum Effect {
     Other,
 }
 
-/// What can be read of a transaction, or of a part of a multi, without decoding its strings and ACLs.
+/// What can be read of a transaction, or of a part of a multi, without decoding its strings and
+/// ACLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outline<'a> {
     /// Type of the transaction.
@@ -225,7 +237,10 @@ impl<'a> Outline<'a> {
     fn read(op: OpCode, mut r: Reader<'a>) -> Result<Self, JuteError> {
         let effect = match op.kind() {
             Some(OpKind::Write(kind)) => match kind {
-                WriteKind::Create | WriteKind::Create2 | WriteKind::CreateTtl | WriteKind::CreateContainer => Effect::Create,
+                WriteKind::Create
+                | WriteKind::Create2
+                | WriteKind::CreateTtl
+                | WriteKind::CreateContainer => Effect::Create,
                 WriteKind::SetData => Effect::SetData,
                 WriteKind::Reconfig => Effect::Reconfig,
                 WriteKind::Delete => Effect::Delete,
@@ -236,7 +251,12 @@ impl<'a> Outline<'a> {
             Some(
                 OpKind::Read(_)
                 | OpKind::Control(_)
-                | OpKind::Internal(InternalKind::Notification | InternalKind::Check | InternalKind::CreateSession | InternalKind::Error),
+                | OpKind::Internal(
+                    InternalKind::Notification
+                    | InternalKind::Check
+                    | InternalKind::CreateSession
+                    | InternalKind::Error,
+                ),
             )
             | None => Effect::Other,
         };
@@ -311,7 +331,11 @@ impl<'a> Iterator for Outlines<'a> {
             return None;
         }
         self.left -= 1;
-        Some(if self.op == OpCode::MULTI { self.next_part() } else { Outline::read(self.op, self.r.clone()) })
+        Some(if self.op == OpCode::MULTI {
+            self.next_part()
+        } else {
+            Outline::read(self.op, self.r.clone())
+        })
     }
 }
 
@@ -332,10 +356,17 @@ impl<'a> Outlines<'a> {
 /// Does the same as [`TxnHeader::read`], and is faster.
 #[inline]
 fn read_header(r: &mut Reader<'_>) -> Result<TxnHeader, JuteError> {
-    let bytes: &[u8; HEADER_LENGTH] = r.bytes(HEADER_LENGTH)?.try_into().expect("as many bytes as asked for");
+    let bytes: &[u8; HEADER_LENGTH] =
+        r.bytes(HEADER_LENGTH)?.try_into().expect("as many bytes as asked for");
     let int = |at: usize| i32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     let long = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-    Ok(TxnHeader { client_id: long(0), cxid: int(8), zxid: long(12), time: long(20), kind: int(28) })
+    Ok(TxnHeader {
+        client_id: long(0),
+        cxid: int(8),
+        zxid: long(12),
+        time: long(20),
+        kind: int(28),
+    })
 }
 
 /// Encodes a transaction.
@@ -393,7 +424,8 @@ fn read_create<'a>(r: &mut Reader<'a>) -> Result<CreateTxn<'a>, JuteError> {
     Ok(CreateTxn { path, data, acl, ephemeral, parent_c_version: -1 })
 }
 
-/// Decodes the body of a `closeSession`. The body may be missing, and a digest may follow in both cases, so the length decides.
+/// Decodes the body of a `closeSession`. The body may be missing, and a digest may follow in both
+/// cases, so the length decides.
 fn read_close_session<'a>(r: &mut Reader<'a>) -> Option<CloseSessionTxn<'a>> {
     let mut whole = r.clone();
     let body = CloseSessionTxn::read(&mut whole).ok()?;
@@ -419,7 +451,9 @@ fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>, TxnError> {
         let body = r.buffer()?.unwrap_or_default();
         let mut r = Reader::with_max_length(body, i32::MAX);
         txns.push(match OpCode(kind).kind() {
-            Some(OpKind::Internal(InternalKind::Check)) => Txn::Check(CheckVersionTxn::read(&mut r)?),
+            Some(OpKind::Internal(InternalKind::Check)) => {
+                Txn::Check(CheckVersionTxn::read(&mut r)?)
+            }
             Some(
                 OpKind::Write(
                     WriteKind::Create
@@ -449,14 +483,19 @@ mod tests {
 
     fn hex(text: &str) -> Vec<u8> {
         let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-        digits.chunks(2).map(|p| u8::from_str_radix(std::str::from_utf8(p).unwrap(), 16).unwrap()).collect()
+        digits
+            .chunks(2)
+            .map(|p| u8::from_str_radix(std::str::from_utf8(p).unwrap(), 16).unwrap())
+            .collect()
     }
 
     /// Payloads that Java 3.10 logged on a fresh standalone server.
     const LOGGED: [&str; 3] = [
-        "010000126cb80000 00000000 0000000000000001 000001a2015bf1c5 fffffff6 00002710 00000002 0000000051c6d660",
-        "010000126cb80000 00000001 0000000000000002 000001a2015bf1e5 00000001 00000002 2f61 00000005 68656c6c6f 00000001 0000001f \
-         00000005 776f726c64 00000006 616e796f6e65 00 00000001 00000002 00000000caa3a7a5",
+        "010000126cb80000 00000000 0000000000000001 000001a2015bf1c5 fffffff6 00002710 00000002 \
+         0000000051c6d660",
+        "010000126cb80000 00000001 0000000000000002 000001a2015bf1e5 00000001 00000002 2f61 \
+         00000005 68656c6c6f 00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65 00 \
+         00000001 00000002 00000000caa3a7a5",
         "010000126cb80000 00000009 0000000000000007 000001a2015bf21a ffffffff ffffff99",
     ];
 
@@ -474,7 +513,9 @@ mod tests {
     fn a_closing_session_is_read_with_and_without_body_and_digest() {
         let header = TxnHeader { kind: OpCode::CLOSE_SESSION.0, ..TxnHeader::default() };
         let list = |paths: &[&'static str]| {
-            Txn::CloseSession(Some(CloseSessionTxn { paths2_delete: Some(paths.iter().map(|p| Some((*p).into())).collect()) }))
+            Txn::CloseSession(Some(CloseSessionTxn {
+                paths2_delete: Some(paths.iter().map(|p| Some((*p).into())).collect()),
+            }))
         };
         for txn in [Txn::CloseSession(None), list(&[]), list(&["/a"]), list(&["/a", "/b/c"])] {
             for digest in [None, Some(7u64)] {
@@ -497,8 +538,11 @@ mod tests {
         assert_eq!(LoggedTxn::read(&payload).unwrap().txn, txn);
         let parts = outline(&payload).unwrap().1.map(Result::unwrap);
         let seen: Vec<_> = parts.map(|part| (part.op, part.effect, part.path)).collect();
-        let expected =
-            [(OpCode::DELETE, Effect::Delete, &b"/a"[..]), (OpCode::CHECK, Effect::Other, b""), (OpCode::ERROR, Effect::Other, b"")];
+        let expected = [
+            (OpCode::DELETE, Effect::Delete, &b"/a"[..]),
+            (OpCode::CHECK, Effect::Other, b""),
+            (OpCode::ERROR, Effect::Other, b""),
+        ];
         assert_eq!(seen, expected);
     }
 
@@ -509,23 +553,57 @@ mod tests {
         assert_eq!((header.zxid, parts.is_multi()), (2, false));
         let part = parts.next().unwrap().unwrap();
         assert!(parts.next().is_none());
-        assert_eq!((part.effect, part.path, part.data), (Effect::Create, &b"/a"[..], Some(&b"hello"[..])));
-        assert_eq!(part.creation(), Ok(Creation { acl: None, ephemeral: false, parent_c_version: 1, ttl: 0 }));
+        assert_eq!(
+            (part.effect, part.path, part.data),
+            (Effect::Create, &b"/a"[..], Some(&b"hello"[..]))
+        );
+        assert_eq!(
+            part.creation(),
+            Ok(Creation { acl: None, ephemeral: false, parent_c_version: 1, ttl: 0 })
+        );
         let open = crate::acl::open();
         let path = || Some("/b".into());
-        let other: Vec<Acl<'_>> = crate::acl::to_records(&open).into_iter().map(|acl| Acl { perms: 1, ..acl }).collect();
+        let other: Vec<Acl<'_>> =
+            crate::acl::to_records(&open).into_iter().map(|acl| Acl { perms: 1, ..acl }).collect();
         for (txn, ephemeral, ttl) in [
-            (Txn::Create2(CreateTxn { path: path(), data: None, acl: Some(other.clone()), ephemeral: true, parent_c_version: 7 }), true, 0),
             (
-                Txn::CreateContainer(CreateContainerTxn { path: path(), data: None, acl: Some(other.clone()), parent_c_version: 7 }),
+                Txn::Create2(CreateTxn {
+                    path: path(),
+                    data: None,
+                    acl: Some(other.clone()),
+                    ephemeral: true,
+                    parent_c_version: 7,
+                }),
+                true,
+                0,
+            ),
+            (
+                Txn::CreateContainer(CreateContainerTxn {
+                    path: path(),
+                    data: None,
+                    acl: Some(other.clone()),
+                    parent_c_version: 7,
+                }),
                 false,
                 0,
             ),
-            (Txn::CreateTtl(CreateTtlTxn { path: path(), data: None, acl: Some(other.clone()), parent_c_version: 7, ttl: 9 }), false, 9),
+            (
+                Txn::CreateTtl(CreateTtlTxn {
+                    path: path(),
+                    data: None,
+                    acl: Some(other.clone()),
+                    parent_c_version: 7,
+                    ttl: 9,
+                }),
+                false,
+                9,
+            ),
         ] {
-            let payload = encode(&TxnHeader { kind: txn.op().0, ..TxnHeader::default() }, &txn, Some(1));
+            let payload =
+                encode(&TxnHeader { kind: txn.op().0, ..TxnHeader::default() }, &txn, Some(1));
             let part = outline(&payload).unwrap().1.next().unwrap().unwrap();
-            let expected = Creation { acl: Some(other.clone()), ephemeral, parent_c_version: 7, ttl };
+            let expected =
+                Creation { acl: Some(other.clone()), ephemeral, parent_c_version: 7, ttl };
             assert_eq!(part.creation(), Ok(expected));
         }
     }

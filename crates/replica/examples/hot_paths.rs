@@ -1,12 +1,16 @@
-//! Runs requests through `Front`, `Core` and `apply` without sockets, files and threads. Run it under a profiler that counts
-//! instructions, because other processes do not affect them.
+//! Runs requests through `Front`, `Core` and `apply` without sockets, files and threads. Run it
+//! under a profiler that counts instructions, because other processes do not affect them.
 //!
 //!     valgrind --tool=callgrind --toggle-collect='hot_paths::rounds' target/release/examples/hot_paths set 200
 //!
-//! The operation is `get`, `set`, `create` or `multi` (of 10 setData). A round has 16 requests on each of 16 connections.
+//! The operation is `get`, `set`, `create` or `multi` (of 10 setData). A round has 16 requests on
+//! each of 16 connections.
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
-use oxkeeper_proto::records::{Acl, ConnectRequest, CreateRequest, GetDataRequest, Id, MultiHeader, RequestHeader, SetDataRequest};
+use oxkeeper_proto::records::{
+    Acl, ConnectRequest, CreateRequest, GetDataRequest, Id, MultiHeader, RequestHeader,
+    SetDataRequest,
+};
 use oxkeeper_proto::{OpCode, Record, Write, Zxid, perms};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
@@ -54,12 +58,18 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let schemes = Schemes::new(&SchemeOptions::default()).expect("the default algorithm is there");
+        let schemes =
+            Schemes::new(&SchemeOptions::default()).expect("the default algorithm is there");
         let tree = Tree::new(TreeOptions::default());
         let options = CoreOptions {
             tick_ms: 2000,
             sid: 1,
-            prepare: PrepareOptions { extended_types: false, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+            prepare: PrepareOptions {
+                extended_types: false,
+                emulate_353_ttl: false,
+                enforce_quota: false,
+                reconfig_enabled: false,
+            },
             digest_enabled: true,
             close_session_txn: true,
             max_length: MAX_LENGTH,
@@ -80,14 +90,27 @@ impl World {
             local_sessions: false,
             reports: Arc::default(),
         };
-        let front = Front::new(0, shared.clone(), Arc::new(schemes.clone()), options, Arc::new(AtomicUsize::new(0)));
+        let front = Front::new(
+            0,
+            shared.clone(),
+            Arc::new(schemes.clone()),
+            options,
+            Arc::new(AtomicUsize::new(0)),
+        );
         let sockets = Sockets { out: vec![Vec::new(); CONNECTIONS as usize], sent: 0 };
-        let mut world = Self { core, tree, front, shared, schemes, sockets, commits: Vec::new(), logged: 0 };
+        let mut world =
+            Self { core, tree, front, shared, schemes, sockets, commits: Vec::new(), logged: 0 };
         for _ in 0..CONNECTIONS {
             let slot = world.front.accept(NOW, "10.0.0.1:2181".parse().expect("an address"));
             let mut frame = Vec::new();
-            ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out: 30_000, session_id: 0, passwd: Some(&[0; 16]) }
-                .write(&mut frame);
+            ConnectRequest {
+                protocol_version: 0,
+                last_zxid_seen: 0,
+                time_out: 30_000,
+                session_id: 0,
+                passwd: Some(&[0; 16]),
+            }
+            .write(&mut frame);
             frame.boolean(false);
             world.frame(slot, &frame);
         }
@@ -130,7 +153,14 @@ impl World {
             self.core.handle(NOW, &self.tree, Input::LogSynced { through });
             poll(&mut self.core);
         }
-        let effects = apply(&mut self.tree, std::slice::from_ref(&self.shared), &mut commits, &self.schemes, MAX_LENGTH, &mut ());
+        let effects = apply(
+            &mut self.tree,
+            std::slice::from_ref(&self.shared),
+            &mut commits,
+            &self.schemes,
+            MAX_LENGTH,
+            &mut (),
+        );
         assert!(effects.digest_mismatches.is_empty());
         commits.clear();
         self.commits = commits;
@@ -155,8 +185,17 @@ fn request(xid: i32, op: OpCode) -> Vec<u8> {
 
 fn create(xid: i32, path: &str) -> Vec<u8> {
     let mut frame = request(xid, OpCode::CREATE);
-    let open = Acl { perms: perms::ALL, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
-    CreateRequest { path: Some(path.into()), data: Some(&[7; 100]), acl: Some(vec![open]), flags: 0 }.write(&mut frame);
+    let open = Acl {
+        perms: perms::ALL,
+        id: Id { scheme: Some("world".into()), id: Some("anyone".into()) },
+    };
+    CreateRequest {
+        path: Some(path.into()),
+        data: Some(&[7; 100]),
+        acl: Some(vec![open]),
+        flags: 0,
+    }
+    .write(&mut frame);
     frame
 }
 
@@ -184,7 +223,8 @@ fn frames(kind: &str, round: u32) -> Vec<(u32, Vec<u8>)> {
             "multi" => {
                 let mut frame = request(xid, OpCode::MULTI);
                 for part in 0..10 {
-                    MultiHeader { kind: OpCode::SET_DATA.0, done: false, err: -1 }.write(&mut frame);
+                    MultiHeader { kind: OpCode::SET_DATA.0, done: false, err: -1 }
+                        .write(&mut frame);
                     set(&mut frame, (number + part * 97) % NODES, -1);
                 }
                 MultiHeader { kind: -1, done: true, err: -1 }.write(&mut frame);
@@ -226,5 +266,9 @@ fn main() {
     let (sent, logged) = (world.sockets.sent, world.logged);
     rounds(&mut world, &frames);
     let requests = count * CONNECTIONS * OUTSTANDING;
-    println!("{requests} x {kind}: {} bytes sent, {} logged", world.sockets.sent - sent, world.logged - logged);
+    println!(
+        "{requests} x {kind}: {} bytes sent, {} logged",
+        world.sockets.sent - sent,
+        world.logged - logged
+    );
 }

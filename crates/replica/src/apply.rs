@@ -1,6 +1,8 @@
-//! Applies committed transactions to the tree, and puts their events and replies into the inboxes of the fronts.
+//! Applies committed transactions to the tree, and puts their events and replies into the inboxes
+//! of the fronts.
 //!
-//! The caller holds the tree's write lock. Reads that a client has submitted between two writes run here, between these two.
+//! The caller holds the tree's write lock. Reads that a client has submitted between two writes run
+//! here, between these two.
 
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
@@ -58,12 +60,14 @@ pub enum Outcome {
         /// mtime of the node, milliseconds since 1970.
         time_ms: i64,
     },
-    /// A client that has resumed its session may read: the earlier writes of the session are applied.
+    /// A client that has resumed its session may read: the earlier writes of the session are
+    /// applied.
     EarlierWritesApplied {
         /// New connection of the client.
         connection: ConnId,
     },
-    /// Clients are let in that have waited for a leader: the tree shows what they may have seen elsewhere.
+    /// Clients are let in that have waited for a leader: the tree shows what they may have seen
+    /// elsewhere.
     LetIn,
     /// A `sync` is answered.
     Synced {
@@ -127,10 +131,14 @@ impl ChangeSink for Fronts<'_> {
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
         for (index, watches) in &mut self.watches {
-            let (index, shared, touched, inbox) = (*index, self.shared, &mut self.touched, &mut self.inbox);
+            let (index, shared, touched, inbox) =
+                (*index, self.shared, &mut self.touched, &mut self.inbox);
             watches.fire(change, &mut |fired| {
                 *touched |= 1 << index;
-                let counter = notified.iter_mut().find(|(kind, count)| *count == 0 || *kind == fired.kind).expect("there are four kinds");
+                let counter = notified
+                    .iter_mut()
+                    .find(|(kind, count)| *count == 0 || *kind == fired.kind)
+                    .expect("there are four kinds");
                 *counter = (fired.kind, counter.1 + fired.watchers.len());
                 lock_inbox(shared, inbox, index).items.push(Item::Event {
                     kind: fired.kind,
@@ -179,7 +187,15 @@ pub fn apply(
     let mut effects = Effects::default();
     let watched = fronts.iter().enumerate().filter(|(_, front)| front.is_watched());
     let watches = watched.map(|(index, front)| (index, front.change_watches())).collect();
-    let mut fronts = Fronts { shared: fronts, watches, inbox: None, touched: 0, closing: None, answer: None, meter };
+    let mut fronts = Fronts {
+        shared: fronts,
+        watches,
+        inbox: None,
+        touched: 0,
+        closing: None,
+        answer: None,
+        meter,
+    };
     for commit in commits {
         if let Some(origin) = &mut commit.origin {
             run_parked(tree, &mut fronts, origin, schemes, max_length);
@@ -200,14 +216,24 @@ pub fn apply(
                     fronts.reply(origin, 0, |out| frame::header(out, origin.xid, 0, err));
                 }
             }
-            Outcome::EarlierWritesApplied { connection } => fronts.push(connection.front, Item::EarlierWritesApplied { connection }),
-            Outcome::LetIn => (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::LetIn)),
-            Outcome::Config { version, ref text, time_ms } => tree.show_newer_config(text, version, time_ms, &mut fronts),
+            Outcome::EarlierWritesApplied { connection } => {
+                fronts.push(connection.front, Item::EarlierWritesApplied { connection })
+            }
+            Outcome::LetIn => {
+                (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::LetIn))
+            }
+            Outcome::Config { version, ref text, time_ms } => {
+                tree.show_newer_config(text, version, time_ms, &mut fronts)
+            }
             Outcome::Synced { ref body } => {
                 if let Some(origin) = origin {
                     let zxid = tree.last_zxid().0;
-                    let path = SyncRequest::read(&mut Reader::new(body)).ok().and_then(|request| request.path);
-                    fronts.reply(origin, zxid, |out| frame::reply(out, origin.xid, zxid, |out| SyncResponse { path }.write(out)));
+                    let path = SyncRequest::read(&mut Reader::new(body))
+                        .ok()
+                        .and_then(|request| request.path);
+                    fronts.reply(origin, zxid, |out| {
+                        frame::reply(out, origin.xid, zxid, |out| SyncResponse { path }.write(out))
+                    });
                 }
             }
         }
@@ -236,7 +262,15 @@ fn apply_txn(
     let answer = origin.map(|origin| {
         let (front, op) = (usize::from(origin.connection.front), origin.op);
         let is_multi = parts.is_multi();
-        (origin, Answer { front, op, is_multi, start: frame::begin(fronts.answers(front), origin.xid, zxid.0, ErrorCode::OK) })
+        (
+            origin,
+            Answer {
+                front,
+                op,
+                is_multi,
+                start: frame::begin(fronts.answers(front), origin.xid, zxid.0, ErrorCode::OK),
+            },
+        )
     });
     fronts.answer = answer.map(|(_, answer)| answer);
     let mismatch = tree.carry_out(payload, (&header, parts), plan, fronts);
@@ -257,7 +291,13 @@ const READABLE: &str = "a committed payload is a transaction";
 
 /// Applies a transaction that comes from another server, or that the tree has to check.
 #[inline(never)]
-fn apply_in_full(tree: &mut Tree, fronts: &mut Fronts<'_>, effects: &mut Effects, (zxid, payload): (Zxid, &[u8]), origin: Option<&Origin>) {
+fn apply_in_full(
+    tree: &mut Tree,
+    fronts: &mut Fronts<'_>,
+    effects: &mut Effects,
+    (zxid, payload): (Zxid, &[u8]),
+    origin: Option<&Origin>,
+) {
     let txn = LoggedTxn::read(payload).expect(READABLE);
     let (header, parts) = txn::outline(payload).expect(READABLE);
     fronts.answer = None;
@@ -303,7 +343,13 @@ impl Fronts<'_> {
     fn add_reply(&mut self, origin: &Origin, zxid: i64, start: usize) {
         let front = origin.connection.front;
         self.touched |= 1 << front;
-        let answers = Answered { xid: origin.xid, op: origin.op, zxid, received_ms: origin.received_ms, write: true };
+        let answers = Answered {
+            xid: origin.xid,
+            op: origin.op,
+            zxid,
+            received_ms: origin.received_ms,
+            write: true,
+        };
         self.inbox(usize::from(front)).add_reply(origin.connection, answers, start);
     }
 }
@@ -325,14 +371,24 @@ fn lock_inbox<'a, 'b>(
 }
 
 #[inline(never)]
-fn switch_inbox<'a>(shared: &'a [Arc<FrontShared>], locked: &mut Option<(usize, MutexGuard<'a, Inbox>)>, front: usize) {
+fn switch_inbox<'a>(
+    shared: &'a [Arc<FrontShared>],
+    locked: &mut Option<(usize, MutexGuard<'a, Inbox>)>,
+    front: usize,
+) {
     // Releases the other one first.
     *locked = None;
     *locked = Some((front, shared[front].lock_inbox()));
 }
 
 /// Answers the reads that a client has submitted before this write.
-fn run_parked(tree: &Tree, fronts: &mut Fronts<'_>, origin: &mut Origin, schemes: &Schemes, max_length: i32) {
+fn run_parked(
+    tree: &Tree,
+    fronts: &mut Fronts<'_>,
+    origin: &mut Origin,
+    schemes: &Schemes,
+    max_length: i32,
+) {
     if origin.before.is_empty() {
         return;
     }
@@ -344,7 +400,8 @@ fn run_parked(tree: &Tree, fronts: &mut Fronts<'_>, origin: &mut Origin, schemes
         fronts.watches.push((index, fronts.shared[index].change_watches()));
     }
     let Fronts { shared, watches, inbox, touched, meter, .. } = fronts;
-    let (_, watches) = watches.iter_mut().find(|(locked, _)| *locked == index).expect("they were locked");
+    let (_, watches) =
+        watches.iter_mut().find(|(locked, _)| *locked == index).expect("they were locked");
     for parked in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
             // The next connection with this slot would get its watches.
@@ -362,24 +419,46 @@ fn run_parked(tree: &Tree, fronts: &mut Fronts<'_>, origin: &mut Origin, schemes
             near: &RefCell::default(),
         };
         let zxid = tree.last_zxid().0;
-        let answers = Answered { xid: parked.xid, op: parked.op.into(), zxid, received_ms: parked.received_ms, write: false };
+        let answers = Answered {
+            xid: parked.xid,
+            op: parked.op.into(),
+            zxid,
+            received_ms: parked.received_ms,
+            write: false,
+        };
         let inbox = lock_inbox(shared, inbox, index);
-        inbox.reply(connection, answers, |out| reading.serve(parked.xid, parked.op, &parked.body, max_length, out));
+        inbox.reply(connection, answers, |out| {
+            reading.serve(parked.xid, parked.op, &parked.body, max_length, out)
+        });
     }
     fronts.watches.retain(|(_, watches)| !watches.is_empty());
 }
 
-fn answer(fronts: &mut Fronts<'_>, origin: &Origin, zxid: Zxid, (txn, mut parts): (&Txn<'_>, Outlines<'_>), applied: &Applied) {
+fn answer(
+    fronts: &mut Fronts<'_>,
+    origin: &Origin,
+    zxid: Zxid,
+    (txn, mut parts): (&Txn<'_>, Outlines<'_>),
+    applied: &Applied,
+) {
     if let Txn::CreateSession(txn) = txn {
         let (session, created_ms) = (origin.session, Some(origin.received_ms));
-        let item = Item::Session { connection: origin.connection, session, timeout_ms: txn.time_out, created_ms, waits: false };
+        let item = Item::Session {
+            connection: origin.connection,
+            session,
+            timeout_ms: txn.time_out,
+            created_ms,
+            waits: false,
+        };
         fronts.push(origin.connection.front, item);
         return;
     }
     let err = applied.err;
     fronts.reply(origin, zxid.0, |out| match &applied.result {
         // A failed multi has a result for each part.
-        OpResult::Multi(results) => frame::reply(out, origin.xid, zxid.0, |out| write_multi(out, parts, results)),
+        OpResult::Multi(results) => {
+            frame::reply(out, origin.xid, zxid.0, |out| write_multi(out, parts, results))
+        }
         _ if err != ErrorCode::OK => frame::header(out, origin.xid, zxid.0, err),
         OpResult::Nothing => frame::header(out, origin.xid, zxid.0, ErrorCode::OK),
         OpResult::Stat(stat) => frame::reply(out, origin.xid, zxid.0, |out| {
@@ -389,8 +468,8 @@ fn answer(fronts: &mut Fronts<'_>, origin: &Origin, zxid: Zxid, (txn, mut parts)
     });
 }
 
-/// Writes the body of an answer: for `create` the path, for the other creates path and Stat, for sets the Stat, and for
-/// `reconfig` the data and Stat of the configuration.
+/// Writes the body of an answer: for `create` the path, for the other creates path and Stat, for
+/// sets the Stat, and for `reconfig` the data and Stat of the configuration.
 fn write_result(out: &mut Vec<u8>, op: OpCode, part: &Outline<'_>, stat: &Stat) {
     match part.effect {
         Effect::Create => {
@@ -401,7 +480,9 @@ fn write_result(out: &mut Vec<u8>, op: OpCode, part: &Outline<'_>, stat: &Stat) 
         }
         Effect::SetData | Effect::SetAcl => stat.append_to(out),
         Effect::Reconfig => GetDataResponse { data: part.data, stat: *stat }.write(out),
-        Effect::Delete | Effect::Other => unreachable!("this transaction has no Stat as its result"),
+        Effect::Delete | Effect::Other => {
+            unreachable!("this transaction has no Stat as its result")
+        }
     }
 }
 
@@ -422,7 +503,9 @@ fn write_part(out: &mut Vec<u8>, part: &Outline<'_>, stat: Option<&Stat>) {
     let kind = match part.effect {
         Effect::Create if part.op != OpCode::CREATE => OpCode::CREATE2,
         Effect::Delete => OpCode::DELETE,
-        Effect::Create | Effect::SetData | Effect::Reconfig | Effect::SetAcl | Effect::Other => part.op,
+        Effect::Create | Effect::SetData | Effect::Reconfig | Effect::SetAcl | Effect::Other => {
+            part.op
+        }
     };
     // A `MultiHeader` without an error.
     let mut header = [0; 9];

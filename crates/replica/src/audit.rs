@@ -1,6 +1,9 @@
-//! Makes the lines of the audit log from requests and their replies, in the front of the connection. The server writes them.
+//! Makes the lines of the audit log from requests and their replies, in the front of the
+//! connection. The server writes them.
 
-use crate::request::{ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi};
+use crate::request::{
+    ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi,
+};
 use core::net::IpAddr;
 use oxkeeper_auth::user_name;
 use oxkeeper_proto::collections::HashMap;
@@ -11,7 +14,8 @@ use std::sync::Arc;
 
 /// Length of a frame's length field.
 const LENGTH_BYTES: usize = 4;
-/// Bound on the user names in the further lines of a multi, whose log would otherwise grow with the product of names and operations.
+/// Bound on the user names in the further lines of a multi, whose log would otherwise grow with the
+/// product of names and operations.
 const MOST_REPEATED_USER_BYTES: usize = 512;
 
 /// One line. Fields that are `None` are left out.
@@ -35,11 +39,12 @@ pub struct AuditLine {
     pub success: bool,
 }
 
-/// Keeps writes until their replies come, and then their lines until the server takes them. The back-pressure on connections
-/// bounds both.
+/// Keeps writes until their replies come, and then their lines until the server takes them. The
+/// back-pressure on connections bounds both.
 #[derive(Debug, Default)]
 pub struct Auditor {
-    /// Writes of each connection in order. They stay after the end of the connection, since their replies still come.
+    /// Writes of each connection in order. They stay after the end of the connection, since their
+    /// replies still come.
     waiting: HashMap<ConnId, VecDeque<Waiting>>,
     /// Finished lines, oldest first.
     pub lines: Vec<AuditLine>,
@@ -86,12 +91,23 @@ impl Auditor {
 
 impl Waiting {
     fn line(&self, operation: &'static str, success: bool) -> AuditLine {
-        let names: Vec<&str> = self.identities.iter().map(user_name).filter(|name| !name.trim().is_empty()).collect();
+        let names: Vec<&str> =
+            self.identities.iter().map(user_name).filter(|name| !name.trim().is_empty()).collect();
         let users = (!names.is_empty()).then(|| names.join(",").into());
-        AuditLine { session: self.session, users, peer: self.peer, operation, path: None, mode: None, acl: None, success }
+        AuditLine {
+            session: self.session,
+            users,
+            peer: self.peer,
+            operation,
+            path: None,
+            mode: None,
+            acl: None,
+            success,
+        }
     }
 
-    /// Appends the lines of this write. A request that cannot be decoded has failed, and has no line.
+    /// Appends the lines of this write. A request that cannot be decoded has failed, and has no
+    /// line.
     fn finish(&self, reply: &[u8], lines: &mut Vec<AuditLine>) {
         let mut reply = Reader::new(reply);
         let Ok(header) = ReplyHeader::read(&mut reply) else { return };
@@ -111,24 +127,44 @@ impl Waiting {
             WriteRequest::Create { request, .. } => {
                 let Some(mode) = create_mode(request.flags) else { return };
                 let created = if success { reply.ustring().ok().flatten() } else { request.path };
-                lines.push(AuditLine { path: created.map(Into::into), mode: Some(mode), ..self.line("create", success) });
+                lines.push(AuditLine {
+                    path: created.map(Into::into),
+                    mode: Some(mode),
+                    ..self.line("create", success)
+                });
             }
             WriteRequest::Delete(request) => {
-                lines.push(AuditLine { path: request.path.map(Into::into), ..self.line("delete", success) });
+                lines.push(AuditLine {
+                    path: request.path.map(Into::into),
+                    ..self.line("delete", success)
+                });
             }
             WriteRequest::SetData(request) => {
-                lines.push(AuditLine { path: request.path.map(Into::into), ..self.line("setData", success) });
+                lines.push(AuditLine {
+                    path: request.path.map(Into::into),
+                    ..self.line("setData", success)
+                });
             }
             WriteRequest::SetAcl(request) => {
                 let acl = Some(acl_text(request.acl.as_deref().unwrap_or_default()));
-                lines.push(AuditLine { path: request.path.map(Into::into), acl, ..self.line("setAcl", success) });
+                lines.push(AuditLine {
+                    path: request.path.map(Into::into),
+                    acl,
+                    ..self.line("setAcl", success)
+                });
             }
             WriteRequest::Check(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => {}
         }
     }
 
     /// Appends a line for each part of a multi, or a single one if it has failed.
-    fn finish_multi(&self, request: &mut Reader<'_>, success: bool, reply: &mut Reader<'_>, lines: &mut Vec<AuditLine>) {
+    fn finish_multi(
+        &self,
+        request: &mut Reader<'_>,
+        success: bool,
+        reply: &mut Reader<'_>,
+        lines: &mut Vec<AuditLine>,
+    ) {
         let Ok(MultiRequest::Writes(writes)) = read_multi(request) else { return };
         let mut parts = Vec::new();
         let whole = self.line("multiOperation", true);
@@ -136,7 +172,9 @@ impl Waiting {
         let line = |operation| AuditLine { operation, users: repeated.clone(), ..whole.clone() };
         for write in &writes {
             let header = MultiHeader::read(reply);
-            if !success || !header.is_ok_and(|header| !header.done && header.kind != OpCode::ERROR.0) {
+            if !success
+                || !header.is_ok_and(|header| !header.done && header.kind != OpCode::ERROR.0)
+            {
                 return lines.push(self.line("multiOperation", false));
             }
             match write {
@@ -145,20 +183,30 @@ impl Waiting {
                     if *op != CreateKind::Create {
                         let _ = Stat::read(reply);
                     }
-                    // Java looks the mode up by the requested path, which is not that of a sequential node.
-                    let is_looked_up = !create_flags::is_sequential(request.flags) && *op != CreateKind::Ttl;
+                    // Java looks the mode up by the requested path, which is not that of a
+                    // sequential node.
+                    let is_looked_up =
+                        !create_flags::is_sequential(request.flags) && *op != CreateKind::Ttl;
                     let mode = if is_looked_up { create_mode(request.flags) } else { None };
                     parts.push(AuditLine { path, mode, ..line("create") });
                 }
                 WriteRequest::Delete(request) => {
-                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..line("delete") });
+                    parts.push(AuditLine {
+                        path: request.path.as_deref().map(Into::into),
+                        ..line("delete")
+                    });
                 }
                 WriteRequest::SetData(request) => {
                     let _ = Stat::read(reply);
-                    parts.push(AuditLine { path: request.path.as_deref().map(Into::into), ..line("setData") });
+                    parts.push(AuditLine {
+                        path: request.path.as_deref().map(Into::into),
+                        ..line("setData")
+                    });
                 }
                 WriteRequest::Check(_) => {}
-                WriteRequest::SetAcl(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => unreachable!("no part of a multi"),
+                WriteRequest::SetAcl(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => {
+                    unreachable!("no part of a multi")
+                }
             }
         }
         if let Some(first) = parts.first_mut() {
@@ -172,7 +220,10 @@ fn shortened(users: &Arc<str>) -> Arc<str> {
     if users.len() <= MOST_REPEATED_USER_BYTES {
         return Arc::clone(users);
     }
-    let kept = users.char_indices().take_while(|(at, _)| *at < MOST_REPEATED_USER_BYTES).map(|(_, character)| character);
+    let kept = users
+        .char_indices()
+        .take_while(|(at, _)| *at < MOST_REPEATED_USER_BYTES)
+        .map(|(_, character)| character);
     kept.chain("...".chars()).collect::<String>().into()
 }
 
@@ -197,8 +248,16 @@ fn acl_text(acl: &[Acl<'_>]) -> String {
         text.push(':');
         text.push_str(entry.id.id.as_deref().unwrap_or("null"));
         text.push(':');
-        let letters = [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')];
-        text.extend(letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter));
+        let letters = [
+            (perms::CREATE, 'c'),
+            (perms::DELETE, 'd'),
+            (perms::READ, 'r'),
+            (perms::WRITE, 'w'),
+            (perms::ADMIN, 'a'),
+        ];
+        text.extend(
+            letters.iter().filter(|(bit, _)| entry.perms & bit != 0).map(|(_, letter)| letter),
+        );
     }
     text
 }

@@ -1,4 +1,5 @@
-//! Carries out the outputs of the core: the boundary between the pure crates and a process with threads, sockets and files.
+//! Carries out the outputs of the core: the boundary between the pure crates and a process with
+//! threads, sockets and files.
 
 use crate::apply::Commit;
 use crate::core::{Core, Output};
@@ -7,8 +8,9 @@ use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{ConfigStep, DiskStep, PeerStep};
 
-/// A process around a [`Core`]: a server or a simulated one. Each method carries out one [`Output`]. None may wait for a disk or
-/// a socket: slow work goes into a queue, in the order of the calls.
+/// A process around a [`Core`]: a server or a simulated one. Each method carries out one
+/// [`Output`]. None may wait for a disk or a socket: slow work goes into a queue, in the order of
+/// the calls.
 pub trait Effects {
     /// The core that produces the outputs.
     fn core(&mut self) -> &mut Core;

@@ -57,9 +57,11 @@ pub fn reply(out: &mut Vec<u8>, xid: i32, zxid: i64, fill: impl FnOnce(&mut Vec<
     end(out, start);
 }
 
-/// Appends a watch event. `zxid` is that of the transaction, or -1 for a change that a reconnecting client has missed.
+/// Appends a watch event. `zxid` is that of the transaction, or -1 for a change that a reconnecting
+/// client has missed.
 pub fn notification(out: &mut Vec<u8>, zxid: i64, kind: EventType, path: &str) {
     reply(out, NOTIFICATION_XID, zxid, |out| {
-        WatcherEvent { kind: kind as i32, state: STATE_SYNC_CONNECTED, path: Some(path.into()) }.write(out);
+        WatcherEvent { kind: kind as i32, state: STATE_SYNC_CONNECTED, path: Some(path.into()) }
+            .write(out);
     });
 }

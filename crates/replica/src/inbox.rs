@@ -1,4 +1,5 @@
-//! The inbox of a front: events, replies and notices for its connections, in the order in which clients must see them.
+//! The inbox of a front: events, replies and notices for its connections, in the order in which
+//! clients must see them.
 
 use crate::request::ConnId;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
@@ -55,19 +56,23 @@ pub enum Item {
         session: SessionId,
         /// Negotiated timeout, milliseconds; 0 without a session.
         timeout_ms: i32,
-        /// When a new session was requested, milliseconds of the monotonic clock; `None` for a resumed one.
+        /// When a new session was requested, milliseconds of the monotonic clock; `None` for a
+        /// resumed one.
         created_ms: Option<u64>,
-        /// Whether reads have to wait for [`Item::EarlierWritesApplied`], since earlier writes of the session are not applied yet.
+        /// Whether reads have to wait for [`Item::EarlierWritesApplied`], since earlier writes of
+        /// the session are not applied yet.
         waits: bool,
     },
-    /// Let a client read that has resumed its session: the earlier writes of the session are applied.
+    /// Let a client read that has resumed its session: the earlier writes of the session are
+    /// applied.
     EarlierWritesApplied {
         /// Connection of the client.
         connection: ConnId,
     },
     /// Let clients in that have waited for a leader.
     LetIn,
-    /// Answer with [`Input::StillOpen`](crate::core::Input::StillOpen) if the client is still connected.
+    /// Answer with [`Input::StillOpen`](crate::core::Input::StillOpen) if the client is still
+    /// connected.
     AskIfOpen {
         /// Connection of the client.
         connection: ConnId,
@@ -77,7 +82,8 @@ pub enum Item {
         /// The connection.
         connection: ConnId,
     },
-    /// Count writes as finished that get no answer, since the server's role has ended before their commit.
+    /// Count writes as finished that get no answer, since the server's role has ended before their
+    /// commit.
     Undecided {
         /// Number of writes.
         writes: usize,
@@ -101,7 +107,8 @@ pub struct Answered {
     pub write: bool,
 }
 
-/// The queue of a front. The back-pressure on its connections and the number of their watches bound it.
+/// The queue of a front. The back-pressure on its connections and the number of their watches bound
+/// it.
 #[derive(Debug, Default)]
 pub struct Inbox {
     /// The items, in order.
@@ -117,7 +124,12 @@ impl Inbox {
     }
 
     /// Appends a reply with the frame that `fill` writes.
-    pub fn reply(&mut self, connection: ConnId, answers: Answered, fill: impl FnOnce(&mut Vec<u8>)) {
+    pub fn reply(
+        &mut self,
+        connection: ConnId,
+        answers: Answered,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) {
         let start = self.bytes.len();
         fill(&mut self.bytes);
         self.add_reply(connection, answers, start);
@@ -138,7 +150,8 @@ impl Inbox {
 pub struct FrontShared {
     /// Watches of the front's connections.
     watches: Mutex<Watches>,
-    /// Whether there are any. Watches are added while the tree is locked for reading, so a thread that changes the tree misses none.
+    /// Whether there are any. Watches are added while the tree is locked for reading, so a thread
+    /// that changes the tree misses none.
     is_watched: AtomicBool,
     /// Queue of the front.
     pub inbox: Mutex<Inbox>,
@@ -152,7 +165,10 @@ impl FrontShared {
 
     /// Locks the watches, to change them.
     pub(crate) fn change_watches(&self) -> ChangingWatches<'_> {
-        ChangingWatches { is_watched: &self.is_watched, watches: self.watches.lock().expect("no holder of the watches panics") }
+        ChangingWatches {
+            is_watched: &self.is_watched,
+            watches: self.watches.lock().expect("no holder of the watches panics"),
+        }
     }
 
     /// Returns whether there are watches, without locking them.

@@ -1,11 +1,13 @@
 //! Requests and sessions: a whole server as two deterministic state machines.
 //!
-//! - [`front::Front`], one for each reactor, has the connections. It answers reads from the committed tree, submits writes to the
-//!   core, and keeps the replies of each connection in order.
-//! - [`core::Core`] orders writes, has the sessions, and contains the peer that elects leaders and commits transactions.
+//! - [`front::Front`], one for each reactor, has the connections. It answers reads from the
+//!   committed tree, submits writes to the core, and keeps the replies of each connection in order.
+//! - [`core::Core`] orders writes, has the sessions, and contains the peer that elects leaders and
+//!   commits transactions.
 //!
-//! [`apply::apply`] connects them: it applies committed transactions to the tree, and puts their events and replies into the
-//! inboxes of the fronts. The server has the threads, sockets and files, and implements [`effects::Effects`].
+//! [`apply::apply`] connects them: it applies committed transactions to the tree, and puts their
+//! events and replies into the inboxes of the fronts. The server has the threads, sockets and
+//! files, and implements [`effects::Effects`].
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,6 @@
-//! Limits that protect the server's memory from many clients: a throttle for connect requests, and byte budgets for requests
-//! in progress. All fronts share them, and each front enforces them on its connections.
+//! Limits that protect the server's memory from many clients: a throttle for connect requests, and
+//! byte budgets for requests in progress. All fronts share them, and each front enforces them on
+//! its connections.
 
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::OpCode;
@@ -9,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Length from which a request counts as heavy. Smaller ones are limited by their number only.
 pub const HEAVY_FROM_BYTES: usize = 4096;
 
-/// Budget for heavy requests in progress, bytes. Beyond it, connections with requests in progress are not read. Each may exceed
-/// it by one request, which has at most a megabyte by default.
+/// Budget for heavy requests in progress, bytes. Beyond it, connections with requests in progress
+/// are not read. Each may exceed it by one request, which has at most a megabyte by default.
 const HEAVY_LIMIT_BYTES: usize = 64 << 20;
 
 /// Options of the throttle for connect requests (`zookeeper.connection_throttle_*`).
@@ -22,7 +23,8 @@ pub struct ThrottleOptions {
     pub fill_time_ms: u64,
     /// Tokens added by a refill.
     pub fill_count: u64,
-    /// Least time between changes of the drop probability, milliseconds. `None` disables random drops.
+    /// Least time between changes of the drop probability, milliseconds. `None` disables random
+    /// drops.
     pub freeze_time_ms: Option<u64>,
     /// Increase of the drop probability while the bucket is empty.
     pub drop_increase: f64,
@@ -65,15 +67,26 @@ impl Throttle {
             options.tokens *= global;
             options.fill_count *= global;
         }
-        Self { tokens: options.tokens, filled_ms: now_ms, frozen_ms: now_ms, drop: 0.0, random: seed | 1, options }
+        Self {
+            tokens: options.tokens,
+            filled_ms: now_ms,
+            frozen_ms: now_ms,
+            drop: 0.0,
+            random: seed | 1,
+            options,
+        }
     }
 
     /// Takes the tokens for a connect request. Returns false if the request is to be rejected.
     pub fn admit(&mut self, now_ms: u64, renewal: bool) -> bool {
-        let need = self.options.weights.map_or(1, |weights| if renewal { weights.renewal } else { weights.fresh });
+        let need = self
+            .options
+            .weights
+            .map_or(1, |weights| if renewal { weights.renewal } else { weights.fresh });
         let elapsed_ms = now_ms.saturating_sub(self.filled_ms);
         if elapsed_ms > self.options.fill_time_ms {
-            let refill = elapsed_ms.saturating_mul(self.options.fill_count) / self.options.fill_time_ms.max(1);
+            let refill = elapsed_ms.saturating_mul(self.options.fill_count)
+                / self.options.fill_time_ms.max(1);
             self.tokens = self.tokens.saturating_add(refill).min(self.options.tokens);
             self.filled_ms = now_ms;
         }
@@ -142,25 +155,40 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Creates the limits. `large` is the length above which a frame counts as large, and the budget for those in progress.
+    /// Creates the limits. `large` is the length above which a frame counts as large, and the
+    /// budget for those in progress.
     pub fn new(throttle: Option<Throttle>, large: Option<(usize, usize)>) -> Self {
         let (large_from, large_limit) = large.unwrap_or((usize::MAX, usize::MAX));
-        Self { throttle: throttle.map(Mutex::new), large_from, large_limit, large: AtomicUsize::new(0), heavy: AtomicUsize::new(0) }
+        Self {
+            throttle: throttle.map(Mutex::new),
+            large_from,
+            large_limit,
+            large: AtomicUsize::new(0),
+            heavy: AtomicUsize::new(0),
+        }
     }
 
-    /// Admits a connect request, or rejects it with `Err`. Both contain the number of tokens missing from the bucket.
+    /// Admits a connect request, or rejects it with `Err`. Both contain the number of tokens
+    /// missing from the bucket.
     pub fn admit(&self, now_ms: u64, renewal: bool) -> Result<u64, u64> {
         let Some(throttle) = &self.throttle else { return Ok(0) };
         let mut throttle = throttle.lock().expect("no holder of the throttle panics");
-        if throttle.admit(now_ms, renewal) { Ok(throttle.deficit()) } else { Err(throttle.deficit()) }
+        if throttle.admit(now_ms, renewal) {
+            Ok(throttle.deficit())
+        } else {
+            Err(throttle.deficit())
+        }
     }
 
     /// Returns the probability that a connect request is dropped although there are tokens.
     pub fn drop_chance(&self) -> f64 {
-        self.throttle.as_ref().map_or(0.0, |t| t.lock().expect("no holder of the throttle panics").drop_chance())
+        self.throttle
+            .as_ref()
+            .map_or(0.0, |t| t.lock().expect("no holder of the throttle panics").drop_chance())
     }
 
-    /// Adds a request with this frame length to the budgets. `None` if it exceeds the one for large requests.
+    /// Adds a request with this frame length to the budgets. `None` if it exceeds the one for large
+    /// requests.
     pub(crate) fn take(&self, length: usize) -> Option<Load> {
         let mut load = Load { heavy: 0, large: 0 };
         if length > self.large_from {
@@ -177,18 +205,35 @@ impl Limits {
         Some(load)
     }
 
-    /// Adds to the load of a write what the identities of its connection make of it. They are forwarded with it, and take the place of
-    /// each `auth` in its ACLs, so a request of a few bytes can occupy megabytes.
+    /// Adds to the load of a write what the identities of its connection make of it. They are
+    /// forwarded with it, and take the place of each `auth` in its ACLs, so a request of a few
+    /// bytes can occupy megabytes.
     #[inline]
-    pub(crate) fn add_identities(&self, load: &mut Load, op: OpCode, body: &[u8], identities: &[Identity]) {
+    pub(crate) fn add_identities(
+        &self,
+        load: &mut Load,
+        op: OpCode,
+        body: &[u8],
+        identities: &[Identity],
+    ) {
         const AUTH: &[u8] = b"\0\0\0\x04auth";
         // Every connection has its address.
         if identities.len() < 2 {
             return;
         }
-        // Data that looks like the scheme counts, too, which at worst delays the connections with requests in progress.
-        let expansions = if op == OpCode::SET_DATA { 0 } else { body.windows(AUTH.len()).filter(|bytes| *bytes == AUTH).count() };
-        let bytes = identities.iter().map(Identity::length).sum::<usize>().saturating_mul(1 + expansions).min(HEAVY_LIMIT_BYTES);
+        // Data that looks like the scheme counts, too, which at worst delays the connections with
+        // requests in progress.
+        let expansions = if op == OpCode::SET_DATA {
+            0
+        } else {
+            body.windows(AUTH.len()).filter(|bytes| *bytes == AUTH).count()
+        };
+        let bytes = identities
+            .iter()
+            .map(Identity::length)
+            .sum::<usize>()
+            .saturating_mul(1 + expansions)
+            .min(HEAVY_LIMIT_BYTES);
         if bytes >= HEAVY_FROM_BYTES {
             self.heavy.fetch_add(bytes, Ordering::Relaxed);
             load.heavy += bytes;
@@ -267,7 +312,8 @@ mod tests {
 
     #[test]
     fn an_empty_bucket_raises_the_chance_and_a_full_one_lowers_it() {
-        let mut throttle = Throttle::new(ThrottleOptions { freeze_time_ms: Some(1), ..options() }, 0, 7);
+        let mut throttle =
+            Throttle::new(ThrottleOptions { freeze_time_ms: Some(1), ..options() }, 0, 7);
         assert!((0..4).all(|_| throttle.admit(0, false)));
         assert!(!throttle.admit(5, false));
         assert_eq!(throttle.drop_chance(), 0.5);
@@ -282,11 +328,18 @@ mod tests {
     fn identities_count_with_each_write_and_each_expansion() {
         let limits = Limits::default();
         let identities = vec![Identity::new("digest", &"u".repeat(86)); 100];
-        for (op, expansions, count, expected) in
-            [(OpCode::CREATE, 1, 2, 0), (OpCode::SET_DATA, 9, 100, 10_000), (OpCode::MULTI, 9, 100, 100_000)]
-        {
+        for (op, expansions, count, expected) in [
+            (OpCode::CREATE, 1, 2, 0),
+            (OpCode::SET_DATA, 9, 100, 10_000),
+            (OpCode::MULTI, 9, 100, 100_000),
+        ] {
             let mut load = Load::default();
-            limits.add_identities(&mut load, op, &b"\0\0\0\x04auth".repeat(expansions), &identities[..count]);
+            limits.add_identities(
+                &mut load,
+                op,
+                &b"\0\0\0\x04auth".repeat(expansions),
+                &identities[..count],
+            );
             assert_eq!(limits.heavy.load(Ordering::Relaxed), expected);
             limits.release(load);
         }

@@ -1,4 +1,5 @@
-//! Collects what reads and commits report to the metrics. The server has the names of the metrics and their registry.
+//! Collects what reads and commits report to the metrics. The server has the names of the metrics
+//! and their registry.
 
 use oxkeeper_proto::txn::{Effect, Outline, Outlines, Txn};
 use oxkeeper_proto::{EventType, SessionId, java_string};
@@ -39,7 +40,8 @@ pub enum PathUse {
     Written,
 }
 
-/// A random sample of used paths, from which the server finds the busiest ones. It reuses its memory.
+/// A random sample of used paths, from which the server finds the busiest ones. It reuses its
+/// memory.
 #[derive(Clone, Debug, Default)]
 pub struct PathLog {
     /// One of this many uses is sampled on average; 0 for none.
@@ -90,7 +92,8 @@ impl PathLog {
 
     fn keep(&mut self, path: &str, what: PathUse) {
         if self.one_of > 1 {
-            // Random distances (xorshift), since a fixed one could miss all uses of a path in a regular pattern.
+            // Random distances (xorshift), since a fixed one could miss all uses of a path in a
+            // regular pattern.
             let mut random = self.random | 1;
             random ^= random << 13;
             random ^= random >> 17;
@@ -99,7 +102,10 @@ impl PathLog {
             // From 0 to 2 (n - 1), which is n - 1 on average.
             self.skip = random % (2 * self.one_of - 1);
         }
-        let end = (0..=path.len().min(LONGEST_PATH_BYTES)).rev().find(|end| path.is_char_boundary(*end)).unwrap_or(0);
+        let end = (0..=path.len().min(LONGEST_PATH_BYTES))
+            .rev()
+            .find(|end| path.is_char_boundary(*end))
+            .unwrap_or(0);
         self.text.push_str(&path[..end]);
         self.entries.push((self.text.len() as u32, what, self.one_of));
     }
@@ -109,7 +115,8 @@ impl PathLog {
         self.entries.is_empty()
     }
 
-    /// Removes all samples, and passes each one on: the path, what was done, and the number of uses that it stands for.
+    /// Removes all samples, and passes each one on: the path, what was done, and the number of uses
+    /// that it stands for.
     pub fn drain(&mut self, mut each: impl FnMut(&str, PathUse, u32)) {
         let mut start = 0;
         for (end, what, count) in self.entries.drain(..) {
@@ -120,7 +127,8 @@ impl PathLog {
     }
 }
 
-/// Numbers of bytes by namespace that the metrics have not counted yet, in runs of equal ones. It reuses its memory.
+/// Numbers of bytes by namespace that the metrics have not counted yet, in runs of equal ones. It
+/// reuses its memory.
 #[derive(Clone, Debug, Default)]
 pub struct NamespaceLog {
     /// Each with a slash in front.
@@ -160,10 +168,15 @@ struct Run {
 }
 
 impl NamespaceLog {
-    /// Notes a request with this path and so many further bytes. As in Java, the length of the path counts, too.
+    /// Notes a request with this path and so many further bytes. As in Java, the length of the path
+    /// counts, too.
     #[inline]
     pub fn note(&mut self, path: &[u8], bytes: u64) {
-        let length = if java_string::is_ascii(path) { path.len() } else { java_string::decode(path).encode_utf16().count() };
+        let length = if java_string::is_ascii(path) {
+            path.len()
+        } else {
+            java_string::decode(path).encode_utf16().count()
+        };
         let bytes = length as u64 + bytes;
         if !self.is_in_last(path) && !self.begin(path) {
             return;
@@ -195,7 +208,8 @@ impl NamespaceLog {
         true
     }
 
-    /// Removes all runs, and passes each one on: its namespace, the number of bytes, and how often it was noted.
+    /// Removes all runs, and passes each one on: its namespace, the number of bytes, and how often
+    /// it was noted.
     pub fn drain(&mut self, mut each: impl FnMut(&str, u64, u64)) {
         for Run { name: (start, end), bytes, count } in &self.runs {
             each(&self.names[start + 1..*end], *bytes, *count);
@@ -236,7 +250,8 @@ impl Meter for ReadLog {
 /// Reports the writes of a transaction that was applied.
 pub(crate) fn note_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: Outlines<'_>) {
     if let Txn::CloseSession(closed) = txn {
-        let paths = closed.iter().flat_map(|closed| closed.paths2_delete.iter().flatten().flatten());
+        let paths =
+            closed.iter().flat_map(|closed| closed.paths2_delete.iter().flatten().flatten());
         return paths.for_each(|path| meter.written(path, 0));
     }
     parts.flatten().for_each(|part| note_write(meter, &part));
@@ -246,7 +261,9 @@ pub(crate) fn note_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: Outlines<
 #[inline]
 pub(crate) fn note_write(meter: &mut dyn Meter, part: &Outline<'_>) {
     match part.effect {
-        Effect::Create | Effect::Delete | Effect::SetData => meter.written_encoded(part.path, part.data.map_or(0, <[u8]>::len)),
+        Effect::Create | Effect::Delete | Effect::SetData => {
+            meter.written_encoded(part.path, part.data.map_or(0, <[u8]>::len))
+        }
         Effect::Reconfig | Effect::SetAcl | Effect::Other => {}
     }
 }
@@ -268,11 +285,28 @@ mod tests {
         log.read("/app", 2);
         let mut seen = Vec::new();
         log.bytes.drain(|name, bytes, count| seen.push((name.to_owned(), bytes, count)));
-        let expected = [("app", 82, 2), ("app", 77, 1), ("b", 71, 1), ("bc", 71, 1), ("ä", 72, 1), ("app", 74, 1)];
+        let expected = [
+            ("app", 82, 2),
+            ("app", 77, 1),
+            ("b", 71, 1),
+            ("bc", 71, 1),
+            ("ä", 72, 1),
+            ("app", 74, 1),
+        ];
         assert_eq!(seen, expected.map(|(name, bytes, count)| (name.to_owned(), bytes, count)));
         log.bytes.drain(|_, _, _| panic!("the log was drained"));
         // Short and long names, and those that begin alike.
-        let paths = ["/app", "/app/node-1", "/application/1", "/apple/core", "/apples/core", "/apples", "/", "/apples/1234567", "/apple"];
+        let paths = [
+            "/app",
+            "/app/node-1",
+            "/application/1",
+            "/apple/core",
+            "/apples/core",
+            "/apples",
+            "/",
+            "/apples/1234567",
+            "/apple",
+        ];
         paths.iter().for_each(|path| log.bytes.note(path.as_bytes(), 100 - path.len() as u64));
         let mut seen = Vec::new();
         log.bytes.drain(|name, bytes, count| seen.push((name.to_owned(), bytes, count)));
@@ -291,7 +325,10 @@ mod tests {
         log.note("/b", PathUse::Written);
         let mut seen = Vec::new();
         log.drain(|path, what, count| seen.push((path.to_owned(), what, count)));
-        assert_eq!(seen, [("ä".repeat(256), PathUse::Read, 1), ("/b".to_owned(), PathUse::Written, 1)]);
+        assert_eq!(
+            seen,
+            [("ä".repeat(256), PathUse::Read, 1), ("/b".to_owned(), PathUse::Written, 1)]
+        );
         log.note_one_of(16);
         // With two alternating paths, every sixteenth use is of the same one.
         let mut sums = [0_u32; 2];

@@ -1,5 +1,5 @@
-//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant. This module replaces that one
-//! in builds with debug assertions; see `docs/internals/testing.md`.
+//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant.
+//! This module replaces that one in builds with debug assertions; see `docs/internals/testing.md`.
 
 #[path = "rules.rs"]
 mod intact;
@@ -21,7 +21,11 @@ pub(crate) fn count_report(reports: &AtomicU32) {
 
 pub(crate) fn postponed(deadline_ms: u64, ms: u64, tick_ms: u64) -> u64 {
     let postponed_ms = intact::postponed(deadline_ms, ms, tick_ms);
-    if is(Mutant::PostponedByTicks) { postponed_ms.div_ceil(tick_ms) * tick_ms } else { postponed_ms }
+    if is(Mutant::PostponedByTicks) {
+        postponed_ms.div_ceil(tick_ms) * tick_ms
+    } else {
+        postponed_ms
+    }
 }
 
 pub(crate) fn opened(session: Option<SessionId>) -> Option<SessionId> {
@@ -29,7 +33,11 @@ pub(crate) fn opened(session: Option<SessionId>) -> Option<SessionId> {
 }
 
 pub(crate) fn known_until_ms(now_ms: u64, tick_ms: u64) -> u64 {
-    if is(Mutant::OpeningCounts) { now_ms + tick_ms } else { intact::known_until_ms(now_ms, tick_ms) }
+    if is(Mutant::OpeningCounts) {
+        now_ms + tick_ms
+    } else {
+        intact::known_until_ms(now_ms, tick_ms)
+    }
 }
 
 pub(crate) fn connection_ended(sessions: &mut SessionTracker, session: SessionId) {
@@ -45,7 +53,8 @@ pub(crate) fn waits_for_writes(has_pending_write: bool, applied: Zxid, committed
 
 pub(crate) fn is_due(kind: OwnerKind, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
     let can_be_due = matches!(kind, OwnerKind::Ttl(_) | OwnerKind::Container);
-    (is(Mutant::DueNotAskedAgain) && can_be_due) || intact::is_due(kind, cversion, idle_ms, max_never_used_ms)
+    (is(Mutant::DueNotAskedAgain) && can_be_due)
+        || intact::is_due(kind, cversion, idle_ms, max_never_used_ms)
 }
 
 pub(crate) fn ephemerals(tree: &Tree, overlay: &Overlay, session: SessionId) -> Vec<String> {
@@ -63,7 +72,13 @@ pub(crate) fn is_settled(sent: i64, epoch: i64, decides: bool) -> bool {
     is(Mutant::SettledEarly) || intact::is_settled(sent, epoch, decides)
 }
 
-pub(crate) fn is_outcome(id: (SessionId, i32), op: OpCode, body: &[u8], header: &TxnHeader, payload: &[u8]) -> bool {
+pub(crate) fn is_outcome(
+    id: (SessionId, i32),
+    op: OpCode,
+    body: &[u8],
+    header: &TxnHeader,
+    payload: &[u8],
+) -> bool {
     !is(Mutant::HandedOnThoughCommitted) && intact::is_outcome(id, op, body, header, payload)
 }
 

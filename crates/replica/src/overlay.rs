@@ -1,8 +1,9 @@
-//! Changes that are proposed but not applied yet. Together with the tree they are the state that the next write is checked
-//! against.
+//! Changes that are proposed but not applied yet. Together with the tree they are the state that
+//! the next write is checked against.
 //!
-//! The changes are in a queue, in their order. The newest of a node is found by a hash table whose chains run through the queue from
-//! newer to older changes. An applied change leaves the queue at its front, which ends the chains there without further work.
+//! The changes are in a queue, in their order. The newest of a node is found by a hash table whose
+//! chains run through the queue from newer to older changes. An applied change leaves the queue at
+//! its front, which ends the chains there without further work.
 
 use crate::prepare::OverQuota;
 use oxkeeper_auth::Permissions;
@@ -21,8 +22,8 @@ pub struct Record {
     pub stat: StatPersisted,
     /// Number of its children.
     pub child_count: i32,
-    /// Number of the next sequential child. It equals the `cversion` of the Stat, until that one has reached its maximum: this
-    /// one then goes on counting within the transaction, as in Java.
+    /// Number of the next sequential child. It equals the `cversion` of the Stat, until that one
+    /// has reached its maximum: this one then goes on counting within the transaction, as in Java.
     pub next_child: i32,
     /// Its ACL, if that is pending. Otherwise the tree has it, see [`Record::acl`].
     pub new_acl: Option<AclList>,
@@ -36,8 +37,21 @@ pub struct Record {
 
 impl Record {
     /// Returns the record of a new node, which has no children.
-    pub fn of_new(stat: StatPersisted, acl: AclList, digest: NodeDigest, data_length: usize) -> Self {
-        Self { stat, child_count: 0, next_child: 0, new_acl: Some(acl), digest, data_length, node: None }
+    pub fn of_new(
+        stat: StatPersisted,
+        acl: AclList,
+        digest: NodeDigest,
+        data_length: usize,
+    ) -> Self {
+        Self {
+            stat,
+            child_count: 0,
+            next_child: 0,
+            new_acl: Some(acl),
+            digest,
+            data_length,
+            node: None,
+        }
     }
 
     /// Returns the ACL.
@@ -50,7 +64,8 @@ impl Record {
         }
     }
 
-    /// Returns whether the ACL is the usual one, which allows everything to everybody. `false` says nothing.
+    /// Returns whether the ACL is the usual one, which allows everything to everybody. `false` says
+    /// nothing.
     #[inline(always)]
     pub fn is_open(&self, tree: &Tree) -> bool {
         match (&self.new_acl, self.node) {
@@ -99,7 +114,8 @@ struct Change {
     hash: u32,
     /// The newest change before this one whose hash leads to the same chain.
     before: u64,
-    /// The next change to look at in a search: skips the older change of the same node if that was the newest in the chain.
+    /// The next change to look at in a search: skips the older change of the same node if that was
+    /// the newest in the chain.
     next: u64,
     /// `None` if the node is deleted.
     record: Option<Record>,
@@ -133,7 +149,8 @@ pub struct Overlay {
     names: String,
     /// Length of the paths that were removed in front of them.
     names_start: u64,
-    /// Creations of nodes with an owner, by owner, oldest first. Closing a session needs them, and many may close at once.
+    /// Creations of nodes with an owner, by owner, oldest first. Closing a session needs them, and
+    /// many may close at once.
     owned: HashMap<i64, VecDeque<u64>>,
     digest: u64,
     /// Digest before the present transaction.
@@ -149,8 +166,8 @@ pub struct Overlay {
     pub removed: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
-    /// Ephemeral nodes of other sessions that the present transaction deletes: the session, and the bytes that its budget
-    /// regains.
+    /// Ephemeral nodes of other sessions that the present transaction deletes: the session, and the
+    /// bytes that its budget regains.
     pub freed: Vec<(SessionId, usize)>,
     /// The parent of the node that was taken from the tree last.
     near: RefCell<Near>,
@@ -199,7 +216,8 @@ impl Overlay {
         if !is_multi {
             return self.known.pop().map(|known| Plan::new(tree, change, known));
         }
-        (!self.known.is_empty()).then(|| Plan::of_multi(tree, change, std::mem::take(&mut self.known)))
+        (!self.known.is_empty())
+            .then(|| Plan::of_multi(tree, change, std::mem::take(&mut self.known)))
     }
 
     /// Begins a transaction. [`Overlay::roll_back`] can undo it until the next one begins.
@@ -243,7 +261,12 @@ impl Overlay {
     }
 
     #[inline(always)]
-    fn get_by(&self, tree: &Tree, path: &str, find: impl Fn(&Tree, &str, &mut Near) -> Option<NodeId>) -> Option<Record> {
+    fn get_by(
+        &self,
+        tree: &Tree,
+        path: &str,
+        find: impl Fn(&Tree, &str, &mut Near) -> Option<NodeId>,
+    ) -> Option<Record> {
         if let Some(change) = self.find_path(path) {
             return self.record(change);
         }
@@ -273,16 +296,32 @@ impl Overlay {
         Some(record)
     }
 
-    /// Returns where a new node belongs, or `None` if its path has a node after all pending changes. `slash` is the position of the last
-    /// slash in the path, and `parent` the place of the parent in the tree, if it is there.
-    pub fn vacancy(&self, tree: &Tree, path: &str, slash: usize, parent: Option<NodeId>) -> Option<Vacancy> {
+    /// Returns where a new node belongs, or `None` if its path has a node after all pending
+    /// changes. `slash` is the position of the last slash in the path, and `parent` the place of
+    /// the parent in the tree, if it is there.
+    pub fn vacancy(
+        &self,
+        tree: &Tree,
+        path: &str,
+        slash: usize,
+        parent: Option<NodeId>,
+    ) -> Option<Vacancy> {
         // "/" is the root, not a child without a name.
         let Some(parent) = parent.filter(|_| slash + 1 < path.len()) else {
-            return if self.get(tree, path).is_some() { None } else { Some(Vacancy { hash: self.hash_of_path(path), key: None }) };
+            return if self.get(tree, path).is_some() {
+                None
+            } else {
+                Some(Vacancy { hash: self.hash_of_path(path), key: None })
+            };
         };
         let (hash, key) = (self.hash_of_path(path), tree.child_key(parent, path, slash));
-        let change = if self.named == 0 { None } else { self.find(hash, |key| self.name(key) == Some(path)) };
-        let exists = change.map_or_else(|| tree.has_child(key, path), |change| change.record.is_some());
+        let change = if self.named == 0 {
+            None
+        } else {
+            self.find(hash, |key| self.name(key) == Some(path))
+        };
+        let exists =
+            change.map_or_else(|| tree.has_child(key, path), |change| change.record.is_some());
         if exists { None } else { Some(Vacancy { hash, key: Some(key) }) }
     }
 
@@ -360,7 +399,9 @@ impl Overlay {
         match self.find_path(path) {
             None => PendingOwner::Unchanged,
             Some(Change { record: None, .. }) => PendingOwner::Deleted,
-            Some(Change { record: Some(record), .. }) => PendingOwner::Session(SessionId(record.stat.ephemeral_owner)),
+            Some(Change { record: Some(record), .. }) => {
+                PendingOwner::Session(SessionId(record.stat.ephemeral_owner))
+            }
         }
     }
 }
@@ -379,7 +420,8 @@ impl Change {
 #[inline]
 fn creation_owner(zxid: Zxid, key: Key, record: Option<&Record>) -> Option<i64> {
     let stat = &record?.stat;
-    (stat.ephemeral_owner != 0 && stat.czxid == zxid.0 && matches!(key, Key::Path { .. })).then_some(stat.ephemeral_owner)
+    (stat.ephemeral_owner != 0 && stat.czxid == zxid.0 && matches!(key, Key::Path { .. }))
+        .then_some(stat.ephemeral_owner)
 }
 
 /// The queue and its chains.
@@ -391,7 +433,8 @@ impl Overlay {
 
     #[inline]
     fn hash_of_node(&self, id: NodeId) -> u32 {
-        // Neighbours in the tree, which are often written together, get chains in the same cache lines.
+        // Neighbours in the tree, which are often written together, get chains in the same cache
+        // lines.
         let (group, place) = (id.number() / NEIGHBOURS, id.number() % NEIGHBOURS);
         self.hasher.hash_one(group) as u32 ^ place
     }
@@ -454,7 +497,8 @@ impl Overlay {
         self.changes.push_back(Change { zxid: self.zxid, key, hash, before, next, record });
     }
 
-    /// Makes a change the first of its chain. Returns the previous one, and where a search goes on behind the new one.
+    /// Makes a change the first of its chain. Returns the previous one, and where a search goes on
+    /// behind the new one.
     fn link(&mut self, key: Key, hash: u32, number: u64) -> (u64, u64) {
         let chain = self.chain(hash);
         let before = std::mem::replace(&mut self.heads[chain], number);
@@ -462,8 +506,11 @@ impl Overlay {
             return (before, before);
         }
         let newest = &self.changes[(before - self.first) as usize];
-        // A node that changes often, such as the parent of many new nodes, would otherwise make its chain long.
-        let is_same = newest.hash == hash && (newest.key == key || self.name(key).is_some_and(|name| self.name(newest.key) == Some(name)));
+        // A node that changes often, such as the parent of many new nodes, would otherwise make its
+        // chain long.
+        let is_same = newest.hash == hash
+            && (newest.key == key
+                || self.name(key).is_some_and(|name| self.name(newest.key) == Some(name)));
         (before, if is_same { newest.next } else { before })
     }
 

@@ -1,5 +1,5 @@
-//! Checks a write against the tree and its pending changes, and writes its transaction. The order of the checks is part of
-//! the protocol, since it decides which error a client gets.
+//! Checks a write against the tree and its pending changes, and writes its transaction. The order
+//! of the checks is part of the protocol, since it decides which error a client gets.
 
 use crate::overlay::{Overlay, Record};
 use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
@@ -8,13 +8,18 @@ use log::warn;
 use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
-    Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, DeleteRequest, DeleteTxn, ReconfigRequest, SetAclRequest, SetDataTxn,
-    StatPersisted,
+    Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, DeleteRequest, DeleteTxn,
+    ReconfigRequest, SetAclRequest, SetDataTxn, StatPersisted,
 };
 use oxkeeper_proto::txn;
-use oxkeeper_proto::{ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, Write as _, WriteKind, Zxid, path, perms};
+use oxkeeper_proto::{
+    ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, Write as _, WriteKind, Zxid, path,
+    perms,
+};
 use oxkeeper_tree::Tree;
-use oxkeeper_tree::{CONTAINER_OWNER, Known, NodeDigest, OwnerKind, StatsTrack, TreeOptions, ttl_owner};
+use oxkeeper_tree::{
+    CONTAINER_OWNER, Known, NodeDigest, OwnerKind, StatsTrack, TreeOptions, ttl_owner,
+};
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
 use std::fmt;
@@ -44,7 +49,11 @@ pub struct PrepareOptions {
 impl PrepareOptions {
     /// Returns the options that decide what the `ephemeralOwner` of a node means.
     pub(crate) fn owner_options(&self) -> TreeOptions {
-        TreeOptions { extended_types: self.extended_types, emulate_353_ttl: self.emulate_353_ttl, ..TreeOptions::default() }
+        TreeOptions {
+            extended_types: self.extended_types,
+            emulate_353_ttl: self.emulate_353_ttl,
+            ..TreeOptions::default()
+        }
     }
 }
 
@@ -68,8 +77,8 @@ pub struct Preparation<'a> {
     pub session: SessionId,
     /// Identities of its connection.
     pub identities: &'a [Identity],
-    /// Bytes of ephemeral paths that the session may still add, so that the transaction which closes it does not become too
-    /// long (ZOOKEEPER-4306).
+    /// Bytes of ephemeral paths that the session may still add, so that the transaction which
+    /// closes it does not become too long (ZOOKEEPER-4306).
     pub ephemeral_budget: &'a mut usize,
     /// Error for ephemeral nodes, if the session may have none since it is not global.
     pub refuses_ephemerals: Option<ErrorCode>,
@@ -114,12 +123,18 @@ impl Preparation<'_> {
             && let Some(refusal) = self.refuses_ephemerals
         {
             // In Java, the other operations with such a flag do not upgrade a session.
-            return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) { refusal } else { ErrorCode::SESSION_EXPIRED });
+            return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) {
+                refusal
+            } else {
+                ErrorCode::SESSION_EXPIRED
+            });
         }
         let name = path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         // A valid name has no null character, for which Java looks first.
         let is_valid = path::validate(name).is_ok();
-        let slash = path::last_slash(name.as_bytes()).filter(|_| is_valid || !name.contains('\0')).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let slash = path::last_slash(name.as_bytes())
+            .filter(|_| is_valid || !name.contains('\0'))
+            .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
         let acl = self.fix_acl(acl.as_deref())?;
         // Changed in its place, since it is large.
@@ -136,7 +151,10 @@ impl Preparation<'_> {
         if !is_valid {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        let vacancy = self.overlay.vacancy(self.tree, &name, slash, parent.node).ok_or(ErrorCode::NODE_EXISTS)?;
+        let vacancy = self
+            .overlay
+            .vacancy(self.tree, &name, slash, parent.node)
+            .ok_or(ErrorCode::NODE_EXISTS)?;
         if matches!(self.owner_kind(parent.stat.ephemeral_owner), OwnerKind::Ephemeral(_)) {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
@@ -145,19 +163,21 @@ impl Preparation<'_> {
         if *name == *QUOTA_LIMITS_OF_THE_ROOT {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        let ephemeral = create_flags::is_ephemeral(flags) && matches!(op, CreateKind::Create | CreateKind::Create2);
+        let ephemeral = create_flags::is_ephemeral(flags)
+            && matches!(op, CreateKind::Create | CreateKind::Create2);
         if ephemeral {
-            // The id may look like the owner of a container or TTL node. The node would then outlive its session, or be unreadable
-            // for Java's servers.
+            // The id may look like the owner of a container or TTL node. The node would then
+            // outlive its session, or be unreadable for Java's servers.
             if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
                 return Err(ErrorCode::BAD_ARGUMENTS);
             }
             // Java has no such limit, and then cannot read the transaction that closes the session.
             let cost = ephemeral_cost(&name);
-            *self.ephemeral_budget = self.ephemeral_budget.checked_sub(cost).ok_or(ErrorCode::QUOTA_EXCEEDED)?;
+            *self.ephemeral_budget =
+                self.ephemeral_budget.checked_sub(cost).ok_or(ErrorCode::QUOTA_EXCEEDED)?;
         }
-        // The operation decides the kind of node, as it does when the transaction is applied. Java computes its digest from the
-        // flag, which is wrong where the two differ.
+        // The operation decides the kind of node, as it does when the transaction is applied. Java
+        // computes its digest from the flag, which is wrong where the two differ.
         let ephemeral_owner = match op {
             CreateKind::Container => CONTAINER_OWNER,
             CreateKind::Ttl => ttl_owner(ttl).ok_or(ErrorCode::BAD_ARGUMENTS)?,
@@ -201,7 +221,10 @@ impl Preparation<'_> {
     #[inline]
     fn fix_acl(&self, acl: Option<&[Acl<'_>]>) -> Result<acl::AclList, ErrorCode> {
         match self.schemes.fix_acl(acl, self.identities) {
-            Err(ErrorCode::BAD_ARGUMENTS) => Err(self.refuse_length("its ACL, with the connection's identities in place of auth,")),
+            Err(ErrorCode::BAD_ARGUMENTS) => {
+                Err(self
+                    .refuse_length("its ACL, with the connection's identities in place of auth,"))
+            }
             fixed => fixed,
         }
     }
@@ -209,7 +232,10 @@ impl Preparation<'_> {
     #[cold]
     fn refuse_length(&self, what: &str) -> ErrorCode {
         let (session, limit) = (self.session, self.schemes.max_length_bytes());
-        warn!("A request of session {session} is refused: {what} would have more than {limit} bytes (jute.maxbuffer and its extra size)");
+        warn!(
+            "A request of session {session} is refused: {what} would have more than {limit} bytes \
+             (jute.maxbuffer and its extra size)"
+        );
         ErrorCode::BAD_ARGUMENTS
     }
 
@@ -256,11 +282,12 @@ impl Preparation<'_> {
         Ok(())
     }
 
-    /// Writes the transaction that deletes a container or TTL node which is due. Only the server itself asks for it.
+    /// Writes the transaction that deletes a container or TTL node which is due. Only the server
+    /// itself asks for it.
     ///
     /// # Errors
-    /// The node is gone, has children, is of another kind, or is no longer due. A write that is still pending may be the
-    /// reason.
+    /// The node is gone, has children, is of another kind, or is no longer due. A write that is
+    /// still pending may be the reason.
     pub fn reap(&mut self, name: &str, max_never_used_ms: i64) -> Result<(), ErrorCode> {
         let parent_path = deletable_parent(name)?;
         let node = self.record(name)?;
@@ -279,7 +306,13 @@ impl Preparation<'_> {
     }
 
     /// Deletes a node. Returns the digest of its parent.
-    fn remove(&mut self, parent_path: &str, mut parent: Record, name: &str, node: &Record) -> NodeDigest {
+    fn remove(
+        &mut self,
+        parent_path: &str,
+        mut parent: Record,
+        name: &str,
+        node: &Record,
+    ) -> NodeDigest {
         let before = parent.before();
         let stat = parent.stat;
         parent.child_count -= 1;
@@ -348,8 +381,8 @@ impl Preparation<'_> {
         Ok(())
     }
 
-    /// Plans a reconfiguration, whose transaction writes its text into `/zookeeper/config`. As in Java, the ACL is checked last, after
-    /// the change itself.
+    /// Plans a reconfiguration, whose transaction writes its text into `/zookeeper/config`. As in
+    /// Java, the ACL is checked last, after the change itself.
     fn reconfig(&mut self, request: &ReconfigRequest<'_>) -> Result<(), ErrorCode> {
         if !self.options.reconfig_enabled {
             return Err(ErrorCode::RECONFIG_DISABLED);
@@ -373,11 +406,17 @@ impl Preparation<'_> {
         let (text, before) = (config.to_text(), node.before());
         self.change_data(path::CONFIG, &mut node, Some(text.as_bytes()), CONFIG_VERSION);
         self.overlay.set(path::CONFIG, before, Some(node));
-        SetDataTxn { path: Some(path::CONFIG.into()), data: Some(text.as_bytes()), version: CONFIG_VERSION }.write(self.out);
+        SetDataTxn {
+            path: Some(path::CONFIG.into()),
+            data: Some(text.as_bytes()),
+            version: CONFIG_VERSION,
+        }
+        .write(self.out);
         Ok(())
     }
 
-    /// Writes a valid path and data as the client has encoded them, since there is no other encoding.
+    /// Writes a valid path and data as the client has encoded them, since there is no other
+    /// encoding.
     #[inline]
     fn repeat(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
         let start = self.out.len();
@@ -392,7 +431,13 @@ impl Preparation<'_> {
 
     /// Sets the data of a node. Returns its digest.
     #[inline]
-    fn change_data(&self, name: &str, node: &mut Record, data: Option<&[u8]>, version: i32) -> NodeDigest {
+    fn change_data(
+        &self,
+        name: &str,
+        node: &mut Record,
+        data: Option<&[u8]>,
+        version: i32,
+    ) -> NodeDigest {
         node.stat.version = version;
         node.stat.mtime = self.time_ms;
         node.stat.mzxid = self.zxid.0;
@@ -402,8 +447,9 @@ impl Preparation<'_> {
         digest
     }
 
-    /// Writes one transaction for several writes. After a failed part it contains only errors, and changes nothing. A null path or
-    /// unreadable limits of a quota fail the whole request, as in Java, where they raise an exception.
+    /// Writes one transaction for several writes. After a failed part it contains only errors, and
+    /// changes nothing. A null path or unreadable limits of a quota fail the whole request, as in
+    /// Java, where they raise an exception.
     fn multi(&mut self, requests: &[WriteRequest<'_>]) -> Result<(), ErrorCode> {
         if requests.iter().any(|request| !request.has_path()) {
             return Err(ErrorCode::MARSHALLING_ERROR);
@@ -415,7 +461,8 @@ impl Preparation<'_> {
         for request in requests {
             let start = self.out.len();
             txn::begin_part(self.out, request.txn_type());
-            let prepared = if failed { Err(ErrorCode::RUNTIME_INCONSISTENCY) } else { self.write(request) };
+            let prepared =
+                if failed { Err(ErrorCode::RUNTIME_INCONSISTENCY) } else { self.write(request) };
             match prepared {
                 Err(ErrorCode::MARSHALLING_ERROR) => {
                     *self.ephemeral_budget = budget;
@@ -430,7 +477,8 @@ impl Preparation<'_> {
                 Ok(()) => {}
             }
             txn::end_part(self.out, start);
-            // Each part may expand `auth` to the length of a whole transaction, so the sum cannot wait for the end.
+            // Each part may expand `auth` to the length of a whole transaction, so the sum cannot
+            // wait for the end.
             if self.out.len() > self.schemes.max_length_bytes() {
                 *self.ephemeral_budget = budget;
                 return Err(self.refuse_length("the transaction of its multi"));
@@ -443,19 +491,24 @@ impl Preparation<'_> {
         Ok(())
     }
 
-    /// Writes the transaction that closes a session and deletes its ephemeral nodes, also those that are not applied yet. Older servers
-    /// expect no list of them.
+    /// Writes the transaction that closes a session and deletes its ephemeral nodes, also those
+    /// that are not applied yet. Older servers expect no list of them.
     pub fn close_session(&mut self, session: SessionId, lists_nodes: bool) {
         let paths = rules::ephemerals(self.tree, self.overlay, session);
         for name in &paths {
             let Some((parent_path, _)) = path::split(name) else { continue };
-            let (node, parent) = (self.overlay.get(self.tree, name), self.overlay.get(self.tree, parent_path));
-            // In a history of other software, ephemeral nodes may have children. The parent's deletion has removed those.
+            let (node, parent) =
+                (self.overlay.get(self.tree, name), self.overlay.get(self.tree, parent_path));
+            // In a history of other software, ephemeral nodes may have children. The parent's
+            // deletion has removed those.
             let (Some(node), Some(parent)) = (node, parent) else { continue };
             self.remove(parent_path, parent, name, &node);
         }
         if lists_nodes {
-            CloseSessionTxn { paths2_delete: Some(paths.into_iter().map(|p| Some(Cow::Owned(p))).collect()) }.write(self.out);
+            CloseSessionTxn {
+                paths2_delete: Some(paths.into_iter().map(|p| Some(Cow::Owned(p))).collect()),
+            }
+            .write(self.out);
         }
     }
 
@@ -472,7 +525,9 @@ impl Preparation<'_> {
     #[inline(never)]
     fn permit_by_acl(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
         let is_permitted = match &mut self.overlay.permissions {
-            Some(permissions) => permissions.permits(self.schemes, record.acl(self.tree), perm, self.identities),
+            Some(permissions) => {
+                permissions.permits(self.schemes, record.acl(self.tree), perm, self.identities)
+            }
             None => self.schemes.permits(record.acl(self.tree), perm, self.identities),
         };
         if is_permitted { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
@@ -483,18 +538,31 @@ impl Preparation<'_> {
         OwnerKind::of(ephemeral_owner, self.options.owner_options()).unwrap_or(OwnerKind::Void)
     }
 
-    /// Checks the quota above a node that grows by `bytes` and `count` nodes. A hard limit refuses the write, a soft one is only
-    /// reported. As in Java, usage is that of the committed tree, and unreadable limits refuse everything.
+    /// Checks the quota above a node that grows by `bytes` and `count` nodes. A hard limit refuses
+    /// the write, a soft one is only reported. As in Java, usage is that of the committed tree, and
+    /// unreadable limits refuse everything.
     #[inline]
     fn check_quota(&mut self, name: &str, bytes: i64, count: i64) -> Result<(), ErrorCode> {
-        if self.options.enforce_quota { self.check_enforced_quota(name, bytes, count) } else { Ok(()) }
+        if self.options.enforce_quota {
+            self.check_enforced_quota(name, bytes, count)
+        } else {
+            Ok(())
+        }
     }
 
-    fn check_enforced_quota(&mut self, name: &str, bytes: i64, count: i64) -> Result<(), ErrorCode> {
+    fn check_enforced_quota(
+        &mut self,
+        name: &str,
+        bytes: i64,
+        count: i64,
+    ) -> Result<(), ErrorCode> {
         let Some(root) = self.tree.quota_root(name) else { return Ok(()) };
         let track = |kind: &str| {
             let node = self.tree.get(&format!("{}{root}/{kind}", path::QUOTA));
-            node.map(|node| StatsTrack::of_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)).transpose()
+            node.map(|node| {
+                StatsTrack::of_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
+            })
+            .transpose()
         };
         let Some(limit) = track(QUOTA_LIMITS)? else { return Ok(()) };
         let of_count = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
@@ -503,10 +571,23 @@ impl Preparation<'_> {
             return Ok(());
         }
         let Some(usage) = track(QUOTA_USAGE)? else { return Ok(()) };
-        let checks = [(false, of_count, usage.count().wrapping_add(count)), (true, of_bytes, usage.bytes().wrapping_add(bytes))];
+        let checks = [
+            (false, of_count, usage.count().wrapping_add(count)),
+            (true, of_bytes, usage.bytes().wrapping_add(bytes)),
+        ];
         for (of_bytes, limit, usage) in checks {
-            let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value) else { continue };
-            self.overlay.over_quota.push(OverQuota { name: name.to_owned(), root: root.to_string(), of_bytes, is_hard, usage, limit });
+            let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value)
+            else {
+                continue;
+            };
+            self.overlay.over_quota.push(OverQuota {
+                name: name.to_owned(),
+                root: root.to_string(),
+                of_bytes,
+                is_hard,
+                usage,
+                limit,
+            });
             if is_hard {
                 return Err(ErrorCode::QUOTA_EXCEEDED);
             }
@@ -523,7 +604,8 @@ struct Limit {
 }
 
 impl Limit {
-    /// Returns the limit that applies: the hard one if it is set, else the soft one. -1 stands for none.
+    /// Returns the limit that applies: the hard one if it is set, else the soft one. -1 stands for
+    /// none.
     fn of(soft: i64, hard: i64) -> Option<Self> {
         let is_hard = hard > -1;
         let value = if is_hard { hard } else { soft };
@@ -553,17 +635,38 @@ impl fmt::Display for OverQuota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (unit, kind) = if self.of_bytes { ("bytes", "Byte") } else { ("count", "Count") };
         let strength = if self.is_hard { "hard" } else { "soft" };
-        write!(f, "Quota exceeded: {} [current {unit}={}, {strength}{kind}Limit={}]", self.root, self.usage, self.limit)
+        write!(
+            f,
+            "Quota exceeded: {} [current {unit}={}, {strength}{kind}Limit={}]",
+            self.root, self.usage, self.limit
+        )
     }
 }
 
-/// Returns the error with which the ACLs of the committed tree refuse a write before it is ordered. Everything else passes:
-/// parts of a multi, missing nodes, and what cannot be decoded.
-pub fn refusal(tree: &Tree, schemes: &Schemes, op: OpCode, body: &mut Reader<'_>, identities: &[Identity]) -> Option<ErrorCode> {
+/// Returns the error with which the ACLs of the committed tree refuse a write before it is ordered.
+/// Everything else passes: parts of a multi, missing nodes, and what cannot be decoded.
+pub fn refusal(
+    tree: &Tree,
+    schemes: &Schemes,
+    op: OpCode,
+    body: &mut Reader<'_>,
+    identities: &[Identity],
+) -> Option<ErrorCode> {
     match op.kind() {
-        Some(OpKind::Write(WriteKind::Create | WriteKind::Create2 | WriteKind::Delete | WriteKind::SetData | WriteKind::SetAcl)) => {}
+        Some(OpKind::Write(
+            WriteKind::Create
+            | WriteKind::Create2
+            | WriteKind::Delete
+            | WriteKind::SetData
+            | WriteKind::SetAcl,
+        )) => {}
         Some(
-            OpKind::Write(WriteKind::CreateContainer | WriteKind::CreateTtl | WriteKind::Multi | WriteKind::Reconfig)
+            OpKind::Write(
+                WriteKind::CreateContainer
+                | WriteKind::CreateTtl
+                | WriteKind::Multi
+                | WriteKind::Reconfig,
+            )
             | OpKind::Read(_)
             | OpKind::Control(_)
             | OpKind::Internal(_),
@@ -571,7 +674,8 @@ pub fn refusal(tree: &Tree, schemes: &Schemes, op: OpCode, body: &mut Reader<'_>
         | None => return None,
     }
     let parent = |name: &str| Some(path::split(name)?.0.to_owned());
-    let is_invalid = |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
+    let is_invalid =
+        |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
     let (place, perm) = match WriteRequest::read(op, body).ok()? {
         WriteRequest::Create { request, .. } => {
             let place = parent(&request.path?)?;
@@ -610,7 +714,9 @@ fn is_quota_usage(name: &str) -> bool {
 
 fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     let special = matches!(name, "/" | path::SYSTEM | path::QUOTA | path::CONFIG);
-    let (parent, _) = path::split(name).filter(|_| !special && !name.contains('\0')).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+    let (parent, _) = path::split(name)
+        .filter(|_| !special && !name.contains('\0'))
+        .ok_or(ErrorCode::BAD_ARGUMENTS)?;
     Ok(parent)
 }
 

@@ -7,11 +7,14 @@ use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
 use oxkeeper_auth::{Identity, Permissions, Schemes, user_name};
 use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
-    AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest, GetAclResponse,
-    GetAllChildrenNumberRequest, GetChildren2Request, GetChildrenRequest, GetDataRequest, GetEphemeralsRequest, GetEphemeralsResponse,
-    MultiHeader, SetWatches, SetWatches2, WhoAmIResponse,
+    AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
+    GetAclResponse, GetAllChildrenNumberRequest, GetChildren2Request, GetChildrenRequest,
+    GetDataRequest, GetEphemeralsRequest, GetEphemeralsResponse, MultiHeader, SetWatches,
+    SetWatches2, WhoAmIResponse,
 };
-use oxkeeper_proto::{ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms};
+use oxkeeper_proto::{
+    ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
+};
 use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
 use oxkeeper_tree::{Near, Node, Tree};
 use std::cell::RefCell;
@@ -73,13 +76,22 @@ impl From<ErrorCode> for Refused {
     }
 }
 
-/// Length of a multiRead's reply from which all further operations are refused. A request of one megabyte could otherwise read a
-/// large node so often that the reply fills the memory. By default no client accepts a reply of this size.
+/// Length of a multiRead's reply from which all further operations are refused. A request of one
+/// megabyte could otherwise read a large node so often that the reply fills the memory. By default
+/// no client accepts a reply of this size.
 const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 
 impl<'a> Reading<'a> {
-    /// Appends the reply to a read. Before that to a SetWatches come the events that the client has missed.
-    pub fn serve(&mut self, xid: i32, op: ReadKind, body: &[u8], max_length: i32, out: &mut Vec<u8>) {
+    /// Appends the reply to a read. Before that to a SetWatches come the events that the client has
+    /// missed.
+    pub fn serve(
+        &mut self,
+        xid: i32,
+        op: ReadKind,
+        body: &[u8],
+        max_length: i32,
+        out: &mut Vec<u8>,
+    ) {
         let zxid = self.tree.last_zxid().0;
         let mut r = Reader::with_max_length(body, max_length);
         if matches!(op, ReadKind::SetWatches | ReadKind::SetWatches2) {
@@ -95,12 +107,19 @@ impl<'a> Reading<'a> {
                 out.truncate(start + frame::ERROR.start);
                 out.int(code.0);
             }
-            Err(Refused::WithBody(code)) => out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes()),
+            Err(Refused::WithBody(code)) => {
+                out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes())
+            }
         }
         frame::end(out, start);
     }
 
-    fn answer(&mut self, op: ReadKind, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn answer(
+        &mut self,
+        op: ReadKind,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
         match op {
             ReadKind::Ping => {}
             ReadKind::GetData => {
@@ -145,13 +164,19 @@ impl<'a> Reading<'a> {
                 GetEphemeralsResponse { ephemerals: Some(ephemerals) }.write(out);
             }
             ReadKind::WhoAmI => {
-                let info = |id: &'a Identity| ClientInfo { auth_scheme: Some((&*id.scheme).into()), user: Some(user_name(id).into()) };
-                WhoAmIResponse { client_info: Some(self.identities.iter().map(info).collect()) }.write(out);
+                let info = |id: &'a Identity| ClientInfo {
+                    auth_scheme: Some((&*id.scheme).into()),
+                    user: Some(user_name(id).into()),
+                };
+                WhoAmIResponse { client_info: Some(self.identities.iter().map(info).collect()) }
+                    .write(out);
             }
             ReadKind::AddWatch => self.add_watch(r, out)?,
             ReadKind::CheckWatches | ReadKind::RemoveWatches => self.check_watches(op, r)?,
             ReadKind::MultiRead => self.multi_read(r, out)?,
-            ReadKind::SetWatches | ReadKind::SetWatches2 => unreachable!("Reading::serve handles it"),
+            ReadKind::SetWatches | ReadKind::SetWatches2 => {
+                unreachable!("Reading::serve handles it")
+            }
         }
         Ok(())
     }
@@ -174,7 +199,8 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Appends the ACL of a node. Clients without ADMIN permission do not see the digests of passwords.
+    /// Appends the ACL of a node. Clients without ADMIN permission do not see the digests of
+    /// passwords.
     fn get_acl(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
         let request = GetAclRequest::read(r)?;
         let node = self.node(request.path.as_deref())?;
@@ -211,9 +237,13 @@ impl<'a> Reading<'a> {
         // As in Java, a null path has no watchers.
         let path = request.path.as_deref().ok_or(ErrorCode::NO_WATCHER)?;
         let watcher = self.watcher;
-        let found = self
-            .watches
-            .with(|w| if op == ReadKind::CheckWatches { w.contains(path, watcher, kind) } else { w.remove(path, watcher, kind) });
+        let found = self.watches.with(|w| {
+            if op == ReadKind::CheckWatches {
+                w.contains(path, watcher, kind)
+            } else {
+                w.remove(path, watcher, kind)
+            }
+        });
         if found { Ok(()) } else { Err(ErrorCode::NO_WATCHER.into()) }
     }
 
@@ -237,8 +267,9 @@ impl<'a> Reading<'a> {
         self.meter.read(path, (out.len() - start).saturating_sub(4 + 4 * node.child_count()));
     }
 
-    /// Answers each operation by itself, without setting watches. Writes and null paths, which raise an exception in Java, end the
-    /// list: the reply then has an error and the results so far.
+    /// Answers each operation by itself, without setting watches. Writes and null paths, which
+    /// raise an exception in Java, end the list: the reply then has an error and the results so
+    /// far.
     fn multi_read(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
         let list = read_multi(r).map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
         let (reads, mut is_cut) = match list {
@@ -256,7 +287,9 @@ impl<'a> Reading<'a> {
             }
             let (op, path) = match &read {
                 ReadRequest::GetData(request) => (OpCode::GET_DATA, request.path.as_deref()),
-                ReadRequest::GetChildren(request) => (OpCode::GET_CHILDREN, request.path.as_deref()),
+                ReadRequest::GetChildren(request) => {
+                    (OpCode::GET_CHILDREN, request.path.as_deref())
+                }
             };
             let Some(path) = path else {
                 is_cut = true;
@@ -283,23 +316,42 @@ impl<'a> Reading<'a> {
         if is_cut { Err(Refused::WithBody(ErrorCode::MARSHALLING_ERROR)) } else { Ok(()) }
     }
 
-    /// Registers the watches of a reconnected client, and appends the events that it has missed, with zxid -1.
-    fn set_watches(&mut self, op: ReadKind, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ErrorCode> {
+    /// Registers the watches of a reconnected client, and appends the events that it has missed,
+    /// with zxid -1.
+    fn set_watches(
+        &mut self,
+        op: ReadKind,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ErrorCode> {
         let bad = |_| ErrorCode::MARSHALLING_ERROR;
         let mut request = if op == ReadKind::SetWatches {
-            let SetWatches { relative_zxid, data_watches, exist_watches, child_watches } = SetWatches::read(r).map_err(bad)?;
-            let (persistent_watches, persistent_recursive_watches) = (Some(Vec::new()), Some(Vec::new()));
-            SetWatches2 { relative_zxid, data_watches, exist_watches, child_watches, persistent_watches, persistent_recursive_watches }
+            let SetWatches { relative_zxid, data_watches, exist_watches, child_watches } =
+                SetWatches::read(r).map_err(bad)?;
+            let (persistent_watches, persistent_recursive_watches) =
+                (Some(Vec::new()), Some(Vec::new()));
+            SetWatches2 {
+                relative_zxid,
+                data_watches,
+                exist_watches,
+                child_watches,
+                persistent_watches,
+                persistent_recursive_watches,
+            }
         } else {
             SetWatches2::read(r).map_err(bad)?
         };
         let (tree, watcher, relative_zxid) = (self.tree, self.watcher, request.relative_zxid);
         let is_cut = cut_at_null(&mut request);
-        let missed = self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
-        // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a deleted node has no ACL to ask.
+        let missed =
+            self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
+        // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a
+        // deleted node has no ACL to ask.
         let mut permissions = Permissions::default();
         for event in missed {
-            if tree.get(event.path).is_none_or(|node| permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)) {
+            if tree.get(event.path).is_none_or(|node| {
+                permissions.permits(self.schemes, node.acl(), perms::READ, self.identities)
+            }) {
                 frame::notification(out, -1, event.kind, event.path);
             }
         }
@@ -313,17 +365,24 @@ impl<'a> Reading<'a> {
 
     #[inline(always)]
     fn node(&self, path: Option<&str>) -> Result<Node<'a>, Refused> {
-        Ok(self.tree.get_near(required(path)?, &mut self.near.borrow_mut()).ok_or(ErrorCode::NO_NODE)?)
+        Ok(self
+            .tree
+            .get_near(required(path)?, &mut self.near.borrow_mut())
+            .ok_or(ErrorCode::NO_NODE)?)
     }
 
     #[inline]
     fn permit(&self, node: Node<'_>, perm: i32) -> Result<(), Refused> {
-        if is_open(node.acl()) || self.schemes.permits(node.acl(), perm, self.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH.into()) }
+        if is_open(node.acl()) || self.schemes.permits(node.acl(), perm, self.identities) {
+            Ok(())
+        } else {
+            Err(ErrorCode::NO_AUTH.into())
+        }
     }
 }
 
-/// Cuts the lists at the first null list or path, and returns whether there was one. Java raises an exception there, when the
-/// watches before it are registered.
+/// Cuts the lists at the first null list or path, and returns whether there was one. Java raises an
+/// exception there, when the watches before it are registered.
 fn cut_at_null(request: &mut SetWatches2<'_>) -> bool {
     let lists = [
         &mut request.data_watches,

@@ -4,9 +4,12 @@ use bytes::Bytes;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
-    Acl, CheckVersionRequest, DeleteRequest, GetChildrenRequest, GetDataRequest, MultiHeader, ReconfigRequest, SetAclRequest,
+    Acl, CheckVersionRequest, DeleteRequest, GetChildrenRequest, GetDataRequest, MultiHeader,
+    ReconfigRequest, SetAclRequest,
 };
-use oxkeeper_proto::{InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, SessionId, WriteKind};
+use oxkeeper_proto::{
+    InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, SessionId, WriteKind,
+};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -63,7 +66,8 @@ pub struct Write {
     pub body: Bytes,
     /// Identities of the connection.
     pub identities: Identities,
-    /// Reads that the client has submitted before this request and after the previous one for the core.
+    /// Reads that the client has submitted before this request and after the previous one for the
+    /// core.
     pub before: Vec<Parked>,
     /// When the request arrived, milliseconds of the monotonic clock.
     pub received_ms: u64,
@@ -161,7 +165,10 @@ impl From<JuteError> for BadMulti {
 }
 
 /// Decodes a create. Only `createTTL` has a ttl.
-fn read_create<'a, E: From<JuteError>>(op: CreateKind, r: &mut Reader<'a>) -> Result<WriteRequest<'a>, E> {
+fn read_create<'a, E: From<JuteError>>(
+    op: CreateKind,
+    r: &mut Reader<'a>,
+) -> Result<WriteRequest<'a>, E> {
     let rest = r.rest();
     let (path, data) = (r.ustring()?, r.buffer()?);
     let encoded = read_of(rest, r);
@@ -192,25 +199,35 @@ impl<'a> WriteRequest<'a> {
         Self::read_or(op, r)
     }
 
-    /// Does the same for any kind of error. To convert the error of the result would copy the request.
+    /// Does the same for any kind of error. To convert the error of the result would copy the
+    /// request.
     #[inline]
     pub(crate) fn read_or<E: From<JuteError>>(op: OpCode, r: &mut Reader<'a>) -> Result<Self, E> {
         Ok(match op.kind() {
             Some(OpKind::Write(WriteKind::Create)) => read_create(CreateKind::Create, r)?,
             Some(OpKind::Write(WriteKind::Create2)) => read_create(CreateKind::Create2, r)?,
-            Some(OpKind::Write(WriteKind::CreateContainer)) => read_create(CreateKind::Container, r)?,
+            Some(OpKind::Write(WriteKind::CreateContainer)) => {
+                read_create(CreateKind::Container, r)?
+            }
             Some(OpKind::Write(WriteKind::CreateTtl)) => read_create(CreateKind::Ttl, r)?,
             Some(OpKind::Write(WriteKind::Delete)) => WriteRequest::Delete(DeleteRequest::read(r)?),
             Some(OpKind::Write(WriteKind::SetData)) => WriteRequest::SetData(read_set_data(r)?),
             Some(OpKind::Write(WriteKind::SetAcl)) => WriteRequest::SetAcl(SetAclRequest::read(r)?),
-            Some(OpKind::Write(WriteKind::Reconfig)) => WriteRequest::Reconfig(ReconfigRequest::read(r)?),
-            Some(OpKind::Internal(InternalKind::Check)) => WriteRequest::Check(CheckVersionRequest::read(r)?),
+            Some(OpKind::Write(WriteKind::Reconfig)) => {
+                WriteRequest::Reconfig(ReconfigRequest::read(r)?)
+            }
+            Some(OpKind::Internal(InternalKind::Check)) => {
+                WriteRequest::Check(CheckVersionRequest::read(r)?)
+            }
             Some(
                 OpKind::Write(WriteKind::Multi)
                 | OpKind::Read(_)
                 | OpKind::Control(_)
                 | OpKind::Internal(
-                    InternalKind::Notification | InternalKind::DeleteContainer | InternalKind::CreateSession | InternalKind::Error,
+                    InternalKind::Notification
+                    | InternalKind::DeleteContainer
+                    | InternalKind::CreateSession
+                    | InternalKind::Error,
                 ),
             )
             | None => unreachable!("{op:?} is not a single write"),
@@ -303,24 +320,29 @@ impl SpareWrites {
     }
 }
 
-/// Returns an empty list for another lifetime, which the standard library makes in the memory of the old one.
+/// Returns an empty list for another lifetime, which the standard library makes in the memory of
+/// the old one.
 #[inline]
 fn emptied<'a>(mut writes: Vec<WriteRequest<'_>>) -> Vec<WriteRequest<'a>> {
     writes.clear();
     writes.into_iter().map(|_| unreachable!("the list is empty")).collect()
 }
 
-/// Decodes the operations of a multi or multiRead. As in Java, the flags of a create may turn it into another operation.
+/// Decodes the operations of a multi or multiRead. As in Java, the flags of a create may turn it
+/// into another operation.
 ///
 /// # Errors
-/// A header or record cannot be decoded, an operation is not allowed, reads and writes are mixed, or a flag does not fit its
-/// operation.
+/// A header or record cannot be decoded, an operation is not allowed, reads and writes are mixed,
+/// or a flag does not fit its operation.
 pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiRequest<'a>, BadMulti> {
     read_multi_into(Vec::new(), r)
 }
 
 /// Does the same in the memory of `writes`, which is empty.
-pub(crate) fn read_multi_into<'a>(mut writes: Vec<WriteRequest<'a>>, r: &mut Reader<'a>) -> Result<MultiRequest<'a>, BadMulti> {
+pub(crate) fn read_multi_into<'a>(
+    mut writes: Vec<WriteRequest<'a>>,
+    r: &mut Reader<'a>,
+) -> Result<MultiRequest<'a>, BadMulti> {
     let mut reads = Vec::new();
     let length = r.rest().len();
     loop {
@@ -330,12 +352,17 @@ pub(crate) fn read_multi_into<'a>(mut writes: Vec<WriteRequest<'a>>, r: &mut Rea
         }
         let op = OpCode(header.kind);
         let write = match op.kind() {
-            Some(OpKind::Write(WriteKind::Create | WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl)) => {
-                read_create_of_multi(op, r)?
-            }
+            Some(OpKind::Write(
+                WriteKind::Create
+                | WriteKind::Create2
+                | WriteKind::CreateContainer
+                | WriteKind::CreateTtl,
+            )) => read_create_of_multi(op, r)?,
             // Does the same as the next arm, without a copy of the larger request.
             Some(OpKind::Write(WriteKind::SetData)) => WriteRequest::SetData(read_set_data(r)?),
-            Some(OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check)) => WriteRequest::read_or::<BadMulti>(op, r)?,
+            Some(OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check)) => {
+                WriteRequest::read_or::<BadMulti>(op, r)?
+            }
             Some(OpKind::Read(ReadKind::GetData)) => {
                 reads.push(ReadRequest::GetData(GetDataRequest::read(r)?));
                 continue;
@@ -349,7 +376,10 @@ pub(crate) fn read_multi_into<'a>(mut writes: Vec<WriteRequest<'a>>, r: &mut Rea
                 | OpKind::Read(_)
                 | OpKind::Control(_)
                 | OpKind::Internal(
-                    InternalKind::Notification | InternalKind::DeleteContainer | InternalKind::CreateSession | InternalKind::Error,
+                    InternalKind::Notification
+                    | InternalKind::DeleteContainer
+                    | InternalKind::CreateSession
+                    | InternalKind::Error,
                 ),
             )
             | None => return Err(BadMulti::Unreadable),
@@ -370,10 +400,14 @@ pub(crate) fn read_multi_into<'a>(mut writes: Vec<WriteRequest<'a>>, r: &mut Rea
 
 /// Decodes a create within a multi.
 fn read_create_of_multi<'a>(op: OpCode, r: &mut Reader<'a>) -> Result<WriteRequest<'a>, BadMulti> {
-    let WriteRequest::Create { op, mut request } = WriteRequest::read_or::<BadMulti>(op, r)? else { unreachable!("{op:?} creates") };
+    let WriteRequest::Create { op, mut request } = WriteRequest::read_or::<BadMulti>(op, r)? else {
+        unreachable!("{op:?} creates")
+    };
     let op = match op {
         CreateKind::Create | CreateKind::Create2 | CreateKind::Container => {
-            if !(0..=create_flags::LAST).contains(&request.flags) || create_flags::is_ttl(request.flags) {
+            if !(0..=create_flags::LAST).contains(&request.flags)
+                || create_flags::is_ttl(request.flags)
+            {
                 return Err(BadMulti::Unreadable);
             }
             if request.acl.is_none() {
@@ -381,7 +415,8 @@ fn read_create_of_multi<'a>(op: OpCode, r: &mut Reader<'a>) -> Result<WriteReque
             }
             if request.flags == create_flags::CONTAINER { CreateKind::Container } else { op }
         }
-        // Without a TTL flag it is another create. An invalid flag fails later, as an error of this part.
+        // Without a TTL flag it is another create. An invalid flag fails later, as an error of this
+        // part.
         CreateKind::Ttl => match request.flags {
             flags if create_flags::is_ttl(flags) => op,
             create_flags::CONTAINER => CreateKind::Container,
@@ -410,7 +445,9 @@ mod tests {
         GetDataRequest { path: Some("/".into()), watch: false }.write(&mut bytes);
         let reads_end = bytes.len();
         header(&mut bytes, -1, true);
-        assert!(matches!(read_multi(&mut Reader::new(&bytes)), Ok(MultiRequest::Reads(r)) if r.len() == 1));
+        assert!(
+            matches!(read_multi(&mut Reader::new(&bytes)), Ok(MultiRequest::Reads(r)) if r.len() == 1)
+        );
         bytes.truncate(reads_end);
         header(&mut bytes, OpCode::DELETE.0, false);
         DeleteRequest { path: Some("/".into()), version: -1 }.write(&mut bytes);

@@ -1,7 +1,7 @@
 //! Tracks sessions: their deadlines, and the connections that may write for them.
 //!
-//! As in Java, sessions expire in buckets that are one tick wide. A session expires at the earliest when its timeout has passed
-//! since it was last heard from, and at most one tick later.
+//! As in Java, sessions expire in buckets that are one tick wide. A session expires at the earliest
+//! when its timeout has passed since it was last heard from, and at most one tick later.
 
 use crate::request::ConnId;
 use crate::rules;
@@ -12,7 +12,8 @@ use oxkeeper_zab::{LinkId, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The only source from which writes of a session are accepted. Those from elsewhere fail with `SESSION_MOVED`.
+/// The only source from which writes of a session are accepted. Those from elsewhere fail with
+/// `SESSION_MOVED`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// A connection of this server.
@@ -21,8 +22,8 @@ pub enum Owner {
     Link(LinkId),
 }
 
-/// Global sessions that have ended recently. A leader takes unknown sessions for local ones of a learner, and must not accept
-/// delayed requests of an ended session that way.
+/// Global sessions that have ended recently. A leader takes unknown sessions for local ones of a
+/// learner, and must not accept delayed requests of an ended session that way.
 #[derive(Default)]
 pub struct Ended {
     known: HashSet<SessionId>,
@@ -49,8 +50,9 @@ impl Ended {
     }
 }
 
-/// Number of reports in which a learner has told its leader which sessions were heard from. Fronts compare it before they leave a sign
-/// of life out: one that follows a report has to reach the next. It has a cache line of its own, since each request reads it.
+/// Number of reports in which a learner has told its leader which sessions were heard from. Fronts
+/// compare it before they leave a sign of life out: one that follows a report has to reach the
+/// next. It has a cache line of its own, since each request reads it.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub struct Reports(AtomicU32);
@@ -78,8 +80,8 @@ pub struct Session {
     pub deadline_ms: u64,
     /// Whether it is being closed, so that no more writes are accepted.
     pub closing: bool,
-    /// The present owner. It stays after its connection has ended, until the client resumes the session elsewhere. `None` after an
-    /// election, until the first write.
+    /// The present owner. It stays after its connection has ended, until the client resumes the
+    /// session elsewhere. `None` after an election, until the first write.
     pub owner: Option<Owner>,
     /// Whether the owner is a connection that has ended.
     pub has_left: bool,
@@ -120,20 +122,35 @@ impl SessionTracker {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
         let mut whereabouts = Whereabouts::default();
         whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
-        let session = Session { timeout_ms, resumed_ms: timeout_ms, deadline_ms, closing: false, owner, has_left: false, whereabouts };
+        let session = Session {
+            timeout_ms,
+            resumed_ms: timeout_ms,
+            deadline_ms,
+            closing: false,
+            owner,
+            has_left: false,
+            whereabouts,
+        };
         if let Some(old) = self.sessions.insert(id, session) {
             self.leave_bucket(id, old.deadline_ms);
         }
         self.buckets.entry(deadline_ms).or_default().insert(id);
     }
 
-    /// Postpones the deadline of a session that was heard from. Returns false if it is unknown or closing.
+    /// Postpones the deadline of a session that was heard from. Returns false if it is unknown or
+    /// closing.
     pub fn touch(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {
         self.touch_through(now_ms, id, timeout_ms, None)
     }
 
     /// Does the same as [`Self::touch`] for a sign of life that may have come through a learner.
-    pub fn touch_through(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, learner: Option<Sid>) -> bool {
+    pub fn touch_through(
+        &mut self,
+        now_ms: u64,
+        id: SessionId,
+        timeout_ms: i32,
+        learner: Option<Sid>,
+    ) -> bool {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return false };
         if session.closing {
@@ -147,16 +164,19 @@ impl SessionTracker {
         true
     }
 
-    /// Sets the deadline of a session that its client resumes, perhaps with a shorter timeout. Returns false if it is unknown or
-    /// closing.
+    /// Sets the deadline of a session that its client resumes, perhaps with a shorter timeout.
+    /// Returns false if it is unknown or closing.
     pub fn renew(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) -> bool {
-        let Some(session) = self.sessions.get_mut(&id).filter(|session| !session.closing) else { return false };
+        let Some(session) = self.sessions.get_mut(&id).filter(|session| !session.closing) else {
+            return false;
+        };
         session.resumed_ms = timeout_ms;
         self.move_to(id, self.deadline(now_ms, timeout_ms));
         true
     }
 
-    /// Notes the timeout of a connection that was kept over an election, and counts it from now unless the deadline is later.
+    /// Notes the timeout of a connection that was kept over an election, and counts it from now
+    /// unless the deadline is later.
     pub fn keep(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
         self.touch(now_ms, id, timeout_ms);
         self.sessions.entry(id).and_modify(|session| session.resumed_ms = timeout_ms);
@@ -176,12 +196,15 @@ impl SessionTracker {
 
     /// Notes that a connection has ended. It remains the owner.
     pub fn leave(&mut self, id: SessionId, connection: ConnId) {
-        if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.connection() == Some(connection)) {
+        if let Some(session) =
+            self.sessions.get_mut(&id).filter(|session| session.connection() == Some(connection))
+        {
             session.has_left = true;
         }
     }
 
-    /// Returns the open connections of this server that own a session, with their timeouts in milliseconds.
+    /// Returns the open connections of this server that own a session, with their timeouts in
+    /// milliseconds.
     pub fn connections(&self) -> impl Iterator<Item = (SessionId, ConnId, i32)> {
         self.sessions
             .iter()
@@ -198,7 +221,8 @@ impl SessionTracker {
         }
     }
 
-    /// Restores a session whose closing has failed for lack of disk space. It expires again in the next bucket.
+    /// Restores a session whose closing has failed for lack of disk space. It expires again in the
+    /// next bucket.
     pub fn reopen(&mut self, now_ms: u64, id: SessionId) {
         let tick_ms = self.tick_ms;
         if let Some(session) = self.sessions.get_mut(&id) {
@@ -221,25 +245,31 @@ impl SessionTracker {
         self.move_to(id, deadline_ms);
     }
 
-    /// Returns the sessions that have expired, with their timeouts. They stay tracked, but do not expire again.
+    /// Returns the sessions that have expired, with their timeouts. They stay tracked, but do not
+    /// expire again.
     pub fn expired(&mut self, now_ms: u64) -> Vec<(SessionId, i32)> {
         let mut expired = Vec::new();
         while let Some(bucket) = self.buckets.first_entry() {
             if *bucket.key() > now_ms {
                 break;
             }
-            expired.extend(bucket.remove().into_iter().map(|id| (id, self.sessions[&id].timeout_ms)));
+            expired
+                .extend(bucket.remove().into_iter().map(|id| (id, self.sessions[&id].timeout_ms)));
         }
         expired
     }
 
-    /// Postpones all deadlines by a pause of this server, during which it heard from no client. Rounding up to ticks would keep
-    /// sessions alive for ever if the server paused again and again.
+    /// Postpones all deadlines by a pause of this server, during which it heard from no client.
+    /// Rounding up to ticks would keep sessions alive for ever if the server paused again and
+    /// again.
     pub fn postpone(&mut self, ms: u64) {
         for (deadline_ms, ids) in std::mem::take(&mut self.buckets) {
             let later_ms = rules::postponed(deadline_ms, ms, self.tick_ms);
             for id in &ids {
-                self.sessions.get_mut(id).expect("buckets contain tracked sessions only").deadline_ms = later_ms;
+                self.sessions
+                    .get_mut(id)
+                    .expect("buckets contain tracked sessions only")
+                    .deadline_ms = later_ms;
             }
             self.buckets.entry(later_ms).or_default().extend(ids);
         }

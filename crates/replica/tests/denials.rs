@@ -1,5 +1,5 @@
-//! A leader only reports a session as unknown after a quorum has confirmed that it still leads. A newer leader may have created
-//! the session.
+//! A leader only reports a session as unknown after a quorum has confirmed that it still leads. A
+//! newer leader may have created the session.
 
 use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
@@ -11,7 +11,8 @@ use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::packet::{self, LearnerInfo, PROTOCOL_VERSION, RequestData};
 use oxkeeper_zab::{
-    Config, DiskStep, Durable, LinkId, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Sid, encode_notification,
+    Config, DiskStep, Durable, LinkId, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep,
+    Sid, encode_notification,
 };
 use std::sync::Arc;
 
@@ -30,7 +31,12 @@ impl Leader {
         let options = CoreOptions {
             tick_ms: 1000,
             sid: 3,
-            prepare: PrepareOptions { extended_types: false, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+            prepare: PrepareOptions {
+                extended_types: false,
+                emulate_353_ttl: false,
+                enforce_quota: false,
+                reconfig_enabled: false,
+            },
             digest_enabled: true,
             close_session_txn: true,
             max_length: 1 << 20,
@@ -38,11 +44,17 @@ impl Leader {
             read_only_after_ms: None,
             reports: Arc::default(),
         };
-        let (tree, now) = (Tree::new(TreeOptions::default()), Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 });
-        let config = Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6").expect("members");
+        let (tree, now) = (
+            Tree::new(TreeOptions::default()),
+            Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 },
+        );
+        let config =
+            Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
+                .expect("members");
         let durable = Durable::default();
         let peer = Peer::member(PeerOptions::new(Sid(3)), config, durable, now.mono_ms);
-        let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
+        let schemes =
+            Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
         let core = Core::member(options, schemes, peer, &tree, now);
         let mut leader = Self { core, tree, now };
 
@@ -60,7 +72,11 @@ impl Leader {
             takes_leases: false,
         };
         leader.receive(Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
-        leader.receive(Packet::with_data(PacketKind::ACKEPOCH, Zxid::ZERO, Bytes::from_static(&[0; 4])));
+        leader.receive(Packet::with_data(
+            PacketKind::ACKEPOCH,
+            Zxid::ZERO,
+            Bytes::from_static(&[0; 4]),
+        ));
         let said = leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
         assert!(sent(&said).contains(&PacketKind::UPTODATE), "{said:?}");
         leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
@@ -105,7 +121,11 @@ fn answered_sessions(outputs: &[Output]) -> Vec<SessionId> {
 #[test]
 fn a_client_gets_its_answer_after_a_quorum_has_confirmed_the_leader() {
     let mut leader = Leader::followed_by_one();
-    let asked = leader.handle(Input::ReopenSession { connection: CONNECTION, session: SessionId(0x77), timeout_ms: 4000 });
+    let asked = leader.handle(Input::ReopenSession {
+        connection: CONNECTION,
+        session: SessionId(0x77),
+        timeout_ms: 4000,
+    });
     assert_eq!((answered_sessions(&asked), sent(&asked)), (vec![], vec![PacketKind::PING]));
     let confirmed = leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 0)));
     assert_eq!(answered_sessions(&confirmed), [SessionId::NONE]);
@@ -131,13 +151,19 @@ fn a_follower_gets_answers_in_the_order_of_its_requests() {
     leader.receive(Packet::with_data(PacketKind::REQUEST, Zxid(-1), request.encode()));
     let mut said = Vec::new();
     for session in [living, dead, living, dead] {
-        said.extend(leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidate(session, 4000))));
+        said.extend(leader.receive(Packet::with_data(
+            PacketKind::REVALIDATE,
+            Zxid(-1),
+            packet::encode_revalidate(session, 4000),
+        )));
     }
     leader.handle(Input::LogSynced { through: Zxid::new(1, 1) });
     said.extend(leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 1))));
     let answers = |said: &[Output]| -> Vec<(SessionId, bool)> {
         let answer = |output: &Output| match output {
-            Output::Peer(PeerStep::Send { packet, .. }) if packet.kind == PacketKind::REVALIDATE => {
+            Output::Peer(PeerStep::Send { packet, .. })
+                if packet.kind == PacketKind::REVALIDATE =>
+            {
                 packet::decode_revalidated(packet.data.as_ref())
             }
             _ => None,
@@ -154,12 +180,19 @@ fn a_follower_gets_answers_in_the_order_of_its_requests() {
 #[test]
 fn a_deposed_leader_sends_no_answer() {
     let mut leader = Leader::followed_by_one();
-    leader.handle(Input::ReopenSession { connection: CONNECTION, session: SessionId(0x77), timeout_ms: 4000 });
+    leader.handle(Input::ReopenSession {
+        connection: CONNECTION,
+        session: SessionId(0x77),
+        timeout_ms: 4000,
+    });
     let mut said = leader.handle(Input::LinkDown { link: FOLLOWER });
     for _ in 0..20 {
         leader.now.mono_ms += 1_000;
         said.extend(leader.handle(Input::Tick));
     }
     assert_eq!(answered_sessions(&said), []);
-    assert!(said.iter().any(|output| matches!(output, Output::Serve(_))), "it has given up: {said:?}");
+    assert!(
+        said.iter().any(|output| matches!(output, Output::Serve(_))),
+        "it has given up: {said:?}"
+    );
 }

@@ -21,7 +21,12 @@ fn options(local_sessions: LocalSessions, read_only_after_ms: Option<u64>) -> Co
     CoreOptions {
         tick_ms: 1000,
         sid: 1,
-        prepare: PrepareOptions { extended_types: false, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+        prepare: PrepareOptions {
+            extended_types: false,
+            emulate_353_ttl: false,
+            enforce_quota: false,
+            reconfig_enabled: false,
+        },
         digest_enabled: true,
         close_session_txn: true,
         max_length: 1 << 20,
@@ -39,17 +44,26 @@ struct World {
 
 impl World {
     fn leader(local_sessions: LocalSessions) -> Self {
-        let (tree, now) = (Tree::new(TreeOptions::default()), Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 });
+        let (tree, now) = (
+            Tree::new(TreeOptions::default()),
+            Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 },
+        );
         let core = Core::standalone(options(local_sessions, None), schemes(), &tree, now);
         Self { core, tree, now }
     }
 
     fn member(sid: i64) -> Self {
-        let (tree, now) = (Tree::new(TreeOptions::default()), Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 });
-        let config = Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6").expect("members");
+        let (tree, now) = (
+            Tree::new(TreeOptions::default()),
+            Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 },
+        );
+        let config =
+            Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
+                .expect("members");
         let durable = Durable::default();
         let peer = Peer::member(PeerOptions::new(Sid(sid)), config, durable, now.mono_ms);
-        let core = Core::member(options(LocalSessions::On, Some(2000)), schemes(), peer, &tree, now);
+        let core =
+            Core::member(options(LocalSessions::On, Some(2000)), schemes(), peer, &tree, now);
         Self { core, tree, now }
     }
 
@@ -66,7 +80,9 @@ impl World {
     fn open(&mut self) -> SessionId {
         let outputs = self.handle(Input::OpenSession { connection: CONNECTION, timeout_ms: 4000 });
         match &outputs[..] {
-            [Output::Front { item: Item::Session { session, created_ms: Some(_), .. }, .. }] => *session,
+            [Output::Front { item: Item::Session { session, created_ms: Some(_), .. }, .. }] => {
+                *session
+            }
             other => panic!("expected only a session: {other:?}"),
         }
     }
@@ -100,8 +116,12 @@ fn schemes() -> Arc<Schemes> {
 
 /// Returns the errors of replies without a transaction.
 fn immediate_errors(outputs: &[Output]) -> Vec<ErrorCode> {
-    let commits = outputs.iter().filter_map(|output| if let Output::Apply(commits) = output { Some(commits) } else { None });
-    let answer = |commit: &Commit| if let Outcome::Answer(error) = commit.outcome { Some(error) } else { None };
+    let commits = outputs.iter().filter_map(|output| {
+        if let Output::Apply(commits) = output { Some(commits) } else { None }
+    });
+    let answer = |commit: &Commit| {
+        if let Outcome::Answer(error) = commit.outcome { Some(error) } else { None }
+    };
     commits.flatten().filter_map(answer).collect()
 }
 
@@ -144,19 +164,30 @@ fn a_local_session_writes_no_transaction() {
     let outputs = world.after(1);
     assert!(is_closing(&outputs, CONNECTION));
     assert_eq!(appended(&outputs), []);
-    let outputs = world.handle(Input::ReopenSession { connection: OTHER, session, timeout_ms: 4000 });
-    assert!(matches!(outputs[..], [Output::Front { item: Item::Session { session: SessionId::NONE, .. }, .. }]), "{outputs:?}");
+    let outputs =
+        world.handle(Input::ReopenSession { connection: OTHER, session, timeout_ms: 4000 });
+    assert!(
+        matches!(
+            outputs[..],
+            [Output::Front { item: Item::Session { session: SessionId::NONE, .. }, .. }]
+        ),
+        "{outputs:?}"
+    );
 }
 
 #[test]
 fn a_local_session_is_taken_over_by_another_connection() {
     let mut world = World::leader(LocalSessions::On);
     let session = world.open();
-    let outputs = world.handle(Input::ReopenSession { connection: OTHER, session, timeout_ms: 4000 });
+    let outputs =
+        world.handle(Input::ReopenSession { connection: OTHER, session, timeout_ms: 4000 });
     assert!(is_closing(&outputs, CONNECTION));
     // Later requests of the old connection are refused.
     let outputs = world.create_ephemeral(session);
-    assert_eq!((appended(&outputs), immediate_errors(&outputs)), (vec![], vec![ErrorCode::SESSION_MOVED]));
+    assert_eq!(
+        (appended(&outputs), immediate_errors(&outputs)),
+        (vec![], vec![ErrorCode::SESSION_MOVED])
+    );
 }
 
 #[test]
@@ -168,11 +199,17 @@ fn the_first_ephemeral_node_upgrades_the_session_or_is_refused() {
     let mut world = World::leader(LocalSessions::Upgraded);
     let session = world.open();
     let outputs = world.create_ephemeral(session);
-    assert_eq!(appended(&outputs), [(OpCode::CREATE_SESSION, session, None), (OpCode::CREATE, session, None)]);
+    assert_eq!(
+        appended(&outputs),
+        [(OpCode::CREATE_SESSION, session, None), (OpCode::CREATE, session, None)]
+    );
     assert_eq!(world.core.local_sessions().map(|all| all.len()), Some(0));
     assert!(world.core.sessions().get(session).is_some());
     // Now its end is a transaction.
-    assert_eq!(appended(&world.write(session, OpCode::CLOSE_SESSION, Vec::new())), [(OpCode::CLOSE_SESSION, session, None)]);
+    assert_eq!(
+        appended(&world.write(session, OpCode::CLOSE_SESSION, Vec::new())),
+        [(OpCode::CLOSE_SESSION, session, None)]
+    );
 }
 
 #[test]
@@ -182,7 +219,10 @@ fn a_full_disk_prevents_the_upgrade_of_a_session() {
     world.handle(Input::LogRefused { from: Zxid(1) });
     assert_eq!(immediate_errors(&world.create_ephemeral(session)), [ErrorCode::SYSTEM_ERROR]);
     assert_eq!(world.core.local_sessions().map(|all| all.len()), Some(1));
-    assert_eq!(immediate_errors(&world.write(session, OpCode::CLOSE_SESSION, Vec::new())), [ErrorCode::OK]);
+    assert_eq!(
+        immediate_errors(&world.write(session, OpCode::CLOSE_SESSION, Vec::new())),
+        [ErrorCode::OK]
+    );
 }
 
 #[test]
@@ -206,7 +246,11 @@ fn read_only_sessions_write_no_transactions() {
     let session = world.open();
     let mut outputs = world.handle(Input::Touch { session, timeout_ms: 4000 });
     outputs.extend(world.handle(Input::Detach { connection: CONNECTION, session }));
-    outputs.extend(world.handle(Input::ReopenSession { connection: CONNECTION, session, timeout_ms: 4000 }));
+    outputs.extend(world.handle(Input::ReopenSession {
+        connection: CONNECTION,
+        session,
+        timeout_ms: 4000,
+    }));
     outputs.extend(world.write(session, OpCode::CLOSE_SESSION, Vec::new()));
     assert_eq!(immediate_errors(&outputs), [ErrorCode::OK]);
     let is_harmless = |output: &Output| matches!(output, Output::Front { .. } | Output::Apply(_));
@@ -228,7 +272,9 @@ fn read_only_sessions_end_when_a_leader_is_found() {
                 Output::Peer(PeerStep::Notify { message, .. }) => Some(message),
                 _ => None,
             });
-            messages.flat_map(|message| world.handle(Input::Notification { from: Sid(from), message })).collect()
+            messages
+                .flat_map(|message| world.handle(Input::Notification { from: Sid(from), message }))
+                .collect()
         };
         let (at_two, at_one) = (deliver(to_two, 1, &mut two), deliver(to_one, 2, &mut one));
         found = found.or(service(&at_one));

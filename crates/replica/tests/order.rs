@@ -1,10 +1,11 @@
-//! The order of replies and events on a connection. The server has no log: each test decides when proposals are durable.
+//! The order of replies and events on a connection. The server has no log: each test decides when
+//! proposals are durable.
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
 use oxkeeper_proto::records::{
-    Acl, ConnectRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GetDataRequest, MultiHeader, ReplyHeader, RequestHeader,
-    SetAclRequest, SetDataRequest, SyncRequest,
+    Acl, ConnectRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GetDataRequest,
+    MultiHeader, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SyncRequest,
 };
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid, perms};
 use oxkeeper_replica::apply::{Commit, apply};
@@ -96,7 +97,13 @@ impl World {
             local_sessions: false,
             reports: Arc::default(),
         };
-        let front = Front::new(0, shared.clone(), schemes.clone(), front_options, Arc::new(AtomicUsize::new(0)));
+        let front = Front::new(
+            0,
+            shared.clone(),
+            schemes.clone(),
+            front_options,
+            Arc::new(AtomicUsize::new(0)),
+        );
         Self {
             now,
             tree,
@@ -143,7 +150,14 @@ impl World {
     /// Applies committed transactions and lets the front send replies and events.
     fn apply(&mut self) {
         let mut commits = std::mem::take(&mut self.commits);
-        let effects = apply(&mut self.tree, std::slice::from_ref(&self.shared), &mut commits, &self.schemes, MAX_LENGTH, &mut self.tally);
+        let effects = apply(
+            &mut self.tree,
+            std::slice::from_ref(&self.shared),
+            &mut commits,
+            &self.schemes,
+            MAX_LENGTH,
+            &mut self.tally,
+        );
         assert_eq!(effects.digest_mismatches, [], "the announced digest is the tree's");
         self.handle(Input::Applied { through: self.tree.last_zxid() });
         self.front.drain(self.now, &self.tree, &mut self.wires);
@@ -162,7 +176,13 @@ impl World {
 
     fn connect_for(&mut self, time_out: i32, session: SessionId, password: [u8; 16]) -> u32 {
         let slot = self.accept();
-        let request = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out, session_id: session.0, passwd: Some(&password) };
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            time_out,
+            session_id: session.0,
+            passwd: Some(&password),
+        };
         self.frame(slot, &request.to_bytes());
         self.sync();
         slot
@@ -178,7 +198,10 @@ impl World {
 
     /// Returns xid, zxid and error of all frames sent since the last call.
     fn replies(&mut self, slot: u32) -> Vec<(i32, i64, i32)> {
-        frames(&std::mem::take(self.wires.out(slot))).into_iter().map(|(h, _)| (h.xid, h.zxid, h.err)).collect()
+        frames(&std::mem::take(self.wires.out(slot)))
+            .into_iter()
+            .map(|(h, _)| (h.xid, h.zxid, h.err))
+            .collect()
     }
 
     /// Returns the data in the sent replies to `getData`.
@@ -186,7 +209,9 @@ impl World {
         frames(&std::mem::take(self.wires.out(slot)))
             .into_iter()
             .filter(|(h, body)| h.err == 0 && !body.is_empty() && h.xid >= 100)
-            .map(|(_, body)| String::from_utf8(Reader::new(&body).buffer().unwrap().unwrap().to_vec()).unwrap())
+            .map(|(_, body)| {
+                String::from_utf8(Reader::new(&body).buffer().unwrap().unwrap().to_vec()).unwrap()
+            })
             .collect()
     }
 }
@@ -195,7 +220,12 @@ fn options() -> CoreOptions {
     CoreOptions {
         tick_ms: 1000,
         sid: 1,
-        prepare: PrepareOptions { extended_types: true, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+        prepare: PrepareOptions {
+            extended_types: true,
+            emulate_353_ttl: false,
+            enforce_quota: false,
+            reconfig_enabled: false,
+        },
         digest_enabled: true,
         close_session_txn: true,
         max_length: MAX_LENGTH,
@@ -226,16 +256,26 @@ fn request(xid: i32, op: OpCode, record: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 fn create(xid: i32, path: &str, flags: i32) -> Vec<u8> {
     let acl = open();
     request(xid, OpCode::CREATE, |out| {
-        CreateRequest { path: Some(path.into()), data: Some(b"0"), acl: Some(to_records(&acl)), flags }.write(out);
+        CreateRequest {
+            path: Some(path.into()),
+            data: Some(b"0"),
+            acl: Some(to_records(&acl)),
+            flags,
+        }
+        .write(out);
     })
 }
 
 fn set(xid: i32, path: &str, data: &[u8], version: i32) -> Vec<u8> {
-    request(xid, OpCode::SET_DATA, |out| SetDataRequest { path: Some(path.into()), data: Some(data), version }.write(out))
+    request(xid, OpCode::SET_DATA, |out| {
+        SetDataRequest { path: Some(path.into()), data: Some(data), version }.write(out)
+    })
 }
 
 fn get(xid: i32, path: &str, watch: bool) -> Vec<u8> {
-    request(xid, OpCode::GET_DATA, |out| GetDataRequest { path: Some(path.into()), watch }.write(out))
+    request(xid, OpCode::GET_DATA, |out| {
+        GetDataRequest { path: Some(path.into()), watch }.write(out)
+    })
 }
 
 /// Deletes a container or TTL node that was found due earlier.
@@ -251,7 +291,14 @@ fn a_node_changed_since_it_was_found_due_is_not_reaped() {
     let acl = open();
     let outlived = request(1, OpCode::CREATE_TTL, |out| {
         let acl = Some(to_records(&acl));
-        CreateTtlRequest { path: Some("/outlived".into()), data: Some(b"0"), acl, flags: 5, ttl: 1000 }.write(out);
+        CreateTtlRequest {
+            path: Some("/outlived".into()),
+            data: Some(b"0"),
+            acl,
+            flags: 5,
+            ttl: 1000,
+        }
+        .write(out);
     });
     world.frame(slot, &outlived);
     world.sync();
@@ -275,11 +322,20 @@ fn a_container_recreated_since_it_was_found_due_is_not_reaped() {
     let acl = open();
     let container = |xid| {
         request(xid, OpCode::CREATE_CONTAINER, |out| {
-            CreateRequest { path: Some("/c".into()), data: None, acl: Some(to_records(&acl)), flags: 4 }.write(out);
+            CreateRequest {
+                path: Some("/c".into()),
+                data: None,
+                acl: Some(to_records(&acl)),
+                flags: 4,
+            }
+            .write(out);
         })
     };
-    let delete =
-        |xid, path: &'static str| request(xid, OpCode::DELETE, |out| DeleteRequest { path: Some(path.into()), version: -1 }.write(out));
+    let delete = |xid, path: &'static str| {
+        request(xid, OpCode::DELETE, |out| {
+            DeleteRequest { path: Some(path.into()), version: -1 }.write(out)
+        })
+    };
     for frame in [container(1), create(2, "/c/child", 0), delete(3, "/c/child")] {
         world.frame(slot, &frame);
     }
@@ -303,8 +359,9 @@ fn deleted_ephemeral_nodes_do_not_count() {
     let name = format!("/{}", "e".repeat(MAX_LENGTH as usize / 50));
     for round in 0..120 {
         world.frame(maker, &create(2 * round + 1, &name, 1));
-        let delete =
-            request(2 * round + 2, OpCode::DELETE, |out| DeleteRequest { path: Some(name.as_str().into()), version: -1 }.write(out));
+        let delete = request(2 * round + 2, OpCode::DELETE, |out| {
+            DeleteRequest { path: Some(name.as_str().into()), version: -1 }.write(out)
+        });
         world.frame(other, &delete);
         world.sync();
         assert_eq!([maker, other].map(|slot| world.replies(slot)[0].2), [0, 0], "round {round}");
@@ -319,7 +376,12 @@ fn a_session_may_end_between_commit_and_application_of_its_last_write() {
         world.frame(slot, &frame);
     }
     world.sync();
-    world.frame(slot, &request(3, OpCode::DELETE, |out| DeleteRequest { path: Some("/gone".into()), version: -1 }.write(out)));
+    world.frame(
+        slot,
+        &request(3, OpCode::DELETE, |out| {
+            DeleteRequest { path: Some("/gone".into()), version: -1 }.write(out)
+        }),
+    );
     world.handle(Input::LogSynced { through: world.proposed });
     world.frame(slot, &request(4, OpCode::CLOSE_SESSION, |_| {}));
     world.sync();
@@ -373,14 +435,29 @@ fn each_write_of_a_batch_has_its_own_zxid() {
 fn a_create_sees_the_tree_and_all_pending_changes() {
     let mut world = World::new();
     let (slot, _) = world.client();
-    let delete = |xid, path: &str| request(xid, OpCode::DELETE, |out| DeleteRequest { path: Some(path.into()), version: -1 }.write(out));
+    let delete = |xid, path: &str| {
+        request(xid, OpCode::DELETE, |out| {
+            DeleteRequest { path: Some(path.into()), version: -1 }.write(out)
+        })
+    };
     let exists = ErrorCode::NODE_EXISTS.0;
     let batches = [
         // The parent of /a/b is not in the tree yet.
         vec![(create(1, "/a", 0), 0), (create(2, "/a/b", 0), 0), (create(3, "/a/b", 0), exists)],
         vec![(create(4, "/a/b", 0), exists), (create(5, "/", 0), exists)],
-        vec![(delete(6, "/a/b"), 0), (create(7, "/a/b", 0), 0), (create(8, "/a/b", 0), exists), (create(9, "/a/c", 0), 0)],
-        vec![(delete(10, "/a/b"), 0), (delete(11, "/a/c"), 0), (delete(12, "/a"), 0), (create(13, "/a", 0), 0), (create(14, "/a/b", 0), 0)],
+        vec![
+            (delete(6, "/a/b"), 0),
+            (create(7, "/a/b", 0), 0),
+            (create(8, "/a/b", 0), exists),
+            (create(9, "/a/c", 0), 0),
+        ],
+        vec![
+            (delete(10, "/a/b"), 0),
+            (delete(11, "/a/c"), 0),
+            (delete(12, "/a"), 0),
+            (create(13, "/a", 0), 0),
+            (create(14, "/a/b", 0), 0),
+        ],
     ];
     for batch in batches {
         batch.iter().for_each(|(frame, _)| _ = world.frame(slot, frame));
@@ -408,12 +485,15 @@ fn a_reply_without_a_transaction_waits_for_earlier_replies() {
 fn create_for(xid: i32, path: &str, perms: i32) -> Vec<u8> {
     let open = open();
     let acl = to_records(&open).into_iter().map(|entry| Acl { perms, ..entry }).collect();
-    request(xid, OpCode::CREATE, |out| CreateRequest { path: Some(path.into()), data: None, acl: Some(acl), flags: 0 }.write(out))
+    request(xid, OpCode::CREATE, |out| {
+        CreateRequest { path: Some(path.into()), data: None, acl: Some(acl), flags: 0 }.write(out)
+    })
 }
 
 #[test]
 fn a_write_refused_on_arrival_takes_no_zxid() {
-    let (no_auth, no_node, invalid) = (ErrorCode::NO_AUTH.0, ErrorCode::NO_NODE.0, ErrorCode::INVALID_ACL.0);
+    let (no_auth, no_node, invalid) =
+        (ErrorCode::NO_AUTH.0, ErrorCode::NO_NODE.0, ErrorCode::INVALID_ACL.0);
     for eager in [false, true] {
         let mut world = World::new();
         world.core.check_acls_eagerly(eager);
@@ -427,7 +507,12 @@ fn a_write_refused_on_arrival_takes_no_zxid() {
         world.frame(slot, &create(3, "/a", 0));
         world.frame(slot, &set(4, "/shut", b"x", -1));
         world.frame(slot, &create(5, "/shut/b", 0));
-        world.frame(slot, &request(6, OpCode::DELETE, |out| DeleteRequest { path: Some("/shut/b".into()), version: -1 }.write(out)));
+        world.frame(
+            slot,
+            &request(6, OpCode::DELETE, |out| {
+                DeleteRequest { path: Some("/shut/b".into()), version: -1 }.write(out)
+            }),
+        );
         let none = SetAclRequest { path: Some("/a".into()), acl: Some(Vec::new()), version: -1 };
         world.frame(slot, &request(7, OpCode::SET_ACL, |out| none.write(out)));
         world.frame(slot, &set(8, "/none", b"x", -1));
@@ -508,7 +593,14 @@ fn parked_reads_are_discarded_when_the_role_ends() {
     world.frame(slot, &get(100, "/a", false));
     world.handle(Input::LogSynced { through: world.proposed });
     let mut commits = std::mem::take(&mut world.commits);
-    apply(&mut world.tree, std::slice::from_ref(&world.shared), &mut commits, &world.schemes, MAX_LENGTH, &mut world.tally);
+    apply(
+        &mut world.tree,
+        std::slice::from_ref(&world.shared),
+        &mut commits,
+        &world.schemes,
+        MAX_LENGTH,
+        &mut world.tally,
+    );
     world.shared.inbox.lock().unwrap().items.push(Item::Serve(Service::None));
     let earlier = Tree::new(TreeOptions::default());
     world.front.drain(world.now, &earlier, &mut world.wires);
@@ -564,8 +656,8 @@ fn an_expired_session_loses_its_ephemeral_nodes() {
     assert_eq!(world.wires.closed, [slot]);
 }
 
-/// A read that was parked when its session ended must not be answered: the session's watches are gone, and their events would have
-/// to come first.
+/// A read that was parked when its session ended must not be answered: the session's watches are
+/// gone, and their events would have to come first.
 #[test]
 fn parked_reads_are_discarded_when_the_session_ends() {
     let mut world = World::new();
@@ -655,7 +747,8 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
     world.handle(Input::LogRefused { from: first });
     world.apply();
     let system = ErrorCode::SYSTEM_ERROR.0;
-    let headers: Vec<_> = frames(&world.wires.out(slot).clone()).iter().map(|(h, _)| (h.xid, h.err)).collect();
+    let headers: Vec<_> =
+        frames(&world.wires.out(slot).clone()).iter().map(|(h, _)| (h.xid, h.err)).collect();
     assert_eq!(headers, [(2, system), (100, 0), (3, system)]);
     assert_eq!(world.data(slot), ["0"]);
     world.frame(slot, &set(4, "/a", b"no", -1));
@@ -672,7 +765,8 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
 fn a_connection_without_credit_is_not_read() {
     let mut world = World::new();
     let (slot, _) = world.client();
-    let flows: Vec<Flow> = (0..1000).map(|i| world.frame(slot, &create(i, &format!("/n{i}"), 0))).collect();
+    let flows: Vec<Flow> =
+        (0..1000).map(|i| world.frame(slot, &create(i, &format!("/n{i}"), 0))).collect();
     assert!(flows[..999].iter().all(|f| *f == Flow::Continue));
     assert_eq!(flows[999], Flow::Pause);
     world.wires.resumed.clear();
@@ -739,9 +833,15 @@ fn metrics_count_operations() {
     world.sync();
     world.frame(watcher, &get(1, "/a", true));
     world.frame(writer, &get(2, "/a", true));
-    world.front.stats.reads.bytes.drain(|name, bytes, count| assert_eq!((name, bytes, count), ("a", 2 + 1 + 68, 2)));
+    world
+        .front
+        .stats
+        .reads
+        .bytes
+        .drain(|name, bytes, count| assert_eq!((name, bytes, count), ("a", 2 + 1 + 68, 2)));
     world.front.stats.sizes = None;
-    let (received, responses) = (world.front.stats.received_bytes, world.front.stats.response_bytes);
+    let (received, responses) =
+        (world.front.stats.received_bytes, world.front.stats.response_bytes);
     let frame = set(3, "/a", b"abc", -1);
     world.frame(writer, &frame);
     world.frame(writer, &set(4, "/a", b"", 77));
@@ -759,7 +859,10 @@ fn metrics_count_operations() {
     world.frame(writer, &request(5, OpCode::CLOSE_SESSION, |_| {}));
     world.sync();
     let written = [("/a".to_owned(), 1), ("/a".to_owned(), 3), ("/a".to_owned(), 0)];
-    assert_eq!(world.tally.written, written, "create, set, and the end of the session; not the refused write");
+    assert_eq!(
+        world.tally.written, written,
+        "create, set, and the end of the session; not the refused write"
+    );
     assert_eq!(world.tally.applied, 6);
     let counts = world.core.counts();
     assert_eq!((counts.prepared, counts.closes), (6, 1));
@@ -773,7 +876,13 @@ fn a_null_path_rolls_back_the_whole_multi() {
     let multi = request(1, OpCode::MULTI, |out| {
         let acl = open();
         MultiHeader { kind: OpCode::CREATE.0, done: false, err: -1 }.write(out);
-        CreateRequest { path: Some("/a".into()), data: None, acl: Some(to_records(&acl)), flags: 1 }.write(out);
+        CreateRequest {
+            path: Some("/a".into()),
+            data: None,
+            acl: Some(to_records(&acl)),
+            flags: 1,
+        }
+        .write(out);
         MultiHeader { kind: OpCode::SET_DATA.0, done: false, err: -1 }.write(out);
         SetDataRequest { path: None, data: None, version: -1 }.write(out);
         MultiHeader { kind: -1, done: true, err: -1 }.write(out);
@@ -781,7 +890,10 @@ fn a_null_path_rolls_back_the_whole_multi() {
     world.frame(slot, &multi);
     world.frame(slot, &get(100, "/a", false));
     world.sync();
-    assert_eq!(world.replies(slot), [(1, 2, ErrorCode::MARSHALLING_ERROR.0), (100, 2, ErrorCode::NO_NODE.0)]);
+    assert_eq!(
+        world.replies(slot),
+        [(1, 2, ErrorCode::MARSHALLING_ERROR.0), (100, 2, ErrorCode::NO_NODE.0)]
+    );
 }
 
 #[test]
@@ -795,10 +907,20 @@ fn a_resumed_session_waits_for_its_own_earlier_writes_only() {
     world.frame(other, &create(1, "/other", 0));
     let new = world.accept();
     let password = session.password();
-    let back = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out: 4000, session_id: session.0, passwd: Some(&password) };
+    let back = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        time_out: 4000,
+        session_id: session.0,
+        passwd: Some(&password),
+    };
     world.frame(new, &back.to_bytes());
     world.apply();
-    assert_eq!(std::mem::take(world.wires.out(new))[12..20], session.0.to_be_bytes(), "it is let in at once");
+    assert_eq!(
+        std::mem::take(world.wires.out(new))[12..20],
+        session.0.to_be_bytes(),
+        "it is let in at once"
+    );
     world.frame(new, &get(100, "/lock", false));
     world.apply();
     assert_eq!(world.replies(new), []);
@@ -813,7 +935,8 @@ fn a_resumed_session_waits_for_its_own_earlier_writes_only() {
 fn a_sync_is_answered_after_all_earlier_writes() {
     let mut world = World::new();
     let ((writer, _), (reader, _)) = (world.client(), world.client());
-    let sync = |xid| request(xid, OpCode::SYNC, |out| SyncRequest { path: Some("/a".into()) }.write(out));
+    let sync =
+        |xid| request(xid, OpCode::SYNC, |out| SyncRequest { path: Some("/a".into()) }.write(out));
     world.frame(reader, &sync(1));
     world.apply();
     assert_eq!(world.replies(reader), [(1, 2, 0)]);
@@ -862,19 +985,32 @@ fn a_null_acl_in_a_multi_takes_no_zxid() {
         })
     };
     // An unknown flag is checked first and takes a zxid. A createTTL is refused on its own.
-    for frame in [multi(1, OpCode::CREATE, 0), multi(2, OpCode::CREATE, 9), multi(3, OpCode::CREATE_TTL, 5), create(4, "/b", 0)] {
+    for frame in [
+        multi(1, OpCode::CREATE, 0),
+        multi(2, OpCode::CREATE, 9),
+        multi(3, OpCode::CREATE_TTL, 5),
+        create(4, "/b", 0),
+    ] {
         world.frame(slot, &frame);
     }
     world.sync();
     let marshalling = ErrorCode::MARSHALLING_ERROR.0;
-    assert_eq!(world.replies(slot), [(1, 1, marshalling), (2, 2, marshalling), (3, 3, 0), (4, 4, 0)]);
+    assert_eq!(
+        world.replies(slot),
+        [(1, 1, marshalling), (2, 2, marshalling), (3, 3, 0), (4, 4, 0)]
+    );
 }
 
 /// Such an id would mark a TTL node or no owner, and Java servers could not read the log.
 #[test]
 fn a_session_whose_id_cannot_be_an_owner_gets_no_ephemeral_nodes() {
     let mut world = World::new();
-    world.core = Core::standalone(CoreOptions { sid: 255, ..options() }, world.schemes.clone(), &world.tree, world.now);
+    world.core = Core::standalone(
+        CoreOptions { sid: 255, ..options() },
+        world.schemes.clone(),
+        &world.tree,
+        world.now,
+    );
     let (slot, _) = world.client();
     world.frame(slot, &create(1, "/e", 1));
     world.frame(slot, &create(2, "/n", 0));

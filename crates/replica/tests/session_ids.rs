@@ -9,12 +9,18 @@ use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::sync::Arc;
 
-/// Starts a server, opens a session and applies its transaction. The monotonic clock of each server begins at the same value.
+/// Starts a server, opens a session and applies its transaction. The monotonic clock of each server
+/// begins at the same value.
 fn restart_and_open_session(tree: &mut Tree, wall_ms: i64) -> SessionId {
     let options = CoreOptions {
         tick_ms: 2000,
         sid: 1,
-        prepare: PrepareOptions { extended_types: true, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+        prepare: PrepareOptions {
+            extended_types: true,
+            emulate_353_ttl: false,
+            enforce_quota: false,
+            reconfig_enabled: false,
+        },
         digest_enabled: true,
         close_session_txn: true,
         max_length: 1 << 20,
@@ -23,11 +29,14 @@ fn restart_and_open_session(tree: &mut Tree, wall_ms: i64) -> SessionId {
         reports: Arc::default(),
     };
     let now = Now { mono_ms: 86_400_012, wall_ms };
-    let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
+    let schemes =
+        Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
     let mut core = Core::standalone(options, schemes, tree, now);
     let connection = ConnId { front: 0, slot: 0, generation: 0 };
     core.handle(now, tree, Input::OpenSession { connection, timeout_ms: 4000 });
-    let Some(Output::Append { payload, .. }) = core.poll() else { panic!("a new session is a transaction") };
+    let Some(Output::Append { payload, .. }) = core.poll() else {
+        panic!("a new session is a transaction")
+    };
     let logged = LoggedTxn::read(&payload).expect("a transaction");
     tree.apply(&logged, &mut NoopSink);
     SessionId(logged.header.client_id)

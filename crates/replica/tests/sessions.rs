@@ -1,5 +1,5 @@
-//! Guarantees for sessions whose clients change the server: requests stay in order, and the session lives for its whole timeout
-//! after the last request.
+//! Guarantees for sessions whose clients change the server: requests stay in order, and the session
+//! lives for its whole timeout after the last request.
 
 #[path = "ensemble/elections.rs"]
 mod elections;
@@ -18,7 +18,8 @@ fn header(packet: &Packet) -> Option<TxnHeader> {
     TxnHeader::read(&mut Reader::new(data)).ok()
 }
 
-/// The lock recipe looks for its node after a lost connection, and creates another one if it is missing.
+/// The lock recipe looks for its node after a lost connection, and creates another one if it is
+/// missing.
 #[test]
 fn a_client_sees_its_earlier_writes_after_reconnecting() {
     let mut world = Ensemble::new([0; 3]);
@@ -37,7 +38,8 @@ fn a_client_sees_its_earlier_writes_after_reconnecting() {
         world.send(new, &get(4, &path));
         assert_eq!(world.replies(new), [], "its node is on its way");
         [one, two].into_iter().for_each(|at| world.release_log(at));
-        let replies: Vec<(i32, i32)> = world.replies(new).into_iter().map(|(xid, error, _)| (xid, error)).collect();
+        let replies: Vec<(i32, i32)> =
+            world.replies(new).into_iter().map(|(xid, error, _)| (xid, error)).collect();
         assert_eq!(replies, [(2, 0), (3, 0), (4, 0)], "member {member}");
         assert!(world.greeting(other).is_some());
     }
@@ -68,7 +70,10 @@ fn an_older_write_of_a_session_never_overtakes_a_newer_one() {
         let elsewhere = (stuck + 1 + chance(2) as usize) % 3;
         let new = world.connect(elsewhere, 40_000, first.session);
         world.send(new, &set(2 * round + 1, "/x", &format!("new {round}")));
-        assert!(world.replies(new).iter().any(|(xid, error, _)| (*xid, *error) == (2 * round + 1, 0)), "round {round}");
+        assert!(
+            world.replies(new).iter().any(|(xid, error, _)| (*xid, *error) == (2 * round + 1, 0)),
+            "round {round}"
+        );
         if chance(2) == 0 {
             world.hang_up(new);
         }
@@ -91,19 +96,26 @@ fn a_delayed_write_never_follows_the_end_of_its_session() {
     let first = world.client(stuck, 40_000);
     world.send(first, &create(1, "/x", 0));
     world.send(first, &create(2, "/upgrades", 1));
-    assert_eq!(world.replies(first).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(), [(1, 0), (2, 0)]);
+    assert_eq!(
+        world.replies(first).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(),
+        [(1, 0), (2, 0)]
+    );
     world.stop(stuck);
     world.send(first, &set(3, "/x", "old"));
     let next = world.connect(other, 40_000, first.session);
     assert_eq!(world.greeting(next), Some(first.session));
     world.send(next, &set(4, "/x", "new"));
     world.send(next, &close(5));
-    assert_eq!(world.replies(next).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(), [(4, 0), (5, 0)]);
+    assert_eq!(
+        world.replies(next).iter().map(|(xid, error, _)| (*xid, *error)).collect::<Vec<_>>(),
+        [(4, 0), (5, 0)]
+    );
     world.go_on(stuck, None);
     assert_eq!(world.data(other, "/x"), Some("new".to_owned()));
 }
 
-/// Sends pings at all times of a tick, on members whose ticks begin at other times than the leader's.
+/// Sends pings at all times of a tick, on members whose ticks begin at other times than the
+/// leader's.
 #[test]
 fn sessions_end_at_their_timeout() {
     let mut world = Ensemble::new([0, 700, 1300]);
@@ -115,7 +127,8 @@ fn sessions_end_at_their_timeout() {
         world.pass(50);
         assert!(world.now_ms < begun_ms + 60_000, "they end");
         for (nth, client) in clients.iter().enumerate() {
-            let is_there = world.members[world.leader()].tree.session_timeout_ms(client.session).is_some();
+            let is_there =
+                world.members[world.leader()].tree.session_timeout_ms(client.session).is_some();
             if !is_there {
                 ended_ms[nth].get_or_insert(world.now_ms);
             } else if world.now_ms < begun_ms + 3000 + 50 * nth as u64 {
@@ -127,16 +140,23 @@ fn sessions_end_at_their_timeout() {
     for (nth, client) in clients.iter().enumerate() {
         let lived_ms = ended_ms[nth].expect("all have") - heard_ms[nth];
         // Learners report active sessions every half tick.
-        assert!((4001..=4000 + 2 * TICK_MS).contains(&lived_ms), "on {:?}: {lived_ms} ms", world.role(client.member));
+        assert!(
+            (4001..=4000 + 2 * TICK_MS).contains(&lived_ms),
+            "on {:?}: {lived_ms} ms",
+            world.role(client.member)
+        );
     }
 }
 
-/// The front of a follower hears from a client after a report to the leader, but before it knows of the report.
+/// The front of a follower hears from a client after a report to the leader, but before it knows of
+/// the report.
 #[test]
 fn a_client_active_during_a_report_has_its_whole_timeout() {
     // Covers all offsets between the ticks of both members and the last request.
     let moments = || (0..TICK_MS).step_by(100);
-    for (offset_ms, silent_from_ms) in moments().flat_map(|offset_ms| moments().map(move |from_ms| (offset_ms, from_ms))) {
+    for (offset_ms, silent_from_ms) in
+        moments().flat_map(|offset_ms| moments().map(move |from_ms| (offset_ms, from_ms)))
+    {
         let mut world = Ensemble::new([0, 0, offset_ms]);
         let client = world.client(world.followers()[0], 4000);
         let begun_ms = world.now_ms;
@@ -175,7 +195,10 @@ fn pauses_shorter_than_the_timeout_end_no_session() {
         }
     }
     let leader = world.leader();
-    let lost = clients.iter().filter(|client| world.members[leader].tree.session_timeout_ms(client.session).is_none()).count();
+    let lost = clients
+        .iter()
+        .filter(|client| world.members[leader].tree.session_timeout_ms(client.session).is_none())
+        .count();
     assert_eq!(lost, 0);
 }
 
@@ -193,7 +216,10 @@ fn a_session_that_was_opened_slowly_has_its_whole_timeout() {
             followers.into_iter().for_each(|at| world.release_log(at));
             let session = world.greeting(client).expect("the session is open");
             world.pass(3950);
-            assert!(world.members[leader].tree.session_timeout_ms(session).is_some(), "without a word");
+            assert!(
+                world.members[leader].tree.session_timeout_ms(session).is_some(),
+                "without a word"
+            );
             for _ in 0..20 {
                 world.send(client, &ping());
                 world.pass(300);
@@ -230,9 +256,12 @@ fn a_multi_of_a_session_that_has_moved_ends_the_connection() {
     let follower = world.followers()[0];
     let client = world.client(follower, 10_000);
     world.tamper = Some(Box::new(|packet| {
-        let Some(header) = header(packet).filter(|header| header.kind == OpCode::CREATE.0) else { return };
+        let Some(header) = header(packet).filter(|header| header.kind == OpCode::CREATE.0) else {
+            return;
+        };
         let header = TxnHeader { kind: OpCode::MULTI.0, ..header };
-        let parts = [ErrorCode::SESSION_MOVED, ErrorCode::RUNTIME_INCONSISTENCY].map(|error| Txn::Error(ErrorTxn { err: error.0 }));
+        let parts = [ErrorCode::SESSION_MOVED, ErrorCode::RUNTIME_INCONSISTENCY]
+            .map(|error| Txn::Error(ErrorTxn { err: error.0 }));
         packet.data = Some(txn::encode(&header, &Txn::Multi(parts.to_vec()), None).into());
     }));
     world.send(client, &create(1, "/a", 0));
@@ -250,14 +279,19 @@ fn transactions_are_checked_before_they_are_logged() {
             packet.data = Some([&data[..at], &name, &data[end..]].concat().into());
         }
     };
-    let cut = |length: usize| move |packet: &mut Packet| packet.data = packet.data.as_ref().map(|data| data.slice(..length));
+    let cut = |length: usize| {
+        move |packet: &mut Packet| {
+            packet.data = packet.data.as_ref().map(|data| data.slice(..length))
+        }
+    };
     type Change = Box<dyn Fn(&mut Packet)>;
     let changes: Vec<(&str, Change)> = vec![
         (
             "a type of a later version",
             Box::new(|packet| {
                 let mut data = packet.data.as_deref().expect("a transaction").to_vec();
-                data[txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH].copy_from_slice(&77i32.to_be_bytes());
+                data[txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH]
+                    .copy_from_slice(&77i32.to_be_bytes());
                 packet.data = Some(data.into());
             }),
         ),
@@ -289,7 +323,10 @@ fn transactions_are_checked_before_they_are_logged() {
         }));
         world.hung_up.clear();
         world.send(client, &create(1, "/good", 0));
-        assert!(before.iter().all(|at| world.hung_up.contains(at)), "{what}: the link is dropped, and nothing logged");
+        assert!(
+            before.iter().all(|at| world.hung_up.contains(at)),
+            "{what}: the link is dropped, and nothing logged"
+        );
         world.pass(10_000);
         assert!(world.is_serving(), "{what}: all go on with a leader that is in order");
     }

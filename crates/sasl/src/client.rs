@@ -23,9 +23,11 @@ impl Mechanism for ClientLogin {
         let result = match self.acceptor.step(token) {
             Ok(Verdict::Continue(token)) => return MechanismStep::Continue(token),
             // Java ignores whom a client wants to act as.
-            Ok(Verdict::Done(client)) => {
-                self.scheme.identities(&client.name).map(|identities| (client.token, identities)).map_err(|error| error.to_string())
-            }
+            Ok(Verdict::Done(client)) => self
+                .scheme
+                .identities(&client.name)
+                .map(|identities| (client.token, identities))
+                .map_err(|error| error.to_string()),
             Err(refusal) => Err(refusal.to_string()),
         };
         match result {

@@ -70,7 +70,8 @@ impl DigestAcceptor {
         if directives.maxbuf.as_deref().is_some_and(|size| !is_number(size)) {
             return Err(Refusal::Malformed("maxbuf is no number"));
         }
-        let user = directives.username.as_deref().ok_or(Refusal::Malformed("username is missing"))?;
+        let user =
+            directives.username.as_deref().ok_or(Refusal::Malformed("username is missing"))?;
         let user = java_string::decode(user);
         if directives.realms != [self.service.realm().as_bytes()] {
             return Err(Refusal::Malformed("the realm is another one"));
@@ -82,9 +83,13 @@ impl DigestAcceptor {
         if directives.qop.as_deref().is_some_and(|qop| qop != b"auth") {
             return Err(Refusal::Malformed("the quality of protection is not auth"));
         }
-        let uri = directives.uri.as_deref().filter(|uri| uri.eq_ignore_ascii_case(self.service.uri().as_bytes()));
+        let uri = directives
+            .uri
+            .as_deref()
+            .filter(|uri| uri.eq_ignore_ascii_case(self.service.uri().as_bytes()));
         let uri = uri.ok_or(Refusal::Malformed("the digest-uri is another one"))?;
-        let response = directives.response.as_deref().ok_or(Refusal::Malformed("response is missing"))?;
+        let response =
+            directives.response.as_deref().ok_or(Refusal::Malformed("response is missing"))?;
         let password = self.users.password(&user);
         let exchange = Exchange {
             secret: &secret(&user, self.service.realm(), password.unwrap_or_default(), true),
@@ -102,7 +107,10 @@ impl DigestAcceptor {
         }
         Ok(Verdict::Done(Authenticated {
             name: user.into_owned(),
-            acts_as: directives.authzid.as_deref().map(|name| java_string::decode(name).into_owned()),
+            acts_as: directives
+                .authzid
+                .as_deref()
+                .map(|name| java_string::decode(name).into_owned()),
             token: Some(format!("rspauth={}", exchange.response("")).into()),
         }))
     }
@@ -111,13 +119,20 @@ impl DigestAcceptor {
 impl Acceptor for DigestAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         match std::mem::replace(&mut self.state, Turn::Over) {
-            Turn::Challenge if is_of_gssapi(token) => return Err(Refusal::OtherMechanism { theirs: KERBEROS, ours: DIGEST }),
-            // Whatever else comes first is ignored: a client may try to go on with an earlier login.
+            Turn::Challenge if is_of_gssapi(token) => {
+                return Err(Refusal::OtherMechanism { theirs: KERBEROS, ours: DIGEST });
+            }
+            // Whatever else comes first is ignored: a client may try to go on with an earlier
+            // login.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
             Turn::Over => return Err(Refusal::Malformed("the login is over")),
         }
-        let challenge = format!("realm=\"{}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess", self.service.realm(), self.nonce);
+        let challenge = format!(
+            "realm=\"{}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess",
+            self.service.realm(),
+            self.nonce
+        );
         Ok(Verdict::Continue(challenge.into()))
     }
 }
@@ -141,9 +156,15 @@ enum State {
 }
 
 impl DigestInitiator {
-    /// A new conversation. Between servers Java demands `authzid`, the name of the user once more; clients leave it out.
-    /// The random bytes must be new, too.
-    pub fn new(service: Service, user: &str, password: &str, authzid: Option<&str>, random: [u8; 30]) -> Self {
+    /// A new conversation. Between servers Java demands `authzid`, the name of the user once more;
+    /// clients leave it out. The random bytes must be new, too.
+    pub fn new(
+        service: Service,
+        user: &str,
+        password: &str,
+        authzid: Option<&str>,
+        random: [u8; 30],
+    ) -> Self {
         Self {
             service,
             user: user.to_owned(),
@@ -195,7 +216,9 @@ impl DigestInitiator {
         answer.extend_from_slice(b",nc=00000001,");
         quote(&mut answer, "cnonce", self.cnonce.as_bytes());
         let (uri, response) = (self.service.uri(), exchange.response("AUTHENTICATE"));
-        answer.extend_from_slice(format!(",digest-uri=\"{uri}\",maxbuf=65536,response={response},qop=auth").as_bytes());
+        answer.extend_from_slice(
+            format!(",digest-uri=\"{uri}\",maxbuf=65536,response={response},qop=auth").as_bytes(),
+        );
         if let Some(authzid) = &authzid {
             answer.push(b',');
             quote(&mut answer, "authzid", authzid);
@@ -218,7 +241,11 @@ impl Initiator for DigestInitiator {
             }
             State::Answered(expected) => {
                 let proof = Directives::parse(token)?.proof.unwrap_or_default();
-                if bool::from(proof.ct_eq(expected.as_bytes())) { Ok(Initiative::Done) } else { Err(Refusal::UnprovenServer) }
+                if bool::from(proof.ct_eq(expected.as_bytes())) {
+                    Ok(Initiative::Done)
+                } else {
+                    Err(Refusal::UnprovenServer)
+                }
             }
             State::Over => Err(Refusal::Malformed("the login is over")),
         }
@@ -238,8 +265,12 @@ struct Exchange<'a> {
 impl Exchange<'_> {
     /// The client proves itself with the method `AUTHENTICATE`, the server without one.
     fn response(&self, method: &str) -> String {
-        let mut session =
-            Md5::new().chain_update(self.secret).chain_update(":").chain_update(self.nonce).chain_update(":").chain_update(self.cnonce);
+        let mut session = Md5::new()
+            .chain_update(self.secret)
+            .chain_update(":")
+            .chain_update(self.nonce)
+            .chain_update(":")
+            .chain_update(self.cnonce);
         if let Some(authzid) = self.authzid {
             session = session.chain_update(":").chain_update(authzid);
         }
@@ -271,7 +302,11 @@ fn narrow(text: &str, is_utf8: bool) -> Vec<u8> {
 
 /// The form on the wire. Java writes `?` for what ISO-8859-1 does not have.
 fn encoded(text: &str, is_utf8: bool) -> Vec<u8> {
-    if is_utf8 { text.into() } else { text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect() }
+    if is_utf8 {
+        text.into()
+    } else {
+        text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect()
+    }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -294,7 +329,8 @@ fn is_number(text: &[u8]) -> bool {
     std::str::from_utf8(text).is_ok_and(|text| text.parse::<i32>().is_ok())
 }
 
-/// Values by name. Unknown names are left out, and so is `nc`: the hashes count the nonce's one use.
+/// Values by name. Unknown names are left out, and so is `nc`: the hashes count the nonce's one
+/// use.
 #[derive(Default)]
 struct Directives {
     username: Option<Vec<u8>>,
@@ -320,14 +356,19 @@ impl Directives {
                 rest = after.trim_ascii_start();
                 continue;
             }
-            let Some(end) = rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_blank(*byte)) else {
+            let Some(end) =
+                rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_blank(*byte))
+            else {
                 // Java takes a name at the very end for one with an empty value.
                 directives.set(rest, Vec::new())?;
                 break;
             };
             let name = &rest[..end];
-            rest =
-                rest[end..].trim_ascii_start().strip_prefix(b"=").ok_or(Refusal::Malformed("a directive has no value"))?.trim_ascii_start();
+            rest = rest[end..]
+                .trim_ascii_start()
+                .strip_prefix(b"=")
+                .ok_or(Refusal::Malformed("a directive has no value"))?
+                .trim_ascii_start();
             if name.is_empty() || rest.is_empty() {
                 return Err(Refusal::Malformed("a directive has no name or no value"));
             }
@@ -357,7 +398,11 @@ impl Directives {
             b"authzid" => &mut self.authzid,
             _ => return Ok(()),
         };
-        if field.replace(value).is_some() { Err(Refusal::Malformed("a directive is there twice")) } else { Ok(()) }
+        if field.replace(value).is_some() {
+            Err(Refusal::Malformed("a directive is there twice"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -374,7 +419,9 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
         loop {
             match bytes.next() {
                 Some(b'"') => break,
-                Some(b'\\') => value.push(*bytes.next().ok_or(Refusal::Malformed("a quote is not closed"))?),
+                Some(b'\\') => {
+                    value.push(*bytes.next().ok_or(Refusal::Malformed("a quote is not closed"))?)
+                }
                 Some(byte) => value.push(*byte),
                 None => return Err(Refusal::Malformed("a quote is not closed")),
             }
@@ -383,7 +430,8 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
             return Err(Refusal::Malformed("something follows a quoted value"));
         }
     } else {
-        let end = rest.iter().position(|&byte| byte == b',' || is_blank(byte)).unwrap_or(rest.len());
+        let end =
+            rest.iter().position(|&byte| byte == b',' || is_blank(byte)).unwrap_or(rest.len());
         value.extend_from_slice(&rest[..end]);
         bytes = rest[end..].iter();
     }

@@ -1,4 +1,5 @@
-//! GSSAPI in SASL (RFC 4752): after Kerberos has made its context, both sides agree on what protects the rest. Here that is nothing.
+//! GSSAPI in SASL (RFC 4752): after Kerberos has made its context, both sides agree on what
+//! protects the rest. Here that is nothing.
 
 use crate::mechanism::{DIGEST, KERBEROS};
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
@@ -10,7 +11,8 @@ const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
 /// A security context of a Kerberos library, on either side.
 pub trait GssContext: Send {
-    /// Takes the peer's token; the first one of a side that dials is empty. May wait for a KDC on that side.
+    /// Takes the peer's token; the first one of a side that dials is empty. May wait for a KDC on
+    /// that side.
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal>;
 
     /// Signs a message and does not encrypt it. Only once the context is open.
@@ -60,11 +62,14 @@ impl GssAcceptor {
 
     fn finish(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         let answer = self.context.unwrap(token)?;
-        let (choice, acts_as) = answer.split_first_chunk::<4>().ok_or(Refusal::Malformed("the choice of a layer is too short"))?;
+        let (choice, acts_as) = answer
+            .split_first_chunk::<4>()
+            .ok_or(Refusal::Malformed("the choice of a layer is too short"))?;
         if choice[0] != NO_LAYER {
             return Err(Refusal::Malformed("the client has chosen a layer that was not offered"));
         }
-        let acts_as = std::str::from_utf8(acts_as).map_err(|_| Refusal::Malformed("the name is not in UTF-8"))?;
+        let acts_as = std::str::from_utf8(acts_as)
+            .map_err(|_| Refusal::Malformed("the name is not in UTF-8"))?;
         let acts_as = Some(acts_as.to_owned()).filter(|name| !name.is_empty());
         Ok(Verdict::Done(Authenticated { name: self.context.initiator()?, acts_as, token: None }))
     }
@@ -74,7 +79,9 @@ impl Acceptor for GssAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
             // Clients with Kerberos have the first word, and those with DIGEST-MD5 wait for ours.
-            State::Context if token.is_empty() => Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS }),
+            State::Context if token.is_empty() => {
+                Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS })
+            }
             State::Context => {
                 let step = self.context.step(token)?;
                 match step.token.filter(|token| !token.is_empty()) {
@@ -113,7 +120,9 @@ impl Initiator for GssInitiator {
     fn step(&mut self, token: &[u8]) -> Result<Initiative, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
             // The challenge of a server that has ignored our token.
-            State::Context if token.starts_with(b"realm=") => Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS }),
+            State::Context if token.starts_with(b"realm=") => {
+                Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS })
+            }
             State::Context => {
                 let step = self.context.step(token)?;
                 self.state = if step.is_open { State::Layers } else { State::Context };

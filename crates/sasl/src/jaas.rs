@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-const KERBEROS_MODULES: [&str; 2] = ["com.sun.security.auth.module.Krb5LoginModule", "com.ibm.security.auth.module.Krb5LoginModule"];
-/// What Java's Kerberos modules read beside the options that [`KerberosLogin`] has. None of them changes who logs in.
+const KERBEROS_MODULES: [&str; 2] = [
+    "com.sun.security.auth.module.Krb5LoginModule",
+    "com.ibm.security.auth.module.Krb5LoginModule",
+];
+/// What Java's Kerberos modules read beside the options that [`KerberosLogin`] has. None of them
+/// changes who logs in.
 const HARMLESS: [&str; 14] = [
     "storeKey",
     "doNotPrompt",
@@ -25,9 +29,19 @@ const HARMLESS: [&str; 14] = [
 
 /// The sections that ZooKeeper's options name unless they are set. Errors may always show these.
 const USUAL_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
-/// What the modules read, for errors: an option that differs from one of these only in case is shown.
-const OPTIONS: [&str; 9] =
-    ["username", "password", "principal", "keyTab", "useKeyTab", "useTicketCache", "ticketCache", "useDefaultCcache", "debug"];
+/// What the modules read, for errors: an option that differs from one of these only in case is
+/// shown.
+const OPTIONS: [&str; 9] = [
+    "username",
+    "password",
+    "principal",
+    "keyTab",
+    "useKeyTab",
+    "useTicketCache",
+    "ticketCache",
+    "useDefaultCcache",
+    "debug",
+];
 
 /// A file that was read: sections by name, each with its modules.
 #[derive(Clone, Debug, Default)]
@@ -50,11 +64,13 @@ pub struct LoginModule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
     line: u32,
-    /// An option's value begins before it in its line. If quotes are missing there, the word is a part of that value.
+    /// An option's value begins before it in its line. If quotes are missing there, the word is a
+    /// part of that value.
     is_secret: bool,
 }
 
-/// The part of the file that an error is about. It stands in place of words that may be a part of a password.
+/// The part of the file that an error is about. It stands in place of words that may be a part of a
+/// password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Counted from 1.
@@ -79,11 +95,15 @@ impl PartialEq for LoginModule {
 
 impl fmt::Debug for LoginModule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LoginModule").field("class", &self.class).field("options", &self.options.keys()).finish()
+        f.debug_struct("LoginModule")
+            .field("class", &self.class)
+            .field("options", &self.options.keys())
+            .finish()
     }
 }
 
-/// Why a file cannot be read. The text is Java's, except that it shows nothing that might be a password.
+/// Why a file cannot be read. The text is Java's, except that it shows nothing that might be a
+/// password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JaasError {
     /// Something else stands there than what has to.
@@ -131,16 +151,28 @@ impl fmt::Display for JaasError {
                     (Found::Sign, _) => Ok(()),
                     (Found::Nothing, _) => f.write_str(", found [null]"),
                     (Found::Word, None) => f.write_str(", found [(hidden)]"),
-                    (Found::Word, Some(section)) => write!(f, ", found [(hidden)] in section {section}"),
+                    (Found::Word, Some(section)) => {
+                        write!(f, ", found [(hidden)] in section {section}")
+                    }
                 }
             }
             Self::End(expected) => write!(f, "expected [{expected}], read [end of file]"),
             Self::Flag(place) => {
-                write!(f, "Invalid control flag, (hidden) in {place}; allowed: required, requisite, sufficient, optional")
+                write!(
+                    f,
+                    "Invalid control flag, (hidden) in {place}; allowed: required, requisite, \
+                     sufficient, optional"
+                )
             }
-            Self::Twice(Place { section: Some(name), .. }) => write!(f, "Can not specify multiple entries for {name}"),
-            Self::Twice(place) => write!(f, "Can not specify multiple entries for (hidden) in {place}"),
-            Self::EmptyProperty(place) => write!(f, "Line {}: system property expanded to empty value", place.line),
+            Self::Twice(Place { section: Some(name), .. }) => {
+                write!(f, "Can not specify multiple entries for {name}")
+            }
+            Self::Twice(place) => {
+                write!(f, "Can not specify multiple entries for (hidden) in {place}")
+            }
+            Self::EmptyProperty(place) => {
+                write!(f, "Line {}: system property expanded to empty value", place.line)
+            }
             Self::Property(_) => Ok(()),
         }
     }
@@ -149,15 +181,24 @@ impl fmt::Display for JaasError {
 impl std::error::Error for JaasError {}
 
 impl JaasFile {
-    /// Reads a file's text. `property` gives Java's system properties, which `${name}` in values stands for.
+    /// Reads a file's text. `property` gives Java's system properties, which `${name}` in values
+    /// stands for.
     pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Self, JaasError> {
-        let mut parser = Parser { words: Words::new(text), next: Word::End, line: 1, value_line: 0, section: None, property };
+        let mut parser = Parser {
+            words: Words::new(text),
+            next: Word::End,
+            line: 1,
+            value_line: 0,
+            section: None,
+            property,
+        };
         parser.advance();
         let mut sections = BTreeMap::new();
         while parser.next != Word::End {
             let name = parser.next.text().unwrap_or_default();
             let position = parser.position();
-            parser.section = Some(name.clone()).filter(|name| !position.is_secret || USUAL_SECTIONS.contains(&name.as_str()));
+            parser.section = Some(name.clone())
+                .filter(|name| !position.is_secret || USUAL_SECTIONS.contains(&name.as_str()));
             parser.advance();
             let modules = parser.section()?;
             if sections.insert(name, modules).is_some() {
@@ -174,14 +215,22 @@ impl JaasFile {
 
     /// How to log in, or to let others log in, by a section.
     pub fn login(&self, section: &str) -> Result<Login, SectionError> {
-        let modules = self.section(section).ok_or_else(|| SectionError::Missing(section.to_owned()))?;
+        let modules =
+            self.section(section).ok_or_else(|| SectionError::Missing(section.to_owned()))?;
         let mut users = Users::default();
         let mut kerberos = None;
         for module in modules {
-            let place = |position: Position| Place { line: position.line, section: Some(section.to_owned()) };
+            let place = |position: Position| Place {
+                line: position.line,
+                section: Some(section.to_owned()),
+            };
             let unknown = |option: &str| {
                 let position = module.options_at[option];
-                let is_shown = !position.is_secret || OPTIONS.iter().chain(&HARMLESS).any(|known| known.eq_ignore_ascii_case(option));
+                let is_shown = !position.is_secret
+                    || OPTIONS
+                        .iter()
+                        .chain(&HARMLESS)
+                        .any(|known| known.eq_ignore_ascii_case(option));
                 let option = Some(option.to_owned()).filter(|_| is_shown);
                 SectionError::Option { class: module.class.clone(), option, place: place(position) }
             };
@@ -244,19 +293,31 @@ impl fmt::Display for SectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing(name) => {
-                write!(f, "there is no section {name:?} with a login module; add it, or correct the option that names it")
+                write!(
+                    f,
+                    "there is no section {name:?} with a login module; add it, or correct the \
+                     option that names it"
+                )
             }
             Self::Class { class, place } => {
                 let class = class.as_deref().unwrap_or("(hidden)");
-                write!(f, "{place}: the login module {class} is not supported; use {DIGEST_MODULE} or {}", KERBEROS_MODULES[0])
+                write!(
+                    f,
+                    "{place}: the login module {class} is not supported; use {DIGEST_MODULE} or {}",
+                    KERBEROS_MODULES[0]
+                )
             }
             Self::Option { class, option: Some(option), place } => {
-                write!(f, "{place}: the login module {class} has no option {option:?}; remove or correct it")
+                write!(
+                    f,
+                    "{place}: the login module {class} has no option {option:?}; remove or \
+                     correct it"
+                )
             }
             Self::Option { class, option: None, place } => write!(
                 f,
-                "{place}: the login module {class} has no such option; remove or correct it, and put values in double quotes, with a \
-                 backslash before each quote in them"
+                "{place}: the login module {class} has no such option; remove or correct it, and \
+                 put values in double quotes, with a backslash before each quote in them"
             ),
         }
     }
@@ -273,7 +334,8 @@ pub struct Users {
 }
 
 impl Users {
-    /// Sets the password of user `super`, which has to be among the users (`SASLAuthenticationProvider.superPassword`).
+    /// Sets the password of user `super`, which has to be among the users
+    /// (`SASLAuthenticationProvider.superPassword`).
     pub fn set_super_password(&mut self, password: &str) {
         if let Some(known) = self.passwords.get_mut("super") {
             password.clone_into(known);
@@ -293,7 +355,10 @@ impl Users {
 
 impl fmt::Debug for Users {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Users").field("names", &self.passwords.keys()).field("own_name", &self.own_name).finish_non_exhaustive()
+        f.debug_struct("Users")
+            .field("names", &self.passwords.keys())
+            .field("own_name", &self.own_name)
+            .finish_non_exhaustive()
     }
 }
 
@@ -315,7 +380,13 @@ impl KerberosLogin {
     fn read(module: &LoginModule) -> Result<Self, &str> {
         let mut login = Self::default();
         let is_true = |value: &str| value.eq_ignore_ascii_case("true");
-        let path = |value: &str| value.strip_prefix("file:").or_else(|| value.strip_prefix("FILE:")).unwrap_or(value).to_owned();
+        let path = |value: &str| {
+            value
+                .strip_prefix("file:")
+                .or_else(|| value.strip_prefix("FILE:"))
+                .unwrap_or(value)
+                .to_owned()
+        };
         let mut uses_keytab = false;
         for (name, value) in &module.options {
             match name.as_str() {
@@ -406,10 +477,19 @@ impl<'a> Words<'a> {
                 }
                 // One slash is enough.
                 '/' => self.skip_line(),
-                '-' if !self.rest.peek().is_some_and(|&c| c == '.' || c.is_ascii_digit()) => return Word::Sign('-'),
+                '-' if !self.rest.peek().is_some_and(|&c| c == '.' || c.is_ascii_digit()) => {
+                    return Word::Sign('-');
+                }
                 _ if is_digit(c) => {
                     let mut has_point = c == '.';
-                    while self.rest.next_if(|&c| c.is_ascii_digit() || (c == '.' && !std::mem::replace(&mut has_point, true))).is_some() {}
+                    while self
+                        .rest
+                        .next_if(|&c| {
+                            c.is_ascii_digit()
+                                || (c == '.' && !std::mem::replace(&mut has_point, true))
+                        })
+                        .is_some()
+                    {}
                     return Word::Number;
                 }
                 _ if is_letter(c) => {
@@ -562,7 +642,11 @@ impl Parser<'_> {
         while let Some(start) = rest.find("${") {
             let (before, name) = (&rest[..start], &rest[start + 2..]);
             expanded.push_str(before);
-            let end = if name.starts_with('{') { name.find("}}").map(|end| end + 1) } else { name.find('}') };
+            let end = if name.starts_with('{') {
+                name.find("}}").map(|end| end + 1)
+            } else {
+                name.find('}')
+            };
             let Some(end) = end else {
                 expanded.push_str(&rest[start..]);
                 return Ok(expanded);
@@ -570,11 +654,17 @@ impl Parser<'_> {
             match &name[..end] {
                 kept if kept.starts_with('{') => expanded.push_str(&rest[start..start + 3 + end]),
                 "/" => expanded.push('/'),
-                name => expanded.push_str(&(self.property)(name).ok_or_else(|| JaasError::Property(self.place(line)))?),
+                name => expanded.push_str(
+                    &(self.property)(name).ok_or_else(|| JaasError::Property(self.place(line)))?,
+                ),
             }
             rest = &name[end + 1..];
         }
         expanded.push_str(rest);
-        if expanded.is_empty() && !value.is_empty() { Err(JaasError::EmptyProperty(self.place(line))) } else { Ok(expanded) }
+        if expanded.is_empty() && !value.is_empty() {
+            Err(JaasError::EmptyProperty(self.place(line)))
+        } else {
+            Ok(expanded)
+        }
     }
 }

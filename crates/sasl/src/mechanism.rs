@@ -1,8 +1,10 @@
-//! What all mechanisms have in common: tokens that go back and forth until one side knows who the other is.
+//! What all mechanisms have in common: tokens that go back and forth until one side knows who the
+//! other is.
 
 use std::fmt;
 
-/// The side that is dialled and finds out who the other one is. Nothing may be fed to it after `Done` or a refusal.
+/// The side that is dialled and finds out who the other one is. Nothing may be fed to it after
+/// `Done` or a refusal.
 pub trait Acceptor: Send {
     /// Takes the peer's token.
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal>;
@@ -82,12 +84,22 @@ impl fmt::Display for Refusal {
             Self::Malformed(what) => write!(f, "the peer's token is malformed: {what}"),
             Self::OtherMechanism { theirs, ours } => write!(
                 f,
-                "the peer logs in with {theirs}, and our JAAS file asks for {ours}; both files must name the same kind of login module"
+                "the peer logs in with {theirs}, and our JAAS file asks for {ours}; both files \
+                 must name the same kind of login module"
             ),
-            Self::UnknownUser(user) => write!(f, "there is no user {user:?}; add the option user_NAME to the JAAS section"),
-            Self::WrongPassword(user) => write!(f, "the password of {user:?} is wrong; both JAAS files must have the same one"),
+            Self::UnknownUser(user) => {
+                write!(f, "there is no user {user:?}; add the option user_NAME to the JAAS section")
+            }
+            Self::WrongPassword(user) => write!(
+                f,
+                "the password of {user:?} is wrong; both JAAS files must have the same one"
+            ),
             Self::ActsAsOther { name, acts_as } => write!(f, "{name:?} may not act as {acts_as:?}"),
-            Self::NotAdmitted(name) => write!(f, "{name:?} is not one of the members; its principal needs the host of its server line"),
+            Self::NotAdmitted(name) => write!(
+                f,
+                "{name:?} is not one of the members; its principal needs the host of its server \
+                 line"
+            ),
             Self::UnprovenServer => write!(f, "the server does not know our password"),
             Self::Kerberos(text) => f.write_str(text),
         }
@@ -99,7 +111,8 @@ impl std::error::Error for Refusal {}
 pub(crate) const DIGEST: &str = "DIGEST-MD5";
 pub(crate) const KERBEROS: &str = "Kerberos";
 
-/// Whether a first token is one of GSSAPI (RFC 2743, section 3.1). Those of DIGEST-MD5 are text, or empty.
+/// Whether a first token is one of GSSAPI (RFC 2743, section 3.1). Those of DIGEST-MD5 are text, or
+/// empty.
 pub(crate) fn is_of_gssapi(token: &[u8]) -> bool {
     token.first() == Some(&0x60)
 }

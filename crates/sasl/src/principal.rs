@@ -12,12 +12,20 @@ pub(crate) struct Principal<'a> {
 }
 
 impl<'a> Principal<'a> {
-    /// Without a realm the whole name is the service, slashes included. `a/b/c@R` and `a@b@c` are malformed.
+    /// Without a realm the whole name is the service, slashes included. `a/b/c@R` and `a@b@c` are
+    /// malformed.
     pub fn parse(name: &'a str) -> Option<Self> {
-        let Some((rest, realm)) = name.split_once('@') else { return Some(Self { service: name, host: None, realm: None }) };
-        let (service, host) = rest.split_once('/').map_or((rest, None), |(service, host)| (service, Some(host)));
+        let Some((rest, realm)) = name.split_once('@') else {
+            return Some(Self { service: name, host: None, realm: None });
+        };
+        let (service, host) =
+            rest.split_once('/').map_or((rest, None), |(service, host)| (service, Some(host)));
         let is_simple = |part: &str| !part.contains(['/', '@']);
-        (is_simple(realm) && host.is_none_or(is_simple)).then_some(Self { service, host, realm: Some(realm) })
+        (is_simple(realm) && host.is_none_or(is_simple)).then_some(Self {
+            service,
+            host,
+            realm: Some(realm),
+        })
     }
 }
 
@@ -36,9 +44,16 @@ impl fmt::Display for NameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Malformed(name) => write!(f, "{name:?} is no principal"),
-            Self::NoRule(name) => write!(f, "no rule of security.auth_to_local applies to {name:?}; add one for its realm"),
+            Self::NoRule(name) => write!(
+                f,
+                "no rule of security.auth_to_local applies to {name:?}; add one for its realm"
+            ),
             Self::BadRule(name) => {
-                write!(f, "the rule of security.auth_to_local that applies to {name:?} asks for a group that it does not have")
+                write!(
+                    f,
+                    "the rule of security.auth_to_local that applies to {name:?} asks for a group \
+                     that it does not have"
+                )
             }
         }
     }
@@ -48,7 +63,8 @@ impl std::error::Error for NameError {}
 
 /// Who a principal is to which no rule applies.
 ///
-/// Java takes whom the client wants to be taken for, which anybody can abuse. With Java's own clients that is the whole principal.
+/// Java takes whom the client wants to be taken for, which anybody can abuse. With Java's own
+/// clients that is the whole principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmapped {
     /// Nobody: the login fails.
@@ -109,22 +125,30 @@ pub struct PrincipalRules {
 }
 
 impl PrincipalRules {
-    /// Reads rules (`security.auth_to_local`, `DEFAULT` if it is not set). The realm is that of `krb5.conf`. Host and realm stay in ids
-    /// unless the fields say otherwise.
+    /// Reads rules (`security.auth_to_local`, `DEFAULT` if it is not set). The realm is that of
+    /// `krb5.conf`. Host and realm stay in ids unless the fields say otherwise.
     pub fn parse(rules: &str, default_realm: &str, unmapped: Unmapped) -> Result<Self, RulesError> {
         let mut rest = rules.trim();
         let mut parsed = Vec::new();
         while !rest.is_empty() {
-            let (rule, after) = parse_rule(rest.trim_start()).ok_or_else(|| RulesError(rest.to_owned()))?;
+            let (rule, after) =
+                parse_rule(rest.trim_start()).ok_or_else(|| RulesError(rest.to_owned()))?;
             parsed.push(rule);
             rest = after;
         }
-        Ok(Self { rules: parsed, default_realm: default_realm.to_owned(), removes_host: false, removes_realm: false, unmapped })
+        Ok(Self {
+            rules: parsed,
+            default_realm: default_realm.to_owned(),
+            removes_host: false,
+            removes_realm: false,
+            unmapped,
+        })
     }
 
     /// The id of a principal, or of a user of DIGEST-MD5.
     pub fn id(&self, name: &str) -> Result<String, NameError> {
-        let principal = Principal::parse(name).ok_or_else(|| NameError::Malformed(name.to_owned()))?;
+        let principal =
+            Principal::parse(name).ok_or_else(|| NameError::Malformed(name.to_owned()))?;
         let Some(realm) = principal.realm else { return Ok(name.to_owned()) };
         let Some(mut id) = self.short_name(&principal, realm, name)? else {
             return match self.unmapped {
@@ -142,18 +166,30 @@ impl PrincipalRules {
     }
 
     /// The first result of a rule. One with `/` or `@` ends the search without any.
-    fn short_name(&self, principal: &Principal<'_>, realm: &str, name: &str) -> Result<Option<String>, NameError> {
-        let values: Vec<&str> = [Some(realm), Some(principal.service), principal.host].into_iter().flatten().collect();
+    fn short_name(
+        &self,
+        principal: &Principal<'_>,
+        realm: &str,
+        name: &str,
+    ) -> Result<Option<String>, NameError> {
+        let values: Vec<&str> =
+            [Some(realm), Some(principal.service), principal.host].into_iter().flatten().collect();
         for rule in &self.rules {
             let result = match rule {
-                Rule::Default => (realm == self.default_realm).then(|| principal.service.to_owned()),
+                Rule::Default => {
+                    (realm == self.default_realm).then(|| principal.service.to_owned())
+                }
                 Rule::Rewrite { parts, .. } if *parts != values.len() - 1 => None,
                 Rule::Rewrite { format, condition, change, .. } => {
                     let Some(text) = fill(format, &values) else { return Ok(None) };
                     if condition.as_ref().is_some_and(|condition| !condition.is_match(&text)) {
                         None
                     } else if let Some(change) = change {
-                        Some(change.apply(&text).ok_or_else(|| NameError::BadRule(name.to_owned()))?)
+                        Some(
+                            change
+                                .apply(&text)
+                                .ok_or_else(|| NameError::BadRule(name.to_owned()))?,
+                        )
                     } else {
                         Some(text)
                     }
@@ -197,18 +233,25 @@ fn parse_rule(text: &str) -> Option<(Rule, &str)> {
         && let Some((to, after)) = after.split_once('/')
     {
         let repeated = after.strip_prefix('g');
-        change = Some(Change { from: Regex::new(from).ok()?, to: to.to_owned(), is_repeated: repeated.is_some() });
+        change = Some(Change {
+            from: Regex::new(from).ok()?,
+            to: to.to_owned(),
+            is_repeated: repeated.is_some(),
+        });
         rest = repeated.unwrap_or(after);
     }
     Some((Rule::Rewrite { parts, format: format.to_owned(), condition, change }, rest))
 }
 
 impl Change {
-    /// Replaces the first match or all. `None` if the replacement asks for a group that the expression does not have.
+    /// Replaces the first match or all. `None` if the replacement asks for a group that the
+    /// expression does not have.
     fn apply(&self, text: &str) -> Option<String> {
         let mut changed = String::new();
         let mut end = 0;
-        for groups in self.from.captures_iter(text).take(if self.is_repeated { usize::MAX } else { 1 }) {
+        for groups in
+            self.from.captures_iter(text).take(if self.is_repeated { usize::MAX } else { 1 })
+        {
             let whole = groups.get(0)?;
             changed.push_str(&text[end..whole.start()]);
             self.replace(&groups, &mut changed)?;
@@ -218,7 +261,8 @@ impl Change {
         Some(changed)
     }
 
-    /// Java's syntax: `$` and a number, whose further digits count while there is such a group; a backslash before anything else.
+    /// Java's syntax: `$` and a number, whose further digits count while there is such a group; a
+    /// backslash before anything else.
     fn replace(&self, groups: &regex_lite::Captures<'_>, changed: &mut String) -> Option<()> {
         let mut to = self.to.chars().peekable();
         while let Some(c) = to.next() {
@@ -229,7 +273,10 @@ impl Change {
                     if group >= groups.len() {
                         return None;
                     }
-                    while let Some(longer) = to.peek().and_then(|c| c.to_digit(10)).map(|digit| group * 10 + digit as usize)
+                    while let Some(longer) = to
+                        .peek()
+                        .and_then(|c| c.to_digit(10))
+                        .map(|digit| group * 10 + digit as usize)
                         && longer < groups.len()
                     {
                         group = longer;

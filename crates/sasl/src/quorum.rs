@@ -1,6 +1,8 @@
-//! Logins between servers (`quorum.auth.*`): mechanisms' tokens in packets, before anything else is said on a link.
+//! Logins between servers (`quorum.auth.*`): mechanisms' tokens in packets, before anything else is
+//! said on a link.
 //!
-//! A packet is the magic number, a status, and a token with its length. Links for elections carry their first message before it.
+//! A packet is the magic number, a status, and a token with its length. Links for elections carry
+//! their first message before it.
 
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 use std::fmt;
@@ -35,7 +37,11 @@ fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
     let Some(head) = received.first_chunk::<HEAD>() else { return Ok(None) };
     let field = |at: usize| i32::from_be_bytes(head[at..at + 4].try_into().expect("four bytes"));
     let (status, length) = (field(8), field(12));
-    let length = if length == -1 { 0 } else { usize::try_from(length).map_err(|_| QuorumError::Malformed)? };
+    let length = if length == -1 {
+        0
+    } else {
+        usize::try_from(length).map_err(|_| QuorumError::Malformed)?
+    };
     if length > LONGEST_TOKEN {
         return Err(QuorumError::Malformed);
     }
@@ -64,7 +70,9 @@ impl fmt::Display for QuorumError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // Java's text.
-            Self::NoLogin => f.write_str("Learner not trying to authenticate and authentication is required"),
+            Self::NoLogin => {
+                f.write_str("Learner not trying to authenticate and authentication is required")
+            }
             Self::Malformed => f.write_str("the peer has sent no packet of a login"),
             Self::RefusedByPeer => f.write_str("the peer has refused our login; its log says why"),
             Self::Refused(refusal) => write!(f, "{refusal}"),
@@ -90,12 +98,14 @@ pub enum Progress {
 pub enum Members {
     /// Whoever has a password (DIGEST-MD5).
     AnyUser,
-    /// Principals `service/host@REALM` with one of these hosts, those of the `server.N` lines (Kerberos).
+    /// Principals `service/host@REALM` with one of these hosts, those of the `server.N` lines
+    /// (Kerberos).
     Hosts(Vec<String>),
 }
 
 impl Members {
-    /// A peer may act for nobody but itself, and a principal without a host is no member's (CVE-2023-44981).
+    /// A peer may act for nobody but itself, and a principal without a host is no member's
+    /// (CVE-2023-44981).
     fn admit(&self, peer: &Authenticated) -> Result<(), Refusal> {
         if let Some(acts_as) = peer.acts_as.as_ref().filter(|&acts_as| *acts_as != peer.name) {
             return Err(Refusal::ActsAsOther { name: peer.name.clone(), acts_as: acts_as.clone() });
@@ -122,11 +132,20 @@ impl QuorumAcceptor {
         Self { acceptor, members, is_required, rounds: 0 }
     }
 
-    /// Takes packets from the front of what was received, and appends answers to `unsent`. Send them even after an error.
-    pub fn receive(&mut self, received: &mut Vec<u8>, unsent: &mut Vec<u8>) -> Result<Progress, QuorumError> {
+    /// Takes packets from the front of what was received, and appends answers to `unsent`. Send
+    /// them even after an error.
+    pub fn receive(
+        &mut self,
+        received: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<Progress, QuorumError> {
         let begins_well = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
         if self.rounds == 0 && !begins_well {
-            return if self.is_required { Err(QuorumError::NoLogin) } else { Ok(Progress::Anonymous(None)) };
+            return if self.is_required {
+                Err(QuorumError::NoLogin)
+            } else {
+                Ok(Progress::Anonymous(None))
+            };
         }
         while let Some((_, token)) = read(received)? {
             self.rounds += 1;
@@ -146,7 +165,11 @@ impl QuorumAcceptor {
                 }
                 Err(refusal) => {
                     write(unsent, ERROR, Some(&[]));
-                    return if self.is_required { Err(QuorumError::Refused(refusal)) } else { Ok(Progress::Anonymous(Some(refusal))) };
+                    return if self.is_required {
+                        Err(QuorumError::Refused(refusal))
+                    } else {
+                        Ok(Progress::Anonymous(Some(refusal)))
+                    };
                 }
             }
         }
@@ -154,7 +177,8 @@ impl QuorumAcceptor {
     }
 }
 
-/// The side that dials. It logs in only with `quorum.auth.learnerRequireSasl`; without that nothing is sent.
+/// The side that dials. It logs in only with `quorum.auth.learnerRequireSasl`; without that nothing
+/// is sent.
 pub struct QuorumInitiator {
     initiator: Box<dyn Initiator>,
     is_started: bool,
@@ -168,8 +192,13 @@ impl QuorumInitiator {
         Self { initiator, is_started: false, is_proven: false, rounds: 0 }
     }
 
-    /// Takes packets from the front of what was received, and appends answers to `unsent`. Begin with a call without bytes.
-    pub fn receive(&mut self, received: &mut Vec<u8>, unsent: &mut Vec<u8>) -> Result<Progress, QuorumError> {
+    /// Takes packets from the front of what was received, and appends answers to `unsent`. Begin
+    /// with a call without bytes.
+    pub fn receive(
+        &mut self,
+        received: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<Progress, QuorumError> {
         if !self.is_started {
             self.is_started = true;
             self.step(&[], unsent)?;
@@ -184,7 +213,9 @@ impl QuorumInitiator {
                         _ => Err(QuorumError::Refused(Refusal::UnprovenServer)),
                     };
                 }
-                IN_PROGRESS if !self.is_proven && self.rounds <= MOST_ROUNDS => self.step(&token, unsent)?,
+                IN_PROGRESS if !self.is_proven && self.rounds <= MOST_ROUNDS => {
+                    self.step(&token, unsent)?
+                }
                 ERROR => return Err(QuorumError::RefusedByPeer),
                 _ => return Err(QuorumError::Malformed),
             }

@@ -1,4 +1,5 @@
-//! The schemes `sasl` and `x509`: who a client becomes, which ids ACLs may have, and whom they let in.
+//! The schemes `sasl` and `x509`: who a client becomes, which ids ACLs may have, and whom they let
+//! in.
 
 use crate::principal::{NameError, Principal, PrincipalRules};
 use oxkeeper_auth::{Identity, ProvenScheme};
@@ -55,10 +56,15 @@ impl X509Scheme {
     /// The identities of a certificate's subject, in the order in which they are added.
     pub fn identities(&self, subject: &str) -> Vec<Identity> {
         let identity = Identity::new("x509", subject);
-        if self.is_super(subject) { vec![Identity::new("super", subject), identity] } else { vec![identity] }
+        if self.is_super(subject) {
+            vec![Identity::new("super", subject), identity]
+        } else {
+            vec![identity]
+        }
     }
 
-    /// Whether an ACL may have this id. Only subjects in the form that `Certificate::subject` gives ever match.
+    /// Whether an ACL may have this id. Only subjects in the form that `Certificate::subject` gives
+    /// ever match.
     pub fn is_valid(id: &str) -> bool {
         oxkeeper_keystore::is_name(id)
     }

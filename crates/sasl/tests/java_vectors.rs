@@ -3,21 +3,28 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_sasl::{
-    Acceptor, DigestAcceptor, DigestInitiator, Initiative, Initiator, JaasFile, Login, NameError, PrincipalRules, SaslScheme, Service,
-    Unmapped, Verdict,
+    Acceptor, DigestAcceptor, DigestInitiator, Initiative, Initiator, JaasFile, Login, NameError,
+    PrincipalRules, SaslScheme, Service, Unmapped, Verdict,
 };
 use std::sync::Arc;
 
 const VECTORS: &str = include_str!("vectors/sasl.tsv");
 
 fn text(hex: &str) -> String {
-    let bytes = hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect();
+    let bytes = hex
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+        .collect();
     String::from_utf8(bytes).unwrap()
 }
 
 /// The lines of a kind, of which there must be at least so many.
 fn lines(kind: &str, at_least: usize) -> Vec<Vec<&'static str>> {
-    let lines = VECTORS.lines().map(|line| line.split('\t').collect::<Vec<_>>()).filter(|line| line[0] == kind);
+    let lines = VECTORS
+        .lines()
+        .map(|line| line.split('\t').collect::<Vec<_>>())
+        .filter(|line| line[0] == kind);
     let lines: Vec<_> = lines.map(|line| line[1..].to_vec()).collect();
     assert!(lines.len() >= at_least, "{kind}: {}", lines.len());
     lines
@@ -35,9 +42,19 @@ fn files_are_read_or_refused_as_java_does() {
                 None => ("none", String::new()),
                 Some(modules) => {
                     let options = |module: &oxkeeper_sasl::LoginModule| -> String {
-                        module.options.iter().map(|(name, value)| format!("{name}={value}|")).collect()
+                        module
+                            .options
+                            .iter()
+                            .map(|(name, value)| format!("{name}={value}|"))
+                            .collect()
                     };
-                    ("modules", modules.iter().map(|module| format!("{}|{}\n", module.class, options(module))).collect())
+                    (
+                        "modules",
+                        modules
+                            .iter()
+                            .map(|module| format!("{}|{}\n", module.class, options(module)))
+                            .collect(),
+                    )
                 }
             },
         };
@@ -52,9 +69,11 @@ fn files_are_read_or_refused_as_java_does() {
 
 fn users(user: &str, password: &str) -> Arc<oxkeeper_sasl::Users> {
     let escaped = password.replace('\\', "\\\\").replace('"', "\\\"");
-    let file = format!("Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required \"user_{}\"=\"{escaped}\"; }};", {
-        user.replace('\\', "\\\\").replace('"', "\\\"")
-    });
+    let file = format!(
+        "Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required \
+         \"user_{}\"=\"{escaped}\"; }};",
+        { user.replace('\\', "\\\\").replace('"', "\\\"") }
+    );
     match JaasFile::parse(&file, &|_| None).unwrap().login("Server").unwrap() {
         Login::Digest(users) => Arc::new(users),
         Login::Kerberos(login) => panic!("{login:?}"),
@@ -76,11 +95,16 @@ fn digest_logins_are_those_of_the_jdk() {
         let (response, expected) = (text(line[4]), text(line[6]));
         let random = |nonce: &str| <[u8; 30]>::try_from(STANDARD.decode(nonce).unwrap()).unwrap();
         let nonce = between(&challenge, "nonce=\"", "\"");
-        let mut server = DigestAcceptor::new(Service::Clients, users(&user, &password), random(nonce));
+        let mut server =
+            DigestAcceptor::new(Service::Clients, users(&user, &password), random(nonce));
         assert_eq!(server.step(b"ignored"), Ok(Verdict::Continue(challenge.clone().into())));
         match server.step(response.as_bytes()) {
             Ok(Verdict::Done(client)) => {
-                assert_eq!((client.name, client.token), (user.clone(), Some(expected.clone().into())), "{response}");
+                assert_eq!(
+                    (client.name, client.token),
+                    (user.clone(), Some(expected.clone().into())),
+                    "{response}"
+                );
                 accepted += 1;
             }
             other => {
@@ -90,9 +114,19 @@ fn digest_logins_are_those_of_the_jdk() {
         }
         if line[5] == "client" {
             let cnonce = between(&response, "cnonce=\"", "\"");
-            let mut client = DigestInitiator::new(Service::Clients, &user, &password, authzid.as_deref(), random(cnonce));
+            let mut client = DigestInitiator::new(
+                Service::Clients,
+                &user,
+                &password,
+                authzid.as_deref(),
+                random(cnonce),
+            );
             assert_eq!(client.step(b""), Ok(Initiative::Send(Vec::new())));
-            assert_eq!(client.step(challenge.as_bytes()), Ok(Initiative::Send(response.clone().into())), "{response}");
+            assert_eq!(
+                client.step(challenge.as_bytes()),
+                Ok(Initiative::Send(response.clone().into())),
+                "{response}"
+            );
             assert_eq!(client.step(expected.as_bytes()), Ok(Initiative::Done));
             answered += 1;
         }
@@ -115,7 +149,8 @@ fn rules_are_taken_where_java_takes_them() {
 fn principals_have_the_ids_that_java_gives_them() {
     for line in lines("principal", 1000) {
         let (rules, name, expected) = (text(line[0]), text(line[2]), text(line[3]));
-        let mut rules_read = PrincipalRules::parse(&rules, "TEST.LOCAL", Unmapped::Refused).unwrap();
+        let mut rules_read =
+            PrincipalRules::parse(&rules, "TEST.LOCAL", Unmapped::Refused).unwrap();
         rules_read.removes_host = matches!(line[1], "1" | "3");
         rules_read.removes_realm = matches!(line[1], "2" | "3");
         let id = match rules_read.id(&name) {
@@ -134,6 +169,11 @@ fn principals_have_the_ids_that_java_gives_them() {
 #[test]
 fn acls_have_the_ids_that_java_takes() {
     for line in lines("acl", 16) {
-        assert_eq!(SaslScheme::is_valid(&text(line[0])).to_string(), line[1], "{:?}", text(line[0]));
+        assert_eq!(
+            SaslScheme::is_valid(&text(line[0])).to_string(),
+            line[1],
+            "{:?}",
+            text(line[0])
+        );
     }
 }

@@ -2,9 +2,10 @@
 
 use oxkeeper_auth::{Identity, Mechanism, MechanismStep};
 use oxkeeper_sasl::{
-    Acceptor, ClientLogin, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext, GssInitiator, GssStep, Initiative, Initiator,
-    JaasFile, Login, Members, PrincipalRules, Progress, QuorumAcceptor, QuorumError, QuorumInitiator, Refusal, SaslScheme, Service,
-    Unmapped, Users, Verdict, X509Scheme,
+    Acceptor, ClientLogin, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext, GssInitiator,
+    GssStep, Initiative, Initiator, JaasFile, Login, Members, PrincipalRules, Progress,
+    QuorumAcceptor, QuorumError, QuorumInitiator, Refusal, SaslScheme, Service, Unmapped, Users,
+    Verdict, X509Scheme,
 };
 use std::sync::Arc;
 
@@ -30,26 +31,40 @@ fn users(section: &str) -> Arc<Users> {
 
 fn scheme(unmapped: Unmapped) -> Arc<SaslScheme> {
     let rules = PrincipalRules::parse("DEFAULT", "TEST.LOCAL", unmapped).unwrap();
-    Arc::new(SaslScheme { rules, super_users: vec!["bob".to_owned(), "zk/h@TEST.LOCAL".to_owned()], anybody: Some("any".to_owned()) })
+    Arc::new(SaslScheme {
+        rules,
+        super_users: vec!["bob".to_owned(), "zk/h@TEST.LOCAL".to_owned()],
+        anybody: Some("any".to_owned()),
+    })
 }
 
 #[test]
 fn sections_say_how_to_log_in() {
     let Login::Kerberos(kerberos) = login("Kerberos") else { panic!("no Kerberos") };
-    assert_eq!((kerberos.principal.as_deref(), kerberos.keytab.as_deref()), (Some("zookeeper/host@REALM"), Some("/etc/zk.keytab")));
+    assert_eq!(
+        (kerberos.principal.as_deref(), kerberos.keytab.as_deref()),
+        (Some("zookeeper/host@REALM"), Some("/etc/zk.keytab"))
+    );
     assert!(!kerberos.uses_ticket_cache);
     assert_eq!(users("QuorumLearner").own(), Some(("test", "mypassword")));
     let file = JaasFile::parse(FILE, &|_| None).unwrap();
     for (section, expected) in [
         ("Client", "there is no section \"Client\""),
-        ("Ldap", "LdapLoginModule is not supported; use org.apache.zookeeper.server.auth.DigestLoginModule"),
+        (
+            "Ldap",
+            "LdapLoginModule is not supported; use \
+             org.apache.zookeeper.server.auth.DigestLoginModule",
+        ),
         ("Typo", "has no option \"keytab\"; remove or correct it"),
     ] {
         let error = file.login(section).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
     let shown = format!("{file:?} {:?}", users("Server"));
-    assert!(shown.contains("user_bob") && !shown.contains("bobsecret") && !shown.contains("mypassword"), "{shown}");
+    assert!(
+        shown.contains("user_bob") && !shown.contains("bobsecret") && !shown.contains("mypassword"),
+        "{shown}"
+    );
 }
 
 /// Whoever forgets a quote, or puts one into a password, must not find the rest of it in a log.
@@ -62,10 +77,19 @@ fn errors_about_files_show_no_part_of_a_value() {
         ("user_a=\"abc\"TOPSECRET9=x", "line 3, section Server: the login module"),
         ("user_a=\"a\\\nb\"TOPSECRET9=x", "line 4, section Server: the login module"),
         ("user_a=\n\"abc\"TOPSECRET9=x", "line 4, section Server: the login module"),
-        ("user_a=abc;TOPSECRET9 required", "line 3, section Server: the login module (hidden) is not supported"),
+        (
+            "user_a=abc;TOPSECRET9 required",
+            "line 3, section Server: the login module (hidden) is not supported",
+        ),
         ("user_a=abc;x TOPSECRET9", "Invalid control flag, (hidden) in line 3, section Server"),
-        ("user_a=abc;x 'TOPSECRET9'", "Line 3: expected [controlFlag], found [(hidden)] in section Server"),
-        ("user_a=abc;'TOPSECRET9'", "Line 3: expected [module class name], found [(hidden)] in section Server"),
+        (
+            "user_a=abc;x 'TOPSECRET9'",
+            "Line 3: expected [controlFlag], found [(hidden)] in section Server",
+        ),
+        (
+            "user_a=abc;'TOPSECRET9'",
+            "Line 3: expected [module class name], found [(hidden)] in section Server",
+        ),
         ("user_a=abc;}TOPSECRET9", "Line 3: expected [;], found [(hidden)] in section Server"),
         ("user_a=abc;};x TOPSECRET9", "Line 3: expected [{], found [(hidden)]"),
         ("user_a=abc;};TOPSECRET9{x x", "Invalid control flag, (hidden) in line 3; allowed: "),
@@ -79,20 +103,33 @@ fn errors_about_files_show_no_part_of_a_value() {
             Ok(file) => file.login("Server").unwrap_err().to_string(),
             Err(error) => error.to_string(),
         };
-        assert!(error.contains(expected) && !error.to_uppercase().contains("TOPSECRET"), "{options}: {error}");
+        assert!(
+            error.contains(expected) && !error.to_uppercase().contains("TOPSECRET"),
+            "{options}: {error}"
+        );
     }
 }
 
-/// Recorded on ZooKeeper 3.9.5 with this user in its JAAS file: the server's nonce, a client's response, the server's answer.
+/// Recorded on ZooKeeper 3.9.5 with this user in its JAAS file: the server's nonce, a client's
+/// response, the server's answer.
 #[test]
 fn a_client_gets_its_identities() {
     let nonce = "B5jGsCyLoW5YiVyKRObQp7Khtti9g+HlRrWKCpAw";
-    let random = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, nonce).unwrap().try_into().unwrap();
+    let random = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, nonce)
+        .unwrap()
+        .try_into()
+        .unwrap();
     let response = format!(
-        "charset=utf-8,username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"{nonce}\",nc=00000001,cnonce=\"Y25vbmNlMTIzNDU2Nzg5MA==\",\
-         digest-uri=\"zookeeper/zk-sasl-md5\",maxbuf=65536,response=25471624689b976df603d2d6bbaa3929,qop=auth"
+        "charset=utf-8,username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"{nonce}\",nc=00000001,\
+         cnonce=\"Y25vbmNlMTIzNDU2Nzg5MA==\",digest-uri=\"zookeeper/zk-sasl-md5\",maxbuf=65536,\
+         response=25471624689b976df603d2d6bbaa3929,qop=auth"
     );
-    let new = || ClientLogin::new(Box::new(DigestAcceptor::new(Service::Clients, users("Server"), random)), scheme(Unmapped::Refused));
+    let new = || {
+        ClientLogin::new(
+            Box::new(DigestAcceptor::new(Service::Clients, users("Server"), random)),
+            scheme(Unmapped::Refused),
+        )
+    };
     let mut login = new();
     assert!(matches!(login.step(b""), MechanismStep::Continue(_)));
     let identities = vec![Identity::new("sasl", "bob"), Identity::super_user()];
@@ -100,9 +137,19 @@ fn a_client_gets_its_identities() {
     assert_eq!(login.step(response.as_bytes()), MechanismStep::Done { token, identities });
     let mut login = new();
     login.step(b"");
-    assert_eq!(login.step(response.replace("9\",qop", "0\",qop").replace("3929", "3920").as_bytes()), MechanismStep::Failed);
-    assert_eq!(login.failure(), Some("the password of \"bob\" is wrong; both JAAS files must have the same one"));
-    assert_eq!(login.step(response.as_bytes()), MechanismStep::Failed, "one challenge is good for one response");
+    assert_eq!(
+        login.step(response.replace("9\",qop", "0\",qop").replace("3929", "3920").as_bytes()),
+        MechanismStep::Failed
+    );
+    assert_eq!(
+        login.failure(),
+        Some("the password of \"bob\" is wrong; both JAAS files must have the same one")
+    );
+    assert_eq!(
+        login.step(response.as_bytes()),
+        MechanismStep::Failed,
+        "one challenge is good for one response"
+    );
 }
 
 #[test]
@@ -115,7 +162,8 @@ fn the_super_password_needs_its_user() {
     assert_eq!(without.password("super"), None);
 }
 
-/// A Kerberos library that believes what it is told: `name`, or `name!` for a client that asks who the server is.
+/// A Kerberos library that believes what it is told: `name`, or `name!` for a client that asks who
+/// the server is.
 struct Played {
     name: String,
     is_accepting: bool,
@@ -129,7 +177,10 @@ impl GssContext for Played {
         if self.is_accepting {
             let token = String::from_utf8(token.to_vec()).unwrap();
             self.name = token.trim_end_matches('!').to_owned();
-            return Ok(GssStep { token: token.ends_with('!').then(|| b"yes".to_vec()), is_open: true });
+            return Ok(GssStep {
+                token: token.ends_with('!').then(|| b"yes".to_vec()),
+                is_open: true,
+            });
         }
         let mark = if self.is_mutual { "!" } else { "" };
         let token = (self.steps == 1).then(|| format!("{}{mark}", self.name).into());
@@ -141,7 +192,10 @@ impl GssContext for Played {
     }
 
     fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Refusal> {
-        token.strip_prefix(b"wrapped").map(<[u8]>::to_vec).ok_or_else(|| Refusal::Kerberos("not wrapped".to_owned()))
+        token
+            .strip_prefix(b"wrapped")
+            .map(<[u8]>::to_vec)
+            .ok_or_else(|| Refusal::Kerberos("not wrapped".to_owned()))
     }
 
     fn initiator(&mut self) -> Result<String, Refusal> {
@@ -182,15 +236,25 @@ fn the_name_that_a_client_writes_counts_for_nothing() {
         ("alice@OTHER", Unmapped::Refused, None),
         ("alice@OTHER", Unmapped::WholeName, Some("alice@OTHER")),
     ] {
-        let mut login = ClientLogin::new(Box::new(GssAcceptor::new(played("", false))), scheme(unmapped));
-        assert_eq!(login.step(principal.as_bytes()), MechanismStep::Continue(b"wrapped\x01\x01\0\0".to_vec()));
+        let mut login =
+            ClientLogin::new(Box::new(GssAcceptor::new(played("", false))), scheme(unmapped));
+        assert_eq!(
+            login.step(principal.as_bytes()),
+            MechanismStep::Continue(b"wrapped\x01\x01\0\0".to_vec())
+        );
         let step = login.step(b"wrapped\x01\0\0\0zk/h@TEST.LOCAL");
-        let done = |id| MechanismStep::Done { token: None, identities: vec![Identity::new("sasl", id)] };
+        let done =
+            |id| MechanismStep::Done { token: None, identities: vec![Identity::new("sasl", id)] };
         assert_eq!(step, expected.map_or(MechanismStep::Failed, done));
     }
-    for answer in
-        [&b"wrapped\x02\0\0\0"[..], b"wrapped\x04\0\0\0", b"wrapped\x03\0\0\0", b"wrapped\x01\0", b"junk", b"wrapped\x01\0\0\0\xff"]
-    {
+    for answer in [
+        &b"wrapped\x02\0\0\0"[..],
+        b"wrapped\x04\0\0\0",
+        b"wrapped\x03\0\0\0",
+        b"wrapped\x01\0",
+        b"junk",
+        b"wrapped\x01\0\0\0\xff",
+    ] {
         let mut server = GssAcceptor::new(played("", false));
         server.step(b"alice@TEST.LOCAL").unwrap();
         assert!(server.step(answer).is_err(), "{answer:?}");
@@ -199,13 +263,20 @@ fn the_name_that_a_client_writes_counts_for_nothing() {
 
 #[test]
 fn without_rules_principals_stay_as_they_are() {
-    for (rules, name, expected) in
-        [("", "alice@TEST.LOCAL", Some("alice@TEST.LOCAL")), (" ", "zk/h@OTHER", Some("zk/h@OTHER")), ("DEFAULT", "alice@OTHER", None)]
-    {
-        let mut rules = PrincipalRules::parse(rules, "TEST.LOCAL", Unmapped::with_rules(rules)).unwrap();
+    for (rules, name, expected) in [
+        ("", "alice@TEST.LOCAL", Some("alice@TEST.LOCAL")),
+        (" ", "zk/h@OTHER", Some("zk/h@OTHER")),
+        ("DEFAULT", "alice@OTHER", None),
+    ] {
+        let mut rules =
+            PrincipalRules::parse(rules, "TEST.LOCAL", Unmapped::with_rules(rules)).unwrap();
         assert_eq!(rules.id(name).ok().as_deref(), expected);
         (rules.removes_host, rules.removes_realm) = (true, true);
-        assert_eq!(rules.id(name).ok().as_deref(), expected, "as in Java, which shortens only what a rule has made");
+        assert_eq!(
+            rules.id(name).ok().as_deref(),
+            expected,
+            "as in Java, which shortens only what a rule has made"
+        );
     }
 }
 
@@ -219,22 +290,36 @@ fn peers_with_another_mechanism_are_told_apart_from_wrong_ones() {
     client.step(b"").unwrap();
     let Ok(Verdict::Continue(challenge)) = digest().step(b"") else { panic!("no challenge") };
     let from_digest = client.step(&challenge).unwrap_err();
-    for (refusal, theirs, ours) in
-        [(to_digest, "Kerberos", "DIGEST-MD5"), (to_kerberos, "DIGEST-MD5", "Kerberos"), (from_digest, "DIGEST-MD5", "Kerberos")]
-    {
+    for (refusal, theirs, ours) in [
+        (to_digest, "Kerberos", "DIGEST-MD5"),
+        (to_kerberos, "DIGEST-MD5", "Kerberos"),
+        (from_digest, "DIGEST-MD5", "Kerberos"),
+    ] {
         let message = refusal.to_string();
-        assert!(message.starts_with(&format!("the peer logs in with {theirs}, and our JAAS file asks for {ours}")), "{message}");
+        assert!(
+            message.starts_with(&format!(
+                "the peer logs in with {theirs}, and our JAAS file asks for {ours}"
+            )),
+            "{message}"
+        );
     }
 }
 
-/// Java's clients choose a layer only from those that are offered, and ours takes none that would encrypt.
+/// Java's clients choose a layer only from those that are offered, and ours takes none that would
+/// encrypt.
 #[test]
 fn a_client_takes_no_layer_that_wraps_what_follows() {
-    for (offer, expected) in [(1, true), (3, true), (7, true), (2, false), (4, false), (6, false), (0, false)] {
+    for (offer, expected) in
+        [(1, true), (3, true), (7, true), (2, false), (4, false), (6, false), (0, false)]
+    {
         let mut client = GssInitiator::new(played("alice@TEST.LOCAL", false));
         client.step(b"").unwrap();
         let choice = client.step(&[&b"wrapped"[..], &[offer, 1, 0, 0]].concat());
-        assert_eq!(choice.ok(), expected.then(|| Initiative::SendLast(b"wrapped\x01\0\0\0".to_vec())), "{offer}");
+        assert_eq!(
+            choice.ok(),
+            expected.then(|| Initiative::SendLast(b"wrapped\x01\0\0\0".to_vec())),
+            "{offer}"
+        );
     }
 }
 
@@ -244,7 +329,9 @@ fn a_super_user_is_named_by_its_whole_id() {
     let identities = |super_user: &str, removes: bool| {
         let mut rules = PrincipalRules::parse("DEFAULT", "TEST.LOCAL", Unmapped::Refused).unwrap();
         (rules.removes_host, rules.removes_realm) = (removes, removes);
-        SaslScheme { rules, super_users: vec![super_user.to_owned()], anybody: None }.identities("zk/h@TEST.LOCAL").unwrap()
+        SaslScheme { rules, super_users: vec![super_user.to_owned()], anybody: None }
+            .identities("zk/h@TEST.LOCAL")
+            .unwrap()
     };
     let (whole, short) = (Identity::new("sasl", "zk/h@TEST.LOCAL"), Identity::new("sasl", "zk"));
     assert_eq!(identities("zk", false), std::slice::from_ref(&whole));
@@ -255,7 +342,10 @@ fn a_super_user_is_named_by_its_whole_id() {
 fn digest_pair(password: &str, is_required: bool) -> (QuorumAcceptor, QuorumInitiator) {
     let server = DigestAcceptor::new(Service::Servers, users("QuorumServer"), [1; 30]);
     let client = DigestInitiator::new(Service::Servers, "test", password, Some("test"), [2; 30]);
-    (QuorumAcceptor::new(Box::new(server), Members::AnyUser, is_required), QuorumInitiator::new(Box::new(client)))
+    (
+        QuorumAcceptor::new(Box::new(server), Members::AnyUser, is_required),
+        QuorumInitiator::new(Box::new(client)),
+    )
 }
 
 type Results = (Result<Progress, QuorumError>, Result<Progress, QuorumError>);
@@ -282,12 +372,21 @@ fn talk(server: &mut QuorumAcceptor, client: &mut QuorumInitiator) -> Results {
 #[test]
 fn servers_log_in_to_each_other() {
     let (mut server, mut client) = digest_pair("mypassword", true);
-    assert_eq!(talk(&mut server, &mut client), (Ok(Progress::LoggedIn(Some("test".to_owned()))), Ok(Progress::LoggedIn(None))));
+    assert_eq!(
+        talk(&mut server, &mut client),
+        (Ok(Progress::LoggedIn(Some("test".to_owned()))), Ok(Progress::LoggedIn(None)))
+    );
     let refusal = Refusal::WrongPassword("test".to_owned());
     let (mut server, mut client) = digest_pair("wrong", true);
-    assert_eq!(talk(&mut server, &mut client), (Err(QuorumError::Refused(refusal.clone())), Err(QuorumError::RefusedByPeer)));
+    assert_eq!(
+        talk(&mut server, &mut client),
+        (Err(QuorumError::Refused(refusal.clone())), Err(QuorumError::RefusedByPeer))
+    );
     let (mut server, mut client) = digest_pair("wrong", false);
-    assert_eq!(talk(&mut server, &mut client), (Ok(Progress::Anonymous(Some(refusal))), Err(QuorumError::RefusedByPeer)));
+    assert_eq!(
+        talk(&mut server, &mut client),
+        (Ok(Progress::Anonymous(Some(refusal))), Err(QuorumError::RefusedByPeer))
+    );
     for (hosts, principal, is_member) in [
         (&["h"][..], "zk/h@TEST.LOCAL", true),
         (&["other", "h"], "zk/h@TEST.LOCAL", true),
@@ -298,15 +397,16 @@ fn servers_log_in_to_each_other() {
         (&["h"], "zk/h/x@TEST.LOCAL", false),
     ] {
         let members = Members::Hosts(hosts.iter().map(|&host| host.to_owned()).collect());
-        let mut server = QuorumAcceptor::new(Box::new(GssAcceptor::new(played("", false))), members, true);
+        let mut server =
+            QuorumAcceptor::new(Box::new(GssAcceptor::new(played("", false))), members, true);
         let mut client = QuorumInitiator::new(Box::new(GssInitiator::new(played(principal, true))));
         let results = talk(&mut server, &mut client);
         assert_eq!((results.0.is_ok(), results.1.is_ok()), (is_member, is_member), "{principal}");
     }
 }
 
-/// Recorded between two members of ZooKeeper 3.9.5 with `quorum.auth.*=true` and `fips-mode=false`, through a socket that printed what
-/// passed.
+/// Recorded between two members of ZooKeeper 3.9.5 with `quorum.auth.*=true` and `fips-mode=false`,
+/// through a socket that printed what passed.
 #[test]
 fn packets_are_javas() {
     let (mut server, mut client) = digest_pair("mypassword", true);
@@ -320,16 +420,33 @@ fn packets_are_javas() {
     assert!(answer[16..].starts_with(b"realm=\"zk-quorum-sasl-md5\",nonce=\""));
     // Java's own response to Java's own nonce.
     let nonce = "DCbe6FhoAFUzPPR62/x41N4utZX9unqi3tWkZJeR";
-    let random = |text| base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text).unwrap().try_into().unwrap();
+    let random = |text| {
+        base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text)
+            .unwrap()
+            .try_into()
+            .unwrap()
+    };
     let mut server = DigestAcceptor::new(Service::Servers, users("QuorumServer"), random(nonce));
     server.step(b"").unwrap();
-    let mut client =
-        DigestInitiator::new(Service::Servers, "test", "mypassword", Some("test"), random("P8+gFQmrTITrgKofdXHBLhE+XKFIfpxvHjia9wQl"));
+    let mut client = DigestInitiator::new(
+        Service::Servers,
+        "test",
+        "mypassword",
+        Some("test"),
+        random("P8+gFQmrTITrgKofdXHBLhE+XKFIfpxvHjia9wQl"),
+    );
     client.step(b"").unwrap();
-    let challenge = format!("realm=\"zk-quorum-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
-    let Ok(Initiative::Send(response)) = client.step(challenge.as_bytes()) else { panic!("no response") };
+    let challenge =
+        format!("realm=\"zk-quorum-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
+    let Ok(Initiative::Send(response)) = client.step(challenge.as_bytes()) else {
+        panic!("no response")
+    };
     assert_eq!(response.len(), 0x127);
-    assert!(String::from_utf8(response.clone()).unwrap().contains("response=16514f599e21d3e2146c80bed0d2d67f,"));
+    assert!(
+        String::from_utf8(response.clone())
+            .unwrap()
+            .contains("response=16514f599e21d3e2146c80bed0d2d67f,")
+    );
     let Ok(Verdict::Done(peer)) = server.step(&response) else { panic!("refused") };
     assert_eq!(peer.token.as_deref(), Some(&b"rspauth=ef657695d21e4b2f6385eb97bf24f2e1"[..]));
 }
@@ -351,12 +468,22 @@ fn a_link_without_login_keeps_its_bytes() {
 fn acls_of_certificates_and_of_logins_let_in_whom_they_name() {
     let x509 = X509Scheme { super_user: Some("CN=root".to_owned()) };
     assert_eq!(x509.identities("CN=a"), [Identity::new("x509", "CN=a")]);
-    assert_eq!(x509.identities("CN=root"), [Identity::new("super", "CN=root"), Identity::new("x509", "CN=root")]);
+    assert_eq!(
+        x509.identities("CN=root"),
+        [Identity::new("super", "CN=root"), Identity::new("x509", "CN=root")]
+    );
     assert!(X509Scheme::is_valid("cn=a;O=b") && !X509Scheme::is_valid("a"));
-    assert!(x509.matches("CN=a", "CN=a") && x509.matches("CN=root", "CN=a") && !x509.matches("CN=a", "cn=a"));
+    assert!(
+        x509.matches("CN=a", "CN=a")
+            && x509.matches("CN=root", "CN=a")
+            && !x509.matches("CN=a", "cn=a")
+    );
     let sasl = scheme(Unmapped::Refused);
     assert!(
-        sasl.matches("alice", "alice") && sasl.matches("alice", "any") && sasl.matches("super", "bob") && !sasl.matches("alice", "bob")
+        sasl.matches("alice", "alice")
+            && sasl.matches("alice", "any")
+            && sasl.matches("super", "bob")
+            && !sasl.matches("alice", "bob")
     );
 }
 
@@ -396,7 +523,9 @@ fn damaged_tokens_and_packets_log_nobody_in() {
         if chance.below(2) == 0 {
             chance.damage(&mut to_server);
         }
-        if server.receive(&mut to_server, &mut to_client).is_ok() && client.receive(&mut to_client, &mut to_server).is_ok() {
+        if server.receive(&mut to_server, &mut to_client).is_ok()
+            && client.receive(&mut to_client, &mut to_server).is_ok()
+        {
             chance.damage(&mut to_server);
         }
         match server.receive(&mut to_server, &mut to_client) {

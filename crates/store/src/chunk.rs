@@ -3,9 +3,10 @@
 use std::io::{self, ErrorKind, Read};
 use std::ops::Deref;
 
-/// Begins at a multiple of this many bytes. The allocator places large buffers 16 bytes behind the beginning of a page. AMD's Zen 3 and 4
-/// copy six times slower to a place that lies less than 32 bytes behind the place of the source in its page, and the kernel's copies of
-/// files begin with the page.
+/// Begins at a multiple of this many bytes. The allocator places large buffers 16 bytes behind the
+/// beginning of a page. AMD's Zen 3 and 4 copy six times slower to a place that lies less than 32
+/// bytes behind the place of the source in its page, and the kernel's copies of files begin with
+/// the page.
 const ALIGNMENT: usize = 64;
 
 /// Bytes of a file.
@@ -17,7 +18,8 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    /// Replaces the bytes by the next ones of `source`, as many as are `wanted`; by fewer at the end.
+    /// Replaces the bytes by the next ones of `source`, as many as are `wanted`; by fewer at the
+    /// end.
     ///
     /// # Errors
     /// As `source`. The chunk is empty then.
@@ -74,7 +76,10 @@ mod tests {
             }
         }
         let mut chunk = Chunk::default();
-        assert_eq!(chunk.fill(&mut Torn, 200).map_err(|error| error.kind()), Err(ErrorKind::InvalidData));
+        assert_eq!(
+            chunk.fill(&mut Torn, 200).map_err(|error| error.kind()),
+            Err(ErrorKind::InvalidData)
+        );
         assert!(chunk.is_empty());
     }
 }

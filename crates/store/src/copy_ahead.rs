@@ -1,4 +1,5 @@
-//! Writes the last log anew while a start still reads the snapshot, if the log will probably need it (see [`crate::repair`]).
+//! Writes the last log anew while a start still reads the snapshot, if the log will probably need
+//! it (see [`crate::repair`]).
 
 use crate::disk::DiskRef;
 use crate::log_bytes::LogFile;
@@ -34,7 +35,10 @@ impl CopyAhead {
         if CleanMark::read(disk, logs).is_some_and(|mark| mark.log == *name) {
             return None;
         }
-        LogFile::open(disk, logs, name).ok().filter(|file| file.length() >= FROM_BYTES).and_then(|file| Self::copy(disk, logs, file))
+        LogFile::open(disk, logs, name)
+            .ok()
+            .filter(|file| file.length() >= FROM_BYTES)
+            .and_then(|file| Self::copy(disk, logs, file))
     }
 
     fn copy(disk: &DiskRef, logs: &Path, file: LogFile) -> Option<Self> {
@@ -42,26 +46,41 @@ impl CopyAhead {
         let temporary = logs.join(format!("{}ahead.{name}", names::TEMPORARY_PREFIX));
         let is_unwanted = Arc::new(AtomicBool::new(false));
         let copy = {
-            let (disk, temporary, is_unwanted) = (disk.clone(), temporary.clone(), is_unwanted.clone());
+            let (disk, temporary, is_unwanted) =
+                (disk.clone(), temporary.clone(), is_unwanted.clone());
             move || {
                 let mut end = 0;
                 write_durably(&disk, &temporary, |to| {
-                    end = copy_records(&file, file.length() as usize, to, || !is_unwanted.load(Ordering::Relaxed))?;
+                    end = copy_records(&file, file.length() as usize, to, || {
+                        !is_unwanted.load(Ordering::Relaxed)
+                    })?;
                     Ok(())
                 })?;
                 Ok(end)
             }
         };
         let thread = Builder::new().name("log-copy".to_owned()).spawn(copy).ok()?;
-        Some(Self { disk: disk.clone(), logs: logs.to_owned(), name, temporary, is_unwanted, thread: Some(thread) })
+        Some(Self {
+            disk: disk.clone(),
+            logs: logs.to_owned(),
+            name,
+            temporary,
+            is_unwanted,
+            thread: Some(thread),
+        })
     }
 
-    /// Puts the copy in the place of this log. Returns false if it is of another one, or does not have exactly the records before `end`.
+    /// Puts the copy in the place of this log. Returns false if it is of another one, or does not
+    /// have exactly the records before `end`.
     ///
     /// # Errors
     /// The file cannot be renamed.
     pub fn replace(mut self, name: &str, end: usize) -> io::Result<bool> {
-        let copied = if self.name == name { self.thread.take().and_then(|thread| thread.join().ok()?.ok()) } else { None };
+        let copied = if self.name == name {
+            self.thread.take().and_then(|thread| thread.join().ok()?.ok())
+        } else {
+            None
+        };
         if copied != Some(end) {
             return Ok(false);
         }
@@ -91,7 +110,8 @@ mod tests {
     const RECORDS: usize = 5000;
     const DATA_BYTES: usize = 1000;
 
-    /// Writes a log of more than [`FROM_BYTES`], which is not closed. Returns the end of its records.
+    /// Writes a log of more than [`FROM_BYTES`], which is not closed. Returns the end of its
+    /// records.
     fn write_log(disk: &DiskRef, logs: &Path) -> usize {
         disk.create_directories(logs).unwrap();
         let payloads = (1..=RECORDS as i64).map(|zxid| {
@@ -126,8 +146,13 @@ mod tests {
         let (disk, logs): (DiskRef, _) = (Arc::new(SimDisk::new()), Path::new("/logs"));
         assert!(CopyAhead::begin(&disk, logs).is_none());
         let end = write_log(&disk, logs);
-        let mark = CleanMark { log: "log.1".to_owned(), end: end as u64, last: oxkeeper_proto::Zxid(RECORDS as i64) };
-        crate::txn_log::write_atomically(&disk, logs, names::CLEAN, mark.text().as_bytes()).unwrap();
+        let mark = CleanMark {
+            log: "log.1".to_owned(),
+            end: end as u64,
+            last: oxkeeper_proto::Zxid(RECORDS as i64),
+        };
+        crate::txn_log::write_atomically(&disk, logs, names::CLEAN, mark.text().as_bytes())
+            .unwrap();
         assert!(CopyAhead::begin(&disk, logs).is_none());
         disk.open(&logs.join("log.1388"), crate::disk::OpenMode::Create).unwrap();
         assert!(CopyAhead::begin(&disk, logs).is_none());

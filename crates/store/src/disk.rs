@@ -1,6 +1,7 @@
 //! The trait [`Disk`], and the real disk.
 //!
-//! [`crate::sim_disk`] is the other implementation. Errors are returned as they are, and the caller decides what they mean.
+//! [`crate::sim_disk`] is the other implementation. Errors are returned as they are, and the caller
+//! decides what they mean.
 
 use crate::names;
 use std::fs;
@@ -43,7 +44,8 @@ pub enum OpenMode {
 /// Keeps a directory locked until it is dropped.
 pub type Lock = Box<dyn Send + Sync>;
 
-/// A file system. Paths are absolute, and no operation implies another, so the callers show every durable step.
+/// A file system. Paths are absolute, and no operation implies another, so the callers show every
+/// durable step.
 pub trait Disk: Send + Sync {
     /// The plain files of a directory, sorted by name.
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>>;
@@ -67,7 +69,10 @@ pub trait Disk: Send + Sync {
         let file = self.open(path, OpenMode::Read)?;
         let size = file.size()?;
         if size > LONGEST_SMALL_FILE_BYTES {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it has {size} bytes, and should have a few")));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("it has {size} bytes, and should have a few"),
+            ));
         }
         let mut bytes = vec![0; size as usize];
         let n = read_full(&*file, &mut bytes, 0)?;
@@ -80,7 +85,8 @@ pub trait Disk: Send + Sync {
 pub trait DiskFile: Send + Sync {
     /// Length in bytes.
     fn size(&self) -> io::Result<u64>;
-    /// Reads at an offset. Returns fewer bytes only at the end or when interrupted, and 0 only at the end.
+    /// Reads at an offset. Returns fewer bytes only at the end or when interrupted, and 0 only at
+    /// the end.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all bytes at an offset, with one system call if possible.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
@@ -88,9 +94,11 @@ pub trait DiskFile: Send + Sync {
     fn set_size(&self, size: u64) -> io::Result<()>;
     /// Makes content and length durable (fdatasync).
     fn sync_data(&self) -> io::Result<()>;
-    /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole follows.
+    /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole
+    /// follows.
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
-    /// Asks the system to drop the clean pages of the file from its cache, so that the next read shows what the disk holds.
+    /// Asks the system to drop the clean pages of the file from its cache, so that the next read
+    /// shows what the disk holds.
     fn evict(&self) -> io::Result<()>;
     /// Tells the system that the durable bytes before `end` need not stay in its cache.
     fn evict_before(&self, _end: u64) -> io::Result<()> {
@@ -127,8 +135,8 @@ pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
     Ok(end)
 }
 
-/// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with a hole of 64 MiB, which need
-/// not be read.
+/// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with
+/// a hole of 64 MiB, which need not be read.
 pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u64)> {
     let size = file.size()?;
     let mut bytes = Vec::new();
@@ -168,9 +176,20 @@ impl Disk for RealDisk {
             // Follows links: an operator may have moved logs to another disk.
             let metadata = match fs::metadata(entry.path()) {
                 Ok(metadata) => metadata,
-                // The file was removed since the listing, or a link leads nowhere. The latter is logged for logs and snapshots.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && !(entry.path().is_symlink() && is_history(&entry)) => continue,
-                Err(error) => return Err(io::Error::new(error.kind(), format!("{}: {error}", entry.path().display()))),
+                // The file was removed since the listing, or a link leads nowhere. The latter is
+                // logged for logs and snapshots.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound
+                        && !(entry.path().is_symlink() && is_history(&entry)) =>
+                {
+                    continue;
+                }
+                Err(error) => {
+                    return Err(io::Error::new(
+                        error.kind(),
+                        format!("{}: {error}", entry.path().display()),
+                    ));
+                }
             };
             if let (true, Ok(name)) = (metadata.is_file(), entry.file_name().into_string()) {
                 entries.push(Entry { name, size: metadata.len(), stored: metadata.blocks() * 512 });
@@ -207,7 +226,9 @@ impl Disk for RealDisk {
         let file = fs::OpenOptions::new().write(true).open(path).ok();
         fs::remove_file(path)?;
         let is_ours = |file: &fs::File| {
-            let is_large = |metadata: fs::Metadata| metadata.nlink() == 0 && metadata.len() >= LARGE_FILE_BYTES;
+            let is_large = |metadata: fs::Metadata| {
+                metadata.nlink() == 0 && metadata.len() >= LARGE_FILE_BYTES
+            };
             // A backup or a synchronisation may still read the file.
             file.metadata().is_ok_and(is_large) && oxkeeper_kernel::is_open_here_only(file)
         };
@@ -222,7 +243,12 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = fs::OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)?;
         match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Box::new(file))),
             Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
@@ -231,15 +257,17 @@ impl Disk for RealDisk {
     }
 }
 
-/// Judges the result of a directory's sync. Linux returns EINVAL where a file system does not support it (shared folders of
-/// virtual machines, some FUSE file systems). There a name is as durable as that system makes it, also for Java.
+/// Judges the result of a directory's sync. Linux returns EINVAL where a file system does not
+/// support it (shared folders of virtual machines, some FUSE file systems). There a name is as
+/// durable as that system makes it, also for Java.
 fn directory_synced(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
     static TOLD: Once = Once::new();
     match outcome {
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::INVAL.raw_os_error()) => {
             TOLD.call_once(|| {
                 log::warn!(
-                    "The file system of {} cannot sync directories: after a power cut the newest files may be missing there",
+                    "The file system of {} cannot sync directories: after a power cut the newest \
+                     files may be missing there",
                     directory.display()
                 );
             });
@@ -255,14 +283,14 @@ fn is_history(entry: &fs::DirEntry) -> bool {
     names::log_zxid(&name).is_some() || names::snapshot_zxid(&name).is_some()
 }
 
-/// Files from this size on are freed in steps of `RELEASE_BYTES`, with a pause of `RELEASE_REST`. On a disk with discards,
-/// removing 200 MB at once holds up the log's next sync for 130 ms.
+/// Files from this size on are freed in steps of `RELEASE_BYTES`, with a pause of `RELEASE_REST`.
+/// On a disk with discards, removing 200 MB at once holds up the log's next sync for 130 ms.
 const LARGE_FILE_BYTES: u64 = 16 << 20;
 const RELEASE_BYTES: u64 = 8 << 20;
 const RELEASE_REST: Duration = Duration::from_millis(50);
 
-/// Frees the space of removed files on a thread, one after the other. If that fails or the process ends, the system does so at
-/// once.
+/// Frees the space of removed files on a thread, one after the other. If that fails or the process
+/// ends, the system does so at once.
 fn release(file: fs::File) {
     static FILES: OnceLock<Sender<fs::File>> = OnceLock::new();
     let begin = || {
@@ -345,7 +373,8 @@ mod tests {
 
     #[test]
     fn only_a_directory_that_cannot_be_synced_at_all_is_overlooked() {
-        let says = |errno: rustix::io::Errno| directory_synced(Path::new("/data"), Err(errno.into()));
+        let says =
+            |errno: rustix::io::Errno| directory_synced(Path::new("/data"), Err(errno.into()));
         assert!(says(rustix::io::Errno::INVAL).is_ok());
         for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::ACCESS] {
             assert_eq!(says(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));

@@ -1,5 +1,5 @@
-//! The bytes of a log, in memory or read from a file through a window, since a log may be longer than the memory.
-//! [`crate::log_format`] knows what they mean.
+//! The bytes of a log, in memory or read from a file through a window, since a log may be longer
+//! than the memory. [`crate::log_format`] knows what they mean.
 
 use crate::disk::{DiskRef, FileRef, OpenMode, end_of_data, read_full};
 use crate::log_format::FILE_HEADER;
@@ -11,8 +11,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// The size of the window. A longer record is held as a whole, but only after its checksum was verified, so that a damaged length
-/// costs no memory.
+/// The size of the window. A longer record is held as a whole, but only after its checksum was
+/// verified, so that a damaged length costs no memory.
 pub const WINDOW_BYTES: usize = 256 << 10;
 
 /// Readable bytes. Ranges lie within [`LogBytes::length`].
@@ -28,8 +28,10 @@ pub trait LogBytes {
     /// Returns a whole range.
     fn get(&mut self, range: Range<usize>) -> io::Result<&[u8]>;
 
-    /// Passes a range to `visit` piece by piece until that returns false. The window for [`LogBytes::get`] stays where it is.
-    fn pass(&mut self, range: Range<usize>, visit: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<()>;
+    /// Passes a range to `visit` piece by piece until that returns false. The window for
+    /// [`LogBytes::get`] stays where it is.
+    fn pass(&mut self, range: Range<usize>, visit: &mut dyn FnMut(&[u8]) -> bool)
+    -> io::Result<()>;
 
     /// Adler-32 of a range.
     fn sum(&mut self, range: Range<usize>) -> io::Result<u32> {
@@ -61,7 +63,11 @@ impl LogBytes for &[u8] {
         Ok(&self[range])
     }
 
-    fn pass(&mut self, range: Range<usize>, visit: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<()> {
+    fn pass(
+        &mut self,
+        range: Range<usize>,
+        visit: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> io::Result<()> {
         visit(&self[range]);
         Ok(())
     }
@@ -93,7 +99,13 @@ impl LogFile {
 
     pub(crate) fn new(file: FileRef, name: &str) -> io::Result<Self> {
         let length = end_of_data(&*file)? as usize;
-        Ok(Self { name: name.to_owned(), zxid: names::log_zxid(name).expect("the name of a log"), file, length, begin: FILE_HEADER.len() })
+        Ok(Self {
+            name: name.to_owned(),
+            zxid: names::log_zxid(name).expect("the name of a log"),
+            file,
+            length,
+            begin: FILE_HEADER.len(),
+        })
     }
 
     /// Starts at this offset, at which a record is known to begin.
@@ -108,7 +120,14 @@ impl LogFile {
 
     /// Returns its bytes.
     pub fn bytes(&self) -> LogWindow {
-        LogWindow { file: self.file.clone(), length: self.length, begin: self.begin, start: 0, window: Vec::new(), aside: Vec::new() }
+        LogWindow {
+            file: self.file.clone(),
+            length: self.length,
+            begin: self.begin,
+            start: 0,
+            window: Vec::new(),
+            aside: Vec::new(),
+        }
     }
 }
 
@@ -163,7 +182,11 @@ impl LogBytes for LogWindow {
         Ok(&self.window[range.start - self.start..range.end - self.start])
     }
 
-    fn pass(&mut self, range: Range<usize>, visit: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<()> {
+    fn pass(
+        &mut self,
+        range: Range<usize>,
+        visit: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> io::Result<()> {
         let held = self.held();
         if range.start >= held.start && range.end <= held.end {
             visit(&self.window[range.start - self.start..range.end - self.start]);

@@ -5,8 +5,9 @@
 //! { Adler-32 of the payload as i64, payload length as i32, payload, 'B' } *
 //! zeros up to the length that was allocated in advance
 //! ```
-//! A payload is a TxnHeader (client id, cxid, zxid, time, type: 32 bytes), a body, and perhaps a digest. These are pure functions
-//! of bytes. Whether damage is harmless also depends on the neighbouring files, which [`crate::recovery`] reads.
+//! A payload is a TxnHeader (client id, cxid, zxid, time, type: 32 bytes), a body, and perhaps a
+//! digest. These are pure functions of bytes. Whether damage is harmless also depends on the
+//! neighbouring files, which [`crate::recovery`] reads.
 
 use crate::log_bytes::{LogBytes, WINDOW_BYTES};
 use oxkeeper_proto::zxid::Zxid;
@@ -24,18 +25,19 @@ pub const TXN_HEADER_BYTES: usize = 32;
 pub const END_OF_RECORD: u8 = b'B';
 /// The type of a transaction that records a failed request.
 pub const ERROR_TYPE: i32 = -1;
-/// The most bytes that the writer leaves unsynced, and so the longest part of a log that one power cut can damage. Java's own
-/// batches (1,000 requests) are far shorter unless they carry megabytes of data each.
+/// The most bytes that the writer leaves unsynced, and so the longest part of a log that one power
+/// cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry megabytes
+/// of data each.
 pub const LONGEST_BATCH_BYTES: usize = 8 << 20;
 
-/// The length from which a batch is written and synced in pieces. On a shared disk no sync then waits for more than one piece,
-/// and a power cut leaves no more in doubt.
+/// The length from which a batch is written and synced in pieces. On a shared disk no sync then
+/// waits for more than one piece, and a power cut leaves no more in doubt.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
-/// The most bytes that are hashed in search of a valid record behind a damaged one. Hostile data can look like the beginning of a
-/// record at every byte.
+/// The most bytes that are hashed in search of a valid record behind a damaged one. Hostile data
+/// can look like the beginning of a record at every byte.
 const SEARCH_BUDGET_BYTES: usize = 256 << 20;
 
 /// One record of a log.
@@ -63,17 +65,19 @@ impl Record<'_> {
 pub enum LogEnd {
     /// With the last record, or with zeros behind it.
     Clean,
-    /// With a record whose checksum is right and whose last byte, the end mark, is zero, since the write lacked one byte. Java
-    /// ignores such a record.
+    /// With a record whose checksum is right and whose last byte, the end mark, is zero, since the
+    /// write lacked one byte. Java ignores such a record.
     MarkMissing {
         /// The record's zxid.
         zxid: Zxid,
         /// The end of the record.
         end: usize,
     },
-    /// Like an interrupted write: the data stop within a record, or whole sectors of it are missing.
+    /// Like an interrupted write: the data stop within a record, or whole sectors of it are
+    /// missing.
     Torn {
-        /// Whether valid records follow, as they do when a sector in the middle of a long write is missing.
+        /// Whether valid records follow, as they do when a sector in the middle of a long write is
+        /// missing.
         records_follow: bool,
     },
     /// Unlike any interrupted write.
@@ -83,7 +87,8 @@ pub enum LogEnd {
 /// The result of reading a log to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scan {
-    /// Whether the header is there. Without it there are no records, as in an empty or never written file.
+    /// Whether the header is there. Without it there are no records, as in an empty or never
+    /// written file.
     pub has_header: bool,
     /// First zxid, if there is a record.
     pub first: Option<Zxid>,
@@ -99,12 +104,14 @@ pub struct Scan {
 
 /// Returns the zxid of a payload; `None` if it is shorter than a header.
 pub fn zxid_of(payload: &[u8]) -> Option<Zxid> {
-    (payload.len() >= TXN_HEADER_BYTES).then(|| Zxid(i64::from_be_bytes(payload[12..20].try_into().expect("eight bytes"))))
+    (payload.len() >= TXN_HEADER_BYTES)
+        .then(|| Zxid(i64::from_be_bytes(payload[12..20].try_into().expect("eight bytes"))))
 }
 
 /// Returns the transaction type of a payload; `None` if it is shorter than a header.
 pub fn type_of(payload: &[u8]) -> Option<i32> {
-    (payload.len() >= TXN_HEADER_BYTES).then(|| i32::from_be_bytes(payload[28..32].try_into().expect("four bytes")))
+    (payload.len() >= TXN_HEADER_BYTES)
+        .then(|| i32::from_be_bytes(payload[28..32].try_into().expect("four bytes")))
 }
 
 /// Appends a record with this payload to a buffer.
@@ -136,9 +143,19 @@ pub fn scan<'a>(bytes: &'a [u8], mut visit: impl FnMut(&Record<'a>)) -> Scan {
 }
 
 /// As [`scan`], wherever the bytes are. Holds one record at a time.
-pub fn scan_bytes(bytes: &mut impl LogBytes, mut visit: impl FnMut(&Record<'_>)) -> io::Result<Scan> {
+pub fn scan_bytes(
+    bytes: &mut impl LogBytes,
+    mut visit: impl FnMut(&Record<'_>),
+) -> io::Result<Scan> {
     let data_end = data_end(bytes)?;
-    let mut scan = Scan { has_header: false, first: None, last: None, good_end: 0, data_end, end: LogEnd::Clean };
+    let mut scan = Scan {
+        has_header: false,
+        first: None,
+        last: None,
+        good_end: 0,
+        data_end,
+        end: LogEnd::Clean,
+    };
     if bytes.length() < FILE_HEADER.len() || data_end < 4 || bytes.get(0..4)? != &FILE_HEADER[..4] {
         scan.end = judge_header(bytes, data_end)?;
         return Ok(scan);
@@ -165,8 +182,12 @@ pub fn scan_bytes(bytes: &mut impl LogBytes, mut visit: impl FnMut(&Record<'_>))
     }
 }
 
-/// The record that begins at an offset, if an earlier [`scan`] has found it good and it still is. Its end mark may be missing.
-pub(crate) fn known_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Option<Record<'_>>> {
+/// The record that begins at an offset, if an earlier [`scan`] has found it good and it still is.
+/// Its end mark may be missing.
+pub(crate) fn known_record_at(
+    bytes: &mut impl LogBytes,
+    offset: usize,
+) -> io::Result<Option<Record<'_>>> {
     match record_at(bytes, offset)? {
         Ok(_) | Err(Problem::Mark(_, 0)) => {}
         Err(_) => return Ok(None),
@@ -179,7 +200,12 @@ pub(crate) fn good_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Re
     let (_, length) = head_at(bytes, offset)?;
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length as usize;
     let payload = bytes.get(payload)?;
-    Ok(Record { zxid: zxid_of(payload).expect("long enough"), kind: type_of(payload).expect("long enough"), payload, offset })
+    Ok(Record {
+        zxid: zxid_of(payload).expect("long enough"),
+        kind: type_of(payload).expect("long enough"),
+        payload,
+        offset,
+    })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,9 +250,12 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
         return Ok(Err(Problem::Sum(length)));
     }
     Ok(match mark[0] {
-        END_OF_RECORD => {
-            Ok(Record { zxid: zxid_of(payload).expect("long enough"), kind: type_of(payload).expect("long enough"), payload, offset })
-        }
+        END_OF_RECORD => Ok(Record {
+            zxid: zxid_of(payload).expect("long enough"),
+            kind: type_of(payload).expect("long enough"),
+            payload,
+            offset,
+        }),
         mark => Err(Problem::Mark(length, mark)),
     })
 }
@@ -239,18 +268,29 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
     if data_end < FILE_HEADER.len() && FILE_HEADER.starts_with(bytes.get(0..data_end)?) {
         return Ok(LogEnd::Torn { records_follow: false });
     }
-    if data_end <= LONGEST_BATCH_BYTES && bytes.length() >= SECTOR_BYTES && is_zero(bytes.get(0..SECTOR_BYTES)?) {
-        return Ok(LogEnd::Torn { records_follow: find_record(bytes, 0, data_end)? != Found::None });
+    if data_end <= LONGEST_BATCH_BYTES
+        && bytes.length() >= SECTOR_BYTES
+        && is_zero(bytes.get(0..SECTOR_BYTES)?)
+    {
+        return Ok(LogEnd::Torn {
+            records_follow: find_record(bytes, 0, data_end)? != Found::None,
+        });
     }
     Ok(LogEnd::Damaged("it does not begin with ZKLG".to_owned()))
 }
 
 /// Judges a place where no valid record begins although data follow.
 ///
-/// An interrupted write leaves new bytes up to some point and zeros behind it, or lacks whole sectors, which then hold the zeros
-/// that were there before: a disk writes sectors atomically, but those of one long write in any order. Nothing else looks like
-/// that, so damage to an acknowledged record is recognised.
-fn judge(bytes: &mut impl LogBytes, offset: usize, data_end: usize, problem: Problem) -> io::Result<LogEnd> {
+/// An interrupted write leaves new bytes up to some point and zeros behind it, or lacks whole
+/// sectors, which then hold the zeros that were there before: a disk writes sectors atomically, but
+/// those of one long write in any order. Nothing else looks like that, so damage to an acknowledged
+/// record is recognised.
+fn judge(
+    bytes: &mut impl LogBytes,
+    offset: usize,
+    data_end: usize,
+    problem: Problem,
+) -> io::Result<LogEnd> {
     let extent = match problem {
         Problem::Length => offset + PAYLOAD_OFFSET,
         Problem::Short => bytes.length().max(offset + PAYLOAD_OFFSET),
@@ -258,19 +298,28 @@ fn judge(bytes: &mut impl LogBytes, offset: usize, data_end: usize, problem: Pro
     };
     let follows = find_record(bytes, offset + 1, data_end)?;
     if follows == Found::Unclear {
-        let reason = format!("the record at offset {offset} is damaged, and what follows cannot be told from records");
+        let reason = format!(
+            "the record at offset {offset} is damaged, and what follows cannot be told from \
+             records"
+        );
         return Ok(LogEnd::Damaged(reason));
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
     if is_whole_with_wrong_length(bytes, offset, whole_to)? {
-        return Ok(LogEnd::Damaged(format!("the length of the record at offset {offset} is damaged")));
+        return Ok(LogEnd::Damaged(format!(
+            "the length of the record at offset {offset} is damaged"
+        )));
     }
     if !records_follow {
         if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
             debug_assert!(length >= TXN_HEADER_BYTES);
-            let header = bytes.get(offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + TXN_HEADER_BYTES)?;
-            return Ok(LogEnd::MarkMissing { zxid: zxid_of(header).expect("long enough"), end: extent });
+            let header =
+                bytes.get(offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + TXN_HEADER_BYTES)?;
+            return Ok(LogEnd::MarkMissing {
+                zxid: zxid_of(header).expect("long enough"),
+                end: extent,
+            });
         }
         // The data or the file end within the record.
         if data_end < extent || problem == Problem::Short {
@@ -279,13 +328,18 @@ fn judge(bytes: &mut impl LogBytes, offset: usize, data_end: usize, problem: Pro
     }
     let explained_by_one_byte = match problem {
         // A missing end mark would be a second damaged byte.
-        Problem::Sum(length) => bytes.byte(offset + PAYLOAD_OFFSET + length)? == END_OF_RECORD && one_byte_explains(bytes, offset, length)?,
+        Problem::Sum(length) => {
+            bytes.byte(offset + PAYLOAD_OFFSET + length)? == END_OF_RECORD
+                && one_byte_explains(bytes, offset, length)?
+        }
         _ => false,
     };
     let unsynced = match data_end - offset {
         ..=LONGEST_BATCH_BYTES => Some(offset),
         // A record longer than a batch: all but its last piece was synced before.
-        _ if whole_to + PIECE_BYTES > data_end => Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES)),
+        _ if whole_to + PIECE_BYTES > data_end => {
+            Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
+        }
         _ => None,
     };
     if let (Some(unsynced), false) = (unsynced, explained_by_one_byte)
@@ -303,7 +357,8 @@ fn judge(bytes: &mut impl LogBytes, offset: usize, data_end: usize, problem: Pro
     Ok(LogEnd::Damaged(format!("{what} at offset {offset} is damaged{behind}")))
 }
 
-/// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of data.
+/// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
+/// data.
 fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io::Result<bool> {
     let (length, extent) = (bytes.length(), extent.min(bytes.length()));
     for sector in offset / SECTOR_BYTES..extent.div_ceil(SECTOR_BYTES) {
@@ -317,8 +372,8 @@ fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io
     Ok(false)
 }
 
-/// Returns whether a change of one byte (in checksum, length or payload) would make a record valid. Then that byte is damaged,
-/// and the record is not one with many zeros that has lost a sector.
+/// Returns whether a change of one byte (in checksum, length or payload) would make a record valid.
+/// Then that byte is damaged, and the record is not one with many zeros that has lost a sector.
 fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) -> io::Result<bool> {
     const MODULUS: i64 = 65521;
     let (stored, _) = head_at(bytes, offset)?;
@@ -330,8 +385,11 @@ fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) ->
     if stored > u64::from(u32::MAX) {
         return Ok(false);
     }
-    // Adler-32 consists of two sums: of the bytes, and of the bytes each times its distance from the end.
-    let difference = |shift: u32| ((stored >> shift & 0xffff) as i64 - (actual >> shift & 0xffff) as i64).rem_euclid(MODULUS);
+    // Adler-32 consists of two sums: of the bytes, and of the bytes each times its distance from
+    // the end.
+    let difference = |shift: u32| {
+        ((stored >> shift & 0xffff) as i64 - (actual >> shift & 0xffff) as i64).rem_euclid(MODULUS)
+    };
     let (a, b) = (difference(0), difference(16));
     let mut distance = length as i64;
     let mut explains = false;
@@ -348,8 +406,14 @@ fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) ->
 }
 
 /// Returns whether `offset..end` is one valid record except for its length field.
-fn is_whole_with_wrong_length(bytes: &mut impl LogBytes, offset: usize, end: usize) -> io::Result<bool> {
-    if end < offset + RECORD_OVERHEAD_BYTES + TXN_HEADER_BYTES || bytes.byte(end - 1)? != END_OF_RECORD {
+fn is_whole_with_wrong_length(
+    bytes: &mut impl LogBytes,
+    offset: usize,
+    end: usize,
+) -> io::Result<bool> {
+    if end < offset + RECORD_OVERHEAD_BYTES + TXN_HEADER_BYTES
+        || bytes.byte(end - 1)? != END_OF_RECORD
+    {
         return Ok(false);
     }
     let (sum, _) = head_at(bytes, offset)?;
@@ -375,7 +439,8 @@ fn find_record(bytes: &mut impl LogBytes, from: usize, data_end: usize) -> io::R
             continue;
         }
         let (sum, length) = head_at(bytes, offset)?;
-        let fits = length >= TXN_HEADER_BYTES as i32 && length as usize <= data_end - offset - RECORD_OVERHEAD_BYTES;
+        let fits = length >= TXN_HEADER_BYTES as i32
+            && length as usize <= data_end - offset - RECORD_OVERHEAD_BYTES;
         let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length.max(0) as usize;
         if fits && bytes.byte(payload.end)? == END_OF_RECORD {
             match budget.checked_sub(length as usize) {
@@ -402,7 +467,8 @@ fn data_end(bytes: &mut impl LogBytes) -> io::Result<usize> {
             while length >= 4096 && is_zero(&piece[length - 4096..length]) {
                 length -= 4096;
             }
-            return Ok(start + piece[..length].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
+            return Ok(start
+                + piece[..length].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
         }
         end = start;
     }
@@ -440,7 +506,10 @@ mod tests {
         // A createSession record of a Java server, from the reference.
         let hex = "010000126cb80000000000000000000000000001000001a2015bf1c5fffffff6000027100000000200000000\
                    51c6d660";
-        let payload: Vec<u8> = (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).unwrap()).collect();
+        let payload: Vec<u8> = (0..hex.len())
+            .step_by(2)
+            .map(|i| u8::from_str_radix(&hex[i..i + 2], 16).unwrap())
+            .collect();
         let mut out = Vec::new();
         write_record(&mut out, &payload);
         assert_eq!(out[..12], [0, 0, 0, 0, 0xc3, 0xf2, 0x0a, 0x67, 0, 0, 0, 0x30]);
@@ -463,8 +532,8 @@ mod tests {
         }
     }
 
-    /// The lost sector may have held only the last byte of a record and its end mark, so that a change of that one byte would
-    /// explain it, too.
+    /// The lost sector may have held only the last byte of a record and its end mark, so that a
+    /// change of that one byte would explain it, too.
     #[test]
     fn a_missing_sector_is_a_torn_write_however_little_of_a_record_it_held() {
         for in_last in 1..12 {
@@ -474,7 +543,11 @@ mod tests {
             assert_eq!(whole[2 * SECTOR_BYTES + in_last - 1], END_OF_RECORD);
             let mut bytes = whole.clone();
             bytes[2 * SECTOR_BYTES..3 * SECTOR_BYTES].fill(0);
-            assert_eq!(decode_log(&bytes).1.end, LogEnd::Torn { records_follow: false }, "{in_last}");
+            assert_eq!(
+                decode_log(&bytes).1.end,
+                LogEnd::Torn { records_follow: false },
+                "{in_last}"
+            );
             // The byte alone is damage.
             let mut bytes = whole;
             bytes[2 * SECTOR_BYTES + in_last - 2] ^= 7;
@@ -482,18 +555,27 @@ mod tests {
         }
     }
 
-    /// Of a write that is longer than a batch only the last piece can be torn, wherever its record begins.
+    /// Of a write that is longer than a batch only the last piece can be torn, wherever its record
+    /// begins.
     #[test]
     fn a_missing_sector_at_the_end_of_a_very_long_record_is_a_torn_write() {
-        let data: Vec<u8> = (0..LONGEST_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
+        let data: Vec<u8> =
+            (0..LONGEST_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
         let whole = log(&[payload(1, b"one"), payload(2, &data)], 1000);
         let data_end = whole.len() - 1000;
-        for (from_end, expected) in [(30_000, true), (PIECE_BYTES - 1024, true), (PIECE_BYTES + 1024, false)] {
+        for (from_end, expected) in
+            [(30_000, true), (PIECE_BYTES - 1024, true), (PIECE_BYTES + 1024, false)]
+        {
             let mut bytes = whole.clone();
             let sector = (data_end - from_end) / SECTOR_BYTES;
             bytes[sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES].fill(0);
             let (good, scan) = decode_log(&bytes);
-            assert_eq!((good.len(), scan.end == LogEnd::Torn { records_follow: false }), (1, expected), "{from_end}: {:?}", scan.end);
+            assert_eq!(
+                (good.len(), scan.end == LogEnd::Torn { records_follow: false }),
+                (1, expected),
+                "{from_end}: {:?}",
+                scan.end
+            );
         }
         let mut bytes = whole;
         bytes[data_end - 30_000] ^= 2;

@@ -1,7 +1,9 @@
-//! Where in the logs a transaction is, to a few megabytes: a learner that lacks the end of a long log does not cost a look at
-//! all of it. The writer of the log and the start, which reads all, note places; nothing is believed that only looks like a record.
+//! Where in the logs a transaction is, to a few megabytes: a learner that lacks the end of a long
+//! log does not cost a look at all of it. The writer of the log and the start, which reads all,
+//! note places; nothing is believed that only looks like a record.
 //!
-//! The logs themselves are noted, too: one that somebody removes between two others would leave a hole that no zxid shows.
+//! The logs themselves are noted, too: one that somebody removes between two others would leave a
+//! hole that no zxid shows.
 
 use crate::recovery::needed_from;
 use oxkeeper_proto::zxid::Zxid;
@@ -78,9 +80,15 @@ impl LogIndex {
         *self.lock() = Notes::default();
     }
 
-    /// Where to begin in a log if nothing up to this zxid is wanted but the transaction itself; `None`: at its beginning.
+    /// Where to begin in a log if nothing up to this zxid is wanted but the transaction itself;
+    /// `None`: at its beginning.
     pub fn offset(&self, log: Zxid, zxid: Zxid) -> Option<u64> {
-        self.lock().places.iter().rev().find(|place| place.log == log && place.zxid <= zxid).map(|place| place.offset)
+        self.lock()
+            .places
+            .iter()
+            .rev()
+            .find(|place| place.log == log && place.zxid <= zxid)
+            .map(|place| place.offset)
     }
 }
 

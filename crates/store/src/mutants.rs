@@ -1,5 +1,5 @@
-//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant. This module replaces that one
-//! in builds with debug assertions; see `docs/internals/testing.md`.
+//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant.
+//! This module replaces that one in builds with debug assertions; see `docs/internals/testing.md`.
 
 #[path = "rules.rs"]
 mod intact;

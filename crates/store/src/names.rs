@@ -1,7 +1,7 @@
 //! The file names of a data directory, read exactly as Java reads them.
 //!
-//! Java splits a name at its dots into kind and zxid, and ignores the rest. So `log.5.bak` is a log to Java, and `snapshot.5.tmp`
-//! a snapshot. Names of our own therefore begin with `oxkeeper.`
+//! Java splits a name at its dots into kind and zxid, and ignores the rest. So `log.5.bak` is a log
+//! to Java, and `snapshot.5.tmp` a snapshot. Names of our own therefore begin with `oxkeeper.`
 
 use oxkeeper_proto::zxid::Zxid;
 
@@ -87,7 +87,8 @@ pub fn log_zxid(name: &str) -> Option<Zxid> {
     zxid_of(name, "log")
 }
 
-/// Returns the zxid in the name of a snapshot; `None` for names that Java does not take for a snapshot.
+/// Returns the zxid in the name of a snapshot; `None` for names that Java does not take for a
+/// snapshot.
 pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
     zxid_of(name, "snapshot")
 }
@@ -133,10 +134,17 @@ mod tests {
         for (name, zxid) in cases {
             assert_eq!(log_zxid(name), zxid.map(Zxid), "{name}");
         }
-        for (name, plain) in [("log.ff", true), ("log.FF", false), ("log.0ff", false), ("log.ff.gz", false)] {
+        for (name, plain) in
+            [("log.ff", true), ("log.FF", false), ("log.0ff", false), ("log.ff.gz", false)]
+        {
             assert_eq!(is_plain_log(name), plain, "{name}");
         }
-        for (name, plain) in [("snapshot.0", true), ("snapshot.0.gz", true), ("snapshot.a.snappy", true), ("snapshot.a.tmp", false)] {
+        for (name, plain) in [
+            ("snapshot.0", true),
+            ("snapshot.0.gz", true),
+            ("snapshot.a.snappy", true),
+            ("snapshot.a.tmp", false),
+        ] {
             assert_eq!(is_plain_snapshot(name), plain, "{name}");
         }
         assert_eq!(Compression::of_name("snapshot.5.gz"), Compression::Gz);

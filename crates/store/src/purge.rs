@@ -25,8 +25,8 @@ impl Store {
         self.own.insert((file.name.clone(), file.size_bytes));
     }
 
-    /// Returns a snapshot that [`Store::purge`] would have to verify. To avoid a long lock, verify it before and report the
-    /// result.
+    /// Returns a snapshot that [`Store::purge`] would have to verify. To avoid a long lock, verify
+    /// it before and report the result.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -46,9 +46,13 @@ impl Store {
     /// Returns all snapshots, the newest first.
     fn snapshots(&mut self) -> io::Result<Vec<(Zxid, Entry)>> {
         let entries = self.disk.list(&self.directories.snapshots())?;
-        self.read_back.retain(|(name, size), _| entries.iter().any(|entry| entry.name == *name && entry.size == *size));
-        let mut found: Vec<(Zxid, Entry)> =
-            entries.into_iter().filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry))).collect();
+        self.read_back.retain(|(name, size), _| {
+            entries.iter().any(|entry| entry.name == *name && entry.size == *size)
+        });
+        let mut found: Vec<(Zxid, Entry)> = entries
+            .into_iter()
+            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry)))
+            .collect();
         found.sort_by_key(|(zxid, entry)| (std::cmp::Reverse(*zxid), entry.name.clone()));
         Ok(found)
     }
@@ -56,7 +60,8 @@ impl Store {
     /// Returns the oldest snapshot that stays, or one that must be verified first.
     fn oldest_kept(&self, found: &[(Zxid, Entry)], retain: usize) -> Result<Option<Zxid>, Unread> {
         let mut kept = Vec::new();
-        for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name)) {
+        for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name))
+        {
             if kept.len() == retain.max(LEAST_RETAINED) {
                 break;
             }
@@ -64,15 +69,21 @@ impl Store {
             match self.read_back.get(&key) {
                 Some(true) => kept.push(*zxid),
                 Some(false) => {}
-                None => return Err(Unread { path: self.directories.snapshots().join(&entry.name), key }),
+                None => {
+                    return Err(Unread {
+                        path: self.directories.snapshots().join(&entry.name),
+                        key,
+                    });
+                }
             }
         }
         Ok(kept.last().copied())
     }
 
-    /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older ones need. Returns the
-    /// removed files. Only whole snapshots count, and a damaged one stays as long as it is newer than the oldest that stays.
-    /// Replaced histories go when the new one has as many snapshots.
+    /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
+    /// ones need. Returns the removed files. Only whole snapshots count, and a damaged one stays as
+    /// long as it is newer than the oldest that stays. Replaced histories go when the new one has
+    /// as many snapshots.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {
         while let Some(unread) = self.unread(retain)? {
             let outcome = snapshot::verify(&self.disk, &unread.path).map(drop);
@@ -86,12 +97,22 @@ impl Store {
         for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_kept) {
             removed.push(snapshots.join(&entry.name));
         }
-        let mut found: Vec<(Zxid, String)> =
-            self.disk.list(&logs)?.into_iter().filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name))).collect();
+        let mut found: Vec<(Zxid, String)> = self
+            .disk
+            .list(&logs)?
+            .into_iter()
+            .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
+            .collect();
         found.sort();
         // The newest log that begins at or before the snapshot may contain transactions behind it.
-        let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
-        removed.extend(found.iter().filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed).map(|(_, name)| logs.join(name)));
+        let needed =
+            found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
+        removed.extend(
+            found
+                .iter()
+                .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
+                .map(|(_, name)| logs.join(name)),
+        );
         removed.extend(self.replaced_before(oldest_kept)?);
         for path in &removed {
             self.disk.remove(path)?;

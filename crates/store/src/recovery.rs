@@ -1,23 +1,32 @@
-//! Recovery: what counts at a start. From names and bytes of a directory to one history, or to the reason why there is none.
+//! Recovery: what counts at a start. From names and bytes of a directory to one history, or to the
+//! reason why there is none.
 //!
-//! [`examine`] and [`recover`] change nothing. They take the newest whole snapshot and the log behind it. The log must have no hole:
-//! within an epoch each counter is the successor of the previous one, and the first counter of an epoch is 1. Java checks none of
-//! this, and silently loses the rest of a file behind a damaged end mark or length. What Java itself leaves behind is accepted:
+//! [`examine`] and [`recover`] change nothing. They take the newest whole snapshot and the log
+//! behind it. The log must have no hole: within an epoch each counter is the successor of the
+//! previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
+//! loses the rest of a file behind a damaged end mark or length. What Java itself leaves behind is
+//! accepted:
 //!
-//! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a later epoch (Java
-//!   leaves torn tails where they are);
-//! - an error record that repeats the last zxid, and records that are repeated byte for byte in a later file;
+//! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
+//!   later epoch (Java leaves torn tails where they are);
+//! - an error record that repeats the last zxid, and records that are repeated byte for byte in a
+//!   later file;
 //! - files without a record at the end, snapshots that are unfinished.
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 
 use crate::disk::{DiskRef, OpenMode};
 use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};
-use crate::log_format::{ERROR_TYPE, LogEnd, Record, Scan, good_record_at, known_record_at, scan_bytes};
+use crate::log_format::{
+    ERROR_TYPE, LogEnd, Record, Scan, good_record_at, known_record_at, scan_bytes,
+};
 use crate::log_index::{LogIndex, Waypoint};
 use crate::names;
 use crate::sim_disk::SimDisk;
-use crate::snapshot::{FILE_HEADER, SnapshotDigest, SnapshotEnd, SnapshotReader, decode_snapshot_framing, looks_complete};
+use crate::snapshot::{
+    FILE_HEADER, SnapshotDigest, SnapshotEnd, SnapshotReader, decode_snapshot_framing,
+    looks_complete,
+};
 use oxkeeper_proto::lineage::{Begins, Mark};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::zxid::Zxid;
@@ -81,7 +90,8 @@ impl From<Damaged> for OpenError {
 pub struct OpenOptions {
     /// `zookeeper.datadir.autocreate`: create missing directories.
     pub autocreate_directories: bool,
-    /// `zookeeper.db.autocreate`: take an empty directory for an empty database, and not for a lost one.
+    /// `zookeeper.db.autocreate`: take an empty directory for an empty database, and not for a lost
+    /// one.
     pub autocreate_database: bool,
     /// `zookeeper.snapshot.trust.empty`: replay logs without a snapshot on an empty tree.
     pub trust_empty_snapshot: bool,
@@ -89,7 +99,11 @@ pub struct OpenOptions {
 
 impl Default for OpenOptions {
     fn default() -> Self {
-        Self { autocreate_directories: true, autocreate_database: true, trust_empty_snapshot: false }
+        Self {
+            autocreate_directories: true,
+            autocreate_database: true,
+            trust_empty_snapshot: false,
+        }
     }
 }
 
@@ -109,11 +123,13 @@ pub struct Piece {
 pub struct History {
     /// The last zxid; that of the snapshot if no record follows.
     pub last: Zxid,
-    /// The parts of the files with the records behind the snapshot. Repeated records are still among them.
+    /// The parts of the files with the records behind the snapshot. Repeated records are still
+    /// among them.
     pub pieces: Vec<Piece>,
     /// The first and last zxid of each epoch. None is missing between them.
     pub epochs: Vec<(Zxid, Zxid)>,
-    /// The digest of the tree at the snapshot's zxid, if that transaction is in the log and has one.
+    /// The digest of the tree at the snapshot's zxid, if that transaction is in the log and has
+    /// one.
     pub digest_at_base: Option<u64>,
     /// The offsets of some records, some megabytes apart.
     pub(crate) places: Vec<Waypoint>,
@@ -123,8 +139,8 @@ pub struct History {
     pub last_mark: Mark,
     /// The last file with records.
     pub tail: Option<Tail>,
-    /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to be. A Java member leaves one
-    /// behind when it is killed while it receives its leader's.
+    /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to
+    /// be. A Java member leaves one behind when it is killed while it receives its leader's.
     pub unfinished: Option<Zxid>,
     /// The files behind that one, which have no record and are to be removed.
     pub empty: Vec<usize>,
@@ -157,16 +173,19 @@ pub fn follows(last: Zxid, next: Zxid) -> bool {
     next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 
-const REMEDY_LOG: &str = "While the other members serve: move the version-2 directories aside, keep them, and let the server synchronise. Standalone: restore a backup, \
-     or move the file away together with all later ones if losing what they hold is acceptable.";
+const REMEDY_LOG: &str = "While the other members serve: move the version-2 directories aside, \
+                          keep them, and let the server synchronise. Standalone: restore a \
+                          backup, or move the file away together with all later ones if losing \
+                          what they hold is acceptable.";
 
 fn damaged(reason: impl Into<String>, remedy: &str) -> Damaged {
     Damaged { reason: reason.into(), remedy: remedy.to_owned() }
 }
 
-/// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or equal name, and all later ones.
-/// `failed` are later snapshots that cannot be read; without them the history is proven only if the log runs through their zxids.
-/// Reads each log once, through a window.
+/// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
+/// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them
+/// the history is proven only if the log runs through their zxids. Reads each log once, through a
+/// window.
 pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
     let mut history = History::default();
     let begins = if base == Zxid::ZERO { Begins::of_nothing() } else { Begins::default() };
@@ -182,7 +201,8 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
     };
     let mut headless: Option<&str> = None;
     for (index, file) in logs.iter().enumerate() {
-        let Examined { scan, from, end, mark_is_missing } = examine_log(&mut chain, logs, index, &mut history.notes)?;
+        let Examined { scan, from, end, mark_is_missing } =
+            examine_log(&mut chain, logs, index, &mut history.notes)?;
         let last = chain.last;
         if scan.first.is_none() && !mark_is_missing {
             history.empty.push(index);
@@ -190,7 +210,10 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
                 headless.get_or_insert(&file.name);
             }
             if file.zxid > last && !follows(last, file.zxid) {
-                return Err(damaged_log(&format!("{} was begun, but the history ends with zxid {last}", file.name)));
+                return Err(damaged_log(&format!(
+                    "{} was begun, but the history ends with zxid {last}",
+                    file.name
+                )));
             }
             continue;
         }
@@ -204,13 +227,16 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
         }
     }
     history.last = chain.last;
-    (history.begins, history.last_mark, history.digest_at_base) = (chain.begins, chain.last_mark, chain.digest_at_base);
+    (history.begins, history.last_mark, history.digest_at_base) =
+        (chain.begins, chain.last_mark, chain.digest_at_base);
     let epochs = chain.epochs;
     for zxid in failed {
         if !proves(&epochs, *zxid) {
             return Err(unproven(*zxid, base, history.last).into());
         }
-        history.notes.push(format!("the snapshot of zxid {zxid} cannot be read; the log proves the history without it"));
+        history.notes.push(format!(
+            "the snapshot of zxid {zxid} cannot be read; the log proves the history without it"
+        ));
     }
     (history.epochs, history.places) = (epochs, chain.places);
     Ok(history)
@@ -259,7 +285,12 @@ impl Acceptor<'_> {
 }
 
 /// Examines one log, which continues the chain.
-fn examine_log(chain: &mut Chain, logs: &[LogFile], index: usize, notes: &mut Vec<String>) -> Result<Examined, OpenError> {
+fn examine_log(
+    chain: &mut Chain,
+    logs: &[LogFile],
+    index: usize,
+    notes: &mut Vec<String>,
+) -> Result<Examined, OpenError> {
     let file = &logs[index];
     let next_name = logs.get(index + 1).map(|next| next.zxid);
     let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
@@ -272,23 +303,29 @@ fn examine_log(chain: &mut Chain, logs: &[LogFile], index: usize, notes: &mut Ve
         _ if records.wrong.is_some() => {}
         LogEnd::Clean => {}
         LogEnd::MarkMissing { zxid, end: whole_end } => {
-            // Java ignores such a record. If it has gone on since, the next file tells whether the record counts.
+            // Java ignores such a record. If it has gone on since, the next file tells whether the
+            // record counts.
             let is_kept = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
             let is_dropped = next_name.is_none_or(|next| next == last.next()) || *zxid <= last;
             if is_kept {
-                if let Some(record) = known_record_at(&mut bytes, scan.good_end).map_err(io_error)? {
+                if let Some(record) =
+                    known_record_at(&mut bytes, scan.good_end).map_err(io_error)?
+                {
                     records.accept(&record);
                 }
                 (end, mark_is_missing) = (*whole_end, true);
             } else if !is_dropped {
                 let name = &file.name;
-                records.wrong =
-                    Some(format!("the last record of {name} lacks its end mark, and the next file does not tell whether it counts"));
+                records.wrong = Some(format!(
+                    "the last record of {name} lacks its end mark, and the next file does not \
+                     tell whether it counts"
+                ));
             }
         }
         LogEnd::Torn { records_follow } => match next_name {
             None => notes.push(format!(
-                "{} ends with an interrupted write at offset {end}, after zxid {last}; {} bytes do not count",
+                "{} ends with an interrupted write at offset {end}, after zxid {last}; {} bytes \
+                 do not count",
                 file.name,
                 scan.data_end - end
             )),
@@ -296,13 +333,18 @@ fn examine_log(chain: &mut Chain, logs: &[LogFile], index: usize, notes: &mut Ve
             Some(next) if follows(last, next) && !records_follow => {}
             Some(next) => {
                 let name = &file.name;
-                records.wrong =
-                    Some(format!("{name} ends with an interrupted write after zxid {last}, and the next log begins with {next}"));
+                records.wrong = Some(format!(
+                    "{name} ends with an interrupted write after zxid {last}, and the next log \
+                     begins with {next}"
+                ));
             }
         },
         LogEnd::Damaged(reason) => match next_name {
             Some(next) if next == last.next() && scan.has_header => {
-                notes.push(format!("{}: {reason}; the next log goes on after the last good record", file.name));
+                notes.push(format!(
+                    "{}: {reason}; the next log goes on after the last good record",
+                    file.name
+                ));
             }
             _ => records.wrong = Some(format!("{}: {reason}", file.name)),
         },
@@ -316,8 +358,9 @@ fn examine_log(chain: &mut Chain, logs: &[LogFile], index: usize, notes: &mut Ve
     }
 }
 
-/// Returns whether a log with these epochs proves the history without a snapshot of this zxid, which may have come from a leader
-/// and replaced what the log has. It does if it runs through the zxid, and a later epoch or the same transaction confirms it.
+/// Returns whether a log with these epochs proves the history without a snapshot of this zxid,
+/// which may have come from a leader and replaced what the log has. It does if it runs through the
+/// zxid, and a later epoch or the same transaction confirms it.
 fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
     position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
@@ -325,10 +368,12 @@ fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
 
 fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Damaged {
     let reason = format!(
-        "The snapshot of zxid {zxid} cannot be read, and the older snapshot of zxid {base} with the logs after it (up to {last}) does not prove the same history."
+        "The snapshot of zxid {zxid} cannot be read, and the older snapshot of zxid {base} with \
+         the logs after it (up to {last}) does not prove the same history."
     );
-    let remedy = "While the other members serve: move the version-2 directories aside, keep them, and let the server synchronise. Standalone: restore \
-                  the snapshot from a backup, or remove it to go on from the older one.";
+    let remedy = "While the other members serve: move the version-2 directories aside, keep them, \
+                  and let the server synchronise. Standalone: restore the snapshot from a backup, \
+                  or remove it to go on from the older one.";
     damaged(reason, remedy)
 }
 
@@ -342,7 +387,8 @@ struct Chain {
     places: Vec<Waypoint>,
     last_mark: Mark,
     digest_at_base: Option<u64>,
-    /// The earlier log in which the last repeated record was found, and where the next one is to be expected.
+    /// The earlier log in which the last repeated record was found, and where the next one is to be
+    /// expected.
     repeated: Option<(usize, LogWindow, usize)>,
 }
 
@@ -357,7 +403,12 @@ enum Accepted {
 }
 
 impl Chain {
-    fn accept(&mut self, logs: &[LogFile], index: usize, record: &Record<'_>) -> io::Result<Accepted> {
+    fn accept(
+        &mut self,
+        logs: &[LogFile],
+        index: usize,
+        record: &Record<'_>,
+    ) -> io::Result<Accepted> {
         let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
         let wrong = |reason: String| Ok(Accepted::Wrong(reason));
         if offset == crate::log_format::FILE_HEADER.len() && zxid != logs[index].zxid {
@@ -365,10 +416,14 @@ impl Chain {
         }
         if zxid == self.base && record.kind != ERROR_TYPE {
             let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
-            self.digest_at_base = digest.filter(|digest| digest.version == DIGEST_VERSION).map(|digest| digest.tree_digest as u64);
+            self.digest_at_base = digest
+                .filter(|digest| digest.version == DIGEST_VERSION)
+                .map(|digest| digest.tree_digest as u64);
         }
         if zxid <= last {
-            let is_known = zxid <= self.base || (zxid == last && record.kind == ERROR_TYPE) || self.is_repeated(logs, index, record)?;
+            let is_known = zxid <= self.base
+                || (zxid == last && record.kind == ERROR_TYPE)
+                || self.is_repeated(logs, index, record)?;
             return if is_known {
                 Ok(Accepted::Known)
             } else {
@@ -376,14 +431,21 @@ impl Chain {
             };
         }
         if !follows(last, zxid) {
-            return wrong(format!("in {name} at offset {offset} zxid {zxid} comes after {last}: what lies between is missing"));
+            return wrong(format!(
+                "in {name} at offset {offset} zxid {zxid} comes after {last}: what lies between \
+                 is missing"
+            ));
         }
         match self.epochs.last_mut() {
             Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
             _ => self.epochs.push((zxid, zxid)),
         }
         self.begins.note(last, zxid, record.payload);
-        let last_offset = self.places.last().filter(|place| place.log == logs[index].zxid).map_or(0, |place| place.offset);
+        let last_offset = self
+            .places
+            .last()
+            .filter(|place| place.log == logs[index].zxid)
+            .map_or(0, |place| place.offset);
         if LogIndex::is_due(last_offset, offset as u64) {
             self.places.push(Waypoint { log: logs[index].zxid, zxid, offset: offset as u64 });
         }
@@ -392,10 +454,16 @@ impl Chain {
         Ok(Accepted::New)
     }
 
-    /// Returns whether the same record is in these files already. Records are repeated in order, so the place behind the last one
-    /// is tried first.
-    fn is_repeated(&mut self, logs: &[LogFile], index: usize, record: &Record<'_>) -> io::Result<bool> {
-        let is_same = |earlier: &Record<'_>| earlier.zxid == record.zxid && earlier.payload == record.payload;
+    /// Returns whether the same record is in these files already. Records are repeated in order, so
+    /// the place behind the last one is tried first.
+    fn is_repeated(
+        &mut self,
+        logs: &[LogFile],
+        index: usize,
+        record: &Record<'_>,
+    ) -> io::Result<bool> {
+        let is_same =
+            |earlier: &Record<'_>| earlier.zxid == record.zxid && earlier.payload == record.payload;
         if let Some((_, bytes, next)) = self.repeated.as_mut().filter(|(file, ..)| *file < index)
             && *next < bytes.length()
             && let Some(found) = known_record_at(bytes, *next)?.filter(is_same)
@@ -403,7 +471,9 @@ impl Chain {
             *next = found.end();
             return Ok(true);
         }
-        for (at, file) in logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid) {
+        for (at, file) in
+            logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid)
+        {
             let mut found = None;
             let mut bytes = file.bytes();
             scan_bytes(&mut bytes, |earlier| {
@@ -481,11 +551,17 @@ fn load_newest<T>(
     mut load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
     notes: &mut Vec<String>,
 ) -> Result<Snapshots<T>, OpenError> {
-    let entries = place.disk.list(place.snapshots).map_err(|error| OpenError::Io(place.snapshots.to_owned(), error))?;
-    let mut candidates: Vec<(Zxid, String)> =
-        entries.into_iter().filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name))).collect();
+    let entries = place
+        .disk
+        .list(place.snapshots)
+        .map_err(|error| OpenError::Io(place.snapshots.to_owned(), error))?;
+    let mut candidates: Vec<(Zxid, String)> = entries
+        .into_iter()
+        .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
+        .collect();
     // The newest first, and of equal zxids a finished one.
-    candidates.sort_by_key(|(zxid, name)| (std::cmp::Reverse(*zxid), !names::is_plain_snapshot(name)));
+    candidates
+        .sort_by_key(|(zxid, name)| (std::cmp::Reverse(*zxid), !names::is_plain_snapshot(name)));
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
     for (zxid, name) in candidates {
         let path = place.snapshots.join(&name);
@@ -502,7 +578,13 @@ fn load_newest<T>(
                 return Err("it is not complete".to_owned());
             }
             let (state, end) = load(SnapshotReader::open(place.disk, &path).map_err(text)?)?;
-            Ok(Loaded { state, zxid, name: name.clone(), digest: end.digest, last_zxid: end.last_zxid })
+            Ok(Loaded {
+                state,
+                zxid,
+                name: name.clone(),
+                digest: end.digest,
+                last_zxid: end.last_zxid,
+            })
         };
         match attempt() {
             Ok(snapshot) => {
@@ -516,7 +598,9 @@ fn load_newest<T>(
                 // Only the names of finished snapshots prove that there was one.
                 if names::is_plain_snapshot(&name) && snapshots.failed.last() != Some(&zxid) {
                     snapshots.failed.push(zxid);
-                    snapshots.unfinished.extend(matches!(looks_complete(place.disk, &path), Ok(false)).then_some(zxid));
+                    snapshots.unfinished.extend(
+                        matches!(looks_complete(place.disk, &path), Ok(false)).then_some(zxid),
+                    );
                 }
             }
         }
@@ -525,18 +609,32 @@ fn load_newest<T>(
 }
 
 /// Checks whether logs may be replayed on an empty tree, because no snapshot can be loaded.
-fn check_without_snapshot(place: &Place<'_>, options: &OpenOptions, failed: &[Zxid], notes: &[String]) -> Result<(), Damaged> {
+fn check_without_snapshot(
+    place: &Place<'_>,
+    options: &OpenOptions,
+    failed: &[Zxid],
+    notes: &[String],
+) -> Result<(), Damaged> {
     let is_trusted = options.trust_empty_snapshot && failed.iter().all(|zxid| *zxid == Zxid::ZERO);
     if !failed.is_empty() && !is_trusted {
         return Err(damaged(
-            format!("Not able to find valid snapshots in {}: {}.", place.snapshots.display(), notes.join("; ")),
-            "Restore a snapshot from a backup; or, while the other members serve, move the version-2 directories aside, keep them, and let the server synchronise.",
+            format!(
+                "Not able to find valid snapshots in {}: {}.",
+                place.snapshots.display(),
+                notes.join("; ")
+            ),
+            "Restore a snapshot from a backup; or, while the other members serve, move the \
+             version-2 directories aside, keep them, and let the server synchronise.",
         ));
     }
     if !options.trust_empty_snapshot {
-        let remedy = "If this directory comes from a version before 3.5, whose servers wrote no first snapshot, start once with \
-                      -Dzookeeper.snapshot.trust.empty=true; otherwise restore a snapshot from a backup.";
-        return Err(damaged("No snapshot found, but there are log entries. Something is broken!", remedy));
+        let remedy = "If this directory comes from a version before 3.5, whose servers wrote no \
+                      first snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; \
+                      otherwise restore a snapshot from a backup.";
+        return Err(damaged(
+            "No snapshot found, but there are log entries. Something is broken!",
+            remedy,
+        ));
     }
     Ok(())
 }
@@ -553,20 +651,26 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
     open().map_err(|error| OpenError::Io(path.clone(), error))
 }
 
-/// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator, and is called again for an
-/// older one if the body or its end is damaged. The `foreign` snapshots count as damaged.
+/// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
+/// and is called again for an older one if the body or its end is damaged. The `foreign` snapshots
+/// count as damaged.
 pub(crate) fn recover_in<T>(
     place: &Place<'_>,
     options: &OpenOptions,
     foreign: &[String],
     load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
 ) -> Result<Recovered<T>, OpenError> {
-    let log_entries = place.disk.list(place.logs).map_err(|error| OpenError::Io(place.logs.to_owned(), error))?;
+    let log_entries =
+        place.disk.list(place.logs).map_err(|error| OpenError::Io(place.logs.to_owned(), error))?;
     let mut notes = Vec::new();
-    let Snapshots { loaded, mut failed, unfinished } = load_newest(place, foreign, load, &mut notes)?;
-    let named = log_entries.iter().filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())));
+    let Snapshots { loaded, mut failed, unfinished } =
+        load_newest(place, foreign, load, &mut notes)?;
+    let named = log_entries
+        .iter()
+        .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())));
     // Java also reads names with an addition, which no server gives.
-    let (mut logs, mut odd_logs): (Vec<_>, Vec<_>) = named.partition(|(_, name)| names::is_plain_log(name));
+    let (mut logs, mut odd_logs): (Vec<_>, Vec<_>) =
+        named.partition(|(_, name)| names::is_plain_log(name));
     logs.sort();
     if loaded.is_none() {
         if logs.is_empty() && odd_logs.is_empty() && failed.iter().all(|zxid| *zxid == Zxid::ZERO) {
@@ -578,14 +682,25 @@ pub(crate) fn recover_in<T>(
     }
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
     let first_needed = needed_from(logs.iter().map(|(zxid, _)| *zxid), base);
-    let files = logs[first_needed..].iter().map(|(_, name)| open_log(place, name)).collect::<Result<Vec<_>, _>>()?;
+    let files = logs[first_needed..]
+        .iter()
+        .map(|(_, name)| open_log(place, name))
+        .collect::<Result<Vec<_>, _>>()?;
     failed.retain(|zxid| !unfinished.contains(zxid));
     let mut history = examine(base, &failed, &files)?;
-    history.unfinished = unfinished.into_iter().filter(|zxid| *zxid > base && !proves(&history.epochs, *zxid)).max();
+    history.unfinished =
+        unfinished.into_iter().filter(|zxid| *zxid > base && !proves(&history.epochs, *zxid)).max();
     odd_logs.retain(|(zxid, _)| *zxid > history.last);
     if let Some((zxid, name)) = odd_logs.first() {
-        let reason = format!("{name} looks like a log that begins with zxid {zxid}, but the history ends with {}.", history.last);
-        return Err(damaged(reason, "Java would read it. Give it its proper name, or move it away.").into());
+        let reason = format!(
+            "{name} looks like a log that begins with zxid {zxid}, but the history ends with {}.",
+            history.last
+        );
+        return Err(damaged(
+            reason,
+            "Java would read it. Give it its proper name, or move it away.",
+        )
+        .into());
     }
     notes.append(&mut history.notes);
     history.notes = notes;
@@ -598,9 +713,12 @@ pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize
     logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
 
-/// Recovers a directory from names and bytes, for tests and fuzzing. The state of a snapshot is its body; compressed ones are
-/// read, too.
-pub fn recover(files: &[(&str, &[u8])], options: &OpenOptions) -> Result<Recovered<Vec<u8>>, Damaged> {
+/// Recovers a directory from names and bytes, for tests and fuzzing. The state of a snapshot is its
+/// body; compressed ones are read, too.
+pub fn recover(
+    files: &[(&str, &[u8])],
+    options: &OpenOptions,
+) -> Result<Recovered<Vec<u8>>, Damaged> {
     let directory = Path::new("/version-2");
     let disk = SimDisk::new();
     for (name, bytes) in files {
@@ -609,10 +727,11 @@ pub fn recover(files: &[(&str, &[u8])], options: &OpenOptions) -> Result<Recover
     let disk: DiskRef = Arc::new(disk);
     let _ = disk.create_directories(directory);
     let place = Place { disk: &disk, snapshots: directory, logs: directory };
-    let recovered = recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
-        OpenError::Damaged(damaged) => damaged,
-        other => damaged(other.to_string(), ""),
-    })?;
+    let recovered =
+        recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
+            OpenError::Damaged(damaged) => damaged,
+            other => damaged(other.to_string(), ""),
+        })?;
     match recovered.history.unfinished {
         Some(zxid) => {
             let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
@@ -633,7 +752,8 @@ pub fn read_opaque_body(mut reader: SnapshotReader) -> Result<(Vec<u8>, Snapshot
     Ok((bytes, framing.end))
 }
 
-/// The records behind a snapshot, in order, each zxid once. They were checked, and are read again from the files.
+/// The records behind a snapshot, in order, each zxid once. They were checked, and are read again
+/// from the files.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     base: Zxid,
@@ -645,7 +765,13 @@ pub struct Replay {
 
 impl Replay {
     pub(crate) fn new(base: Zxid, files: Vec<LogFile>, history: &History) -> Self {
-        Self { base, last: history.last, files, pieces: history.pieces.clone(), epochs: history.epochs.clone() }
+        Self {
+            base,
+            last: history.last,
+            files,
+            pieces: history.pieces.clone(),
+            epochs: history.epochs.clone(),
+        }
     }
 
     /// Returns the zxid of the last record, or the one before the first if there is none.
@@ -705,9 +831,19 @@ impl Records<'_> {
                 continue;
             }
             let at = self.offset;
-            let Some((zxid, end)) = known_record_at(bytes, at).map_err(io_error)?.map(|record| (record.zxid, record.end())) else {
-                let reason = format!("The transaction log has changed while it was read: {} at offset {at}.", file.name);
-                return Err(damaged(reason, "Start the server again; if it does not, its message says what is damaged.").into());
+            let Some((zxid, end)) = known_record_at(bytes, at)
+                .map_err(io_error)?
+                .map(|record| (record.zxid, record.end()))
+            else {
+                let reason = format!(
+                    "The transaction log has changed while it was read: {} at offset {at}.",
+                    file.name
+                );
+                return Err(damaged(
+                    reason,
+                    "Start the server again; if it does not, its message says what is damaged.",
+                )
+                .into());
             };
             self.offset = end;
             if zxid > self.last {
@@ -716,6 +852,8 @@ impl Records<'_> {
             }
         };
         let bytes = self.bytes.as_mut().expect("opened above");
-        good_record_at(bytes, at).map(Some).map_err(|error| OpenError::Io(PathBuf::from(&file.name), error))
+        good_record_at(bytes, at)
+            .map(Some)
+            .map_err(|error| OpenError::Io(PathBuf::from(&file.name), error))
     }
 }

@@ -1,4 +1,5 @@
-//! Repairs the end of a log, so that both programs can read it, before a server appends to the history.
+//! Repairs the end of a log, so that both programs can read it, before a server appends to the
+//! history.
 
 use crate::copy_ahead::CopyAhead;
 use crate::disk::{DiskFile, DiskRef, OpenMode};
@@ -11,35 +12,52 @@ use crate::txn_log::{CleanMark, is_no_space, replace_with};
 use std::io;
 use std::path::Path;
 
-/// A log is copied in pieces of this length, each synced by itself, since other processes use the disk, too.
+/// A log is copied in pieces of this length, each synced by itself, since other processes use the
+/// disk, too.
 const COPIED_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Repairs the end of a log, and removes the files behind it that have no records.
 ///
-/// The file is written anew under another name, without the damaged tail, synced, and renamed over the old one. So there are
-/// never two files with the same records. A copy that was made ahead is taken if it has the same records.
-pub(crate) fn repair<T>(disk: &DiskRef, logs: &Path, recovered: &mut Recovered<T>, ahead: Option<CopyAhead>) -> io::Result<()> {
+/// The file is written anew under another name, without the damaged tail, synced, and renamed over
+/// the old one. So there are never two files with the same records. A copy that was made ahead is
+/// taken if it has the same records.
+pub(crate) fn repair<T>(
+    disk: &DiskRef,
+    logs: &Path,
+    recovered: &mut Recovered<T>,
+    ahead: Option<CopyAhead>,
+) -> io::Result<()> {
     let history = &mut recovered.history;
     if let Some(tail) = history.tail {
         let file = recovered.files[tail.file].clone();
         let name = &file.name;
         let mark = CleanMark::read(disk, logs);
-        let was_closed = mark.is_some_and(|mark| mark.log == *name && mark.end == tail.end as u64 && mark.last == history.last);
+        let was_closed = mark.is_some_and(|mark| {
+            mark.log == *name && mark.end == tail.end as u64 && mark.last == history.last
+        });
         let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
         if rules::is_written_anew(&tail, has_records, was_closed) {
             if tail.data_end > tail.end {
                 // Kept for an operator to look at.
-                let _ = write_anew(disk, logs, names::TORN, |to| copy(&file, tail.end..tail.data_end, to));
+                let _ = write_anew(disk, logs, names::TORN, |to| {
+                    copy(&file, tail.end..tail.data_end, to)
+                });
             }
             let is_copied = ahead.map_or(Ok(false), |ahead| ahead.replace(name, tail.end))?;
-            let copied = if is_copied { Ok(()) } else { write_anew(disk, logs, name, |to| copy_known_records(&file, &tail, to)) };
+            let copied = if is_copied {
+                Ok(())
+            } else {
+                write_anew(disk, logs, name, |to| copy_known_records(&file, &tail, to))
+            };
             match copied {
                 Ok(()) => {}
                 Err(error) if is_no_space(&error) => {
-                    // Without space for a copy the file is repaired in place. The same bytes are written again, since a sync
-                    // alone would find nothing to write.
-                    history.notes.push(format!("no space to write {name} anew; it is repaired in place"));
+                    // Without space for a copy the file is repaired in place. The same bytes are
+                    // written again, since a sync alone would find nothing to write.
+                    history
+                        .notes
+                        .push(format!("no space to write {name} anew; it is repaired in place"));
                     let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
                     copy_known_records(&file, &tail, &*to)?;
                     to.set_size(tail.end as u64)?;
@@ -61,7 +79,12 @@ pub(crate) fn repair<T>(disk: &DiskRef, logs: &Path, recovered: &mut Recovered<T
     Ok(())
 }
 
-fn write_anew(disk: &DiskRef, directory: &Path, name: &str, fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
+fn write_anew(
+    disk: &DiskRef,
+    directory: &Path,
+    name: &str,
+    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     replace_with(disk, directory, &temporary, name, fill)
 }
@@ -107,18 +130,27 @@ fn copy(file: &LogFile, range: std::ops::Range<usize>, to: &dyn DiskFile) -> io:
     outcome.and_then(|()| copy.flush())
 }
 
-/// Copies the good records of the last log and checks each again. The first check read the page cache, which may have dropped
-/// those pages since, and the disk may hold something else.
+/// Copies the good records of the last log and checks each again. The first check read the page
+/// cache, which may have dropped those pages since, and the disk may hold something else.
 fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Result<()> {
     let end = copy_records(file, tail.end, to, || true)?;
     if end < tail.end {
-        return Err(io::Error::other(format!("{} has changed while it was read, at offset {end}", file.name)));
+        return Err(io::Error::other(format!(
+            "{} has changed while it was read, at offset {end}",
+            file.name
+        )));
     }
     Ok(())
 }
 
-/// Copies a log up to `until`, or to the first record that is not good, or while `goes_on`. Returns the end of the last copied record.
-pub(crate) fn copy_records(file: &LogFile, until: usize, to: &dyn DiskFile, goes_on: impl Fn() -> bool) -> io::Result<usize> {
+/// Copies a log up to `until`, or to the first record that is not good, or while `goes_on`. Returns
+/// the end of the last copied record.
+pub(crate) fn copy_records(
+    file: &LogFile,
+    until: usize,
+    to: &dyn DiskFile,
+    goes_on: impl Fn() -> bool,
+) -> io::Result<usize> {
     let mut bytes = file.bytes();
     let mut copy = Copy::new(to);
     copy.write(bytes.get(0..FILE_HEADER.len())?)?;

@@ -1,9 +1,9 @@
 //! A disk in memory that loses power, fills up and fails, for tests and the simulator.
 //!
-//! It has two halves: what a running program sees, and what a power cut would leave. Writes change the first half,
-//! [`DiskFile::sync_data`] and [`Disk::sync_directory`] copy them to the second, and [`SimDisk::power_cut`] copies a random part
-//! of the rest. Sectors of 512 bytes are atomic. The same seed gives the same outcome. Directories themselves are durable at
-//! once.
+//! It has two halves: what a running program sees, and what a power cut would leave. Writes change
+//! the first half, [`DiskFile::sync_data`] and [`Disk::sync_directory`] copy them to the second,
+//! and [`SimDisk::power_cut`] copies a random part of the rest. Sectors of 512 bytes are atomic.
+//! The same seed gives the same outcome. Directories themselves are durable at once.
 
 use crate::disk::{Disk, DiskFile, Entry, FileRef, Lock, OpenMode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,8 @@ struct State {
     counts: Counts,
     /// The power fails after so many operations that change something.
     power_left: Option<u64>,
-    /// The power fails before a rename to this name, or to a name with this beginning if it ends with a dot.
+    /// The power fails before a rename to this name, or to a name with this beginning if it ends
+    /// with a dot.
     power_ends_at: Option<String>,
     /// The power has failed, right before this operation.
     stopped_before: Option<String>,
@@ -141,7 +142,8 @@ impl Content {
             let at = offset + done as u64;
             let start = (at % SECTOR_BYTES) as usize;
             let take = (n - done).min(SECTOR_BYTES as usize - start);
-            buffer[done..done + take].copy_from_slice(&self.sector(at / SECTOR_BYTES)[start..start + take]);
+            buffer[done..done + take]
+                .copy_from_slice(&self.sector(at / SECTOR_BYTES)[start..start + take]);
             done += take;
         }
         n
@@ -207,7 +209,8 @@ impl Inode {
         self.durable.cut(size);
     }
 
-    /// Simulates a failed sync: a part of the data is durable, and all of it looks clean from now on.
+    /// Simulates a failed sync: a part of the data is durable, and all of it looks clean from now
+    /// on.
     fn lose(&mut self, random: &mut Random) {
         for index in std::mem::take(&mut self.dirty).into_keys() {
             if random.below(2) == 0 {
@@ -296,7 +299,8 @@ impl SimDisk {
         })))
     }
 
-    /// Ends the process (`kill -9`): open files and locks are gone, and written bytes remain unsynced.
+    /// Ends the process (`kill -9`): open files and locks are gone, and written bytes remain
+    /// unsynced.
     pub fn crash(&self) {
         let mut state = self.state();
         state.life += 1;
@@ -344,8 +348,8 @@ impl SimDisk {
         }
     }
 
-    /// Lets the `nth` next sync fail with EIO (0 is the next). A part of its data is lost and looks clean afterwards, as on
-    /// Linux.
+    /// Lets the `nth` next sync fail with EIO (0 is the next). A part of its data is lost and looks
+    /// clean afterwards, as on Linux.
     pub fn fail_sync(&self, nth: u64) {
         self.state().faults.push(Fault::Sync(nth));
     }
@@ -355,18 +359,20 @@ impl SimDisk {
         self.state().faults.push(Fault::Write(nth));
     }
 
-    /// Cuts the power right before the `nth` next operation that changes something (0 is the next). That one and all later ones
-    /// fail, and [`SimDisk::power_cut`] finds the state from before.
+    /// Cuts the power right before the `nth` next operation that changes something (0 is the next).
+    /// That one and all later ones fail, and [`SimDisk::power_cut`] finds the state from before.
     pub fn stop_before(&self, nth: u64) {
         self.state().power_left = Some(nth);
     }
 
-    /// Does the same before the next rename to this name, or to any name with this beginning if it ends with a dot.
+    /// Does the same before the next rename to this name, or to any name with this beginning if it
+    /// ends with a dot.
     pub fn stop_before_rename(&self, name: &str) {
         self.state().power_ends_at = Some(name.to_owned());
     }
 
-    /// Returns the operation before which the power has failed: `write`, `sync`, `remove` or `rename`, and the name of the file.
+    /// Returns the operation before which the power has failed: `write`, `sync`, `remove` or
+    /// `rename`, and the name of the file.
     pub fn stopped_before(&self) -> Option<String> {
         self.state().stopped_before.clone()
     }
@@ -417,7 +423,10 @@ impl SimDisk {
 
 impl State {
     fn used_bytes(&self) -> u64 {
-        self.seen.values().map(|inode| self.files[inode].seen.sectors.len() as u64 * SECTOR_BYTES).sum()
+        self.seen
+            .values()
+            .map(|inode| self.files[inode].seen.sectors.len() as u64 * SECTOR_BYTES)
+            .sum()
     }
 
     fn add_inode(&mut self) -> u64 {
@@ -453,10 +462,11 @@ impl State {
                 return Ok(());
             }
             let name = path.file_name().unwrap_or_default().display().to_string();
-            let is_awaited = self.power_ends_at.as_ref().is_some_and(|awaited| match awaited.ends_with('.') {
-                true => name.starts_with(awaited),
-                false => name == *awaited,
-            });
+            let is_awaited =
+                self.power_ends_at.as_ref().is_some_and(|awaited| match awaited.ends_with('.') {
+                    true => name.starts_with(awaited),
+                    false => name == *awaited,
+                });
             let is_due = self.power_left == Some(0) || (what == "rename" && is_awaited);
             self.power_left = self.power_left.map(|left| left.saturating_sub(1));
             if !is_due {
@@ -471,7 +481,12 @@ impl State {
         if self.power_left.is_none() && self.stopped_before.is_none() {
             return Ok(());
         }
-        let path = self.seen.iter().find(|(_, of)| **of == inode).map(|(path, _)| path.clone()).unwrap_or_default();
+        let path = self
+            .seen
+            .iter()
+            .find(|(_, of)| **of == inode)
+            .map(|(path, _)| path.clone())
+            .unwrap_or_default();
         self.begin(what, &path)
     }
 
@@ -546,7 +561,13 @@ impl Disk for SimDisk {
             }
         }
         let told = AtomicU64::new(state.files[&inode].failures);
-        Ok(Arc::new(SimFile { disk: self.clone(), inode, life: state.life, writable: mode != OpenMode::Read, told }))
+        Ok(Arc::new(SimFile {
+            disk: self.clone(),
+            inode,
+            life: state.life,
+            writable: mode != OpenMode::Read,
+            told,
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -578,8 +599,9 @@ impl Disk for SimDisk {
         if state.sync_is_due_to_fail() {
             return Err(input_output_error());
         }
-        let (now, later): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut state.pending_names).into_iter().partition(|change| change.directory() == directory);
+        let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut state.pending_names)
+            .into_iter()
+            .partition(|change| change.directory() == directory);
         state.pending_names = later;
         for change in now {
             change.apply(&mut state.durable);
@@ -630,7 +652,11 @@ impl SimFile {
     }
 
     fn read_only(&self) -> io::Result<()> {
-        if self.writable { Ok(()) } else { Err(io::Error::new(io::ErrorKind::PermissionDenied, "opened for reading")) }
+        if self.writable {
+            Ok(())
+        } else {
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, "opened for reading"))
+        }
     }
 }
 
@@ -664,7 +690,8 @@ impl DiskFile for SimFile {
                 for index in first..end {
                     if !sectors.contains_key(&index) {
                         if free == 0 {
-                            // As with a real disk, the part that still fits is written before ENOSPC.
+                            // As with a real disk, the part that still fits is written before
+                            // ENOSPC.
                             take = (index * SECTOR_BYTES).saturating_sub(offset) as usize;
                             break;
                         }
@@ -674,7 +701,11 @@ impl DiskFile for SimFile {
             }
             let file = state.files.get_mut(&self.inode).expect("checked");
             file.write(&bytes[..take], offset, number);
-            if take < bytes.len() { Err(io::Error::from(io::ErrorKind::StorageFull)) } else { Ok(()) }
+            if take < bytes.len() {
+                Err(io::Error::from(io::ErrorKind::StorageFull))
+            } else {
+                Ok(())
+            }
         })
     }
 
@@ -711,7 +742,11 @@ impl DiskFile for SimFile {
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
         self.with(|state| {
             let seen = &state.files[&self.inode].seen;
-            let found = seen.sectors.range(offset / SECTOR_BYTES..).next().map(|(index, _)| (index * SECTOR_BYTES).max(offset));
+            let found = seen
+                .sectors
+                .range(offset / SECTOR_BYTES..)
+                .next()
+                .map(|(index, _)| (index * SECTOR_BYTES).max(offset));
             Ok(found.filter(|data| *data < seen.size))
         })
     }

@@ -7,8 +7,8 @@
 //! [ last processed zxid i64 ]                                 SEAL     if that is on
 //! SEAL = Adler-32 of every byte so far as i64, the string "/"
 //! ```
-//! The sections have no marks, and their number follows from what is left of the file. The reader of the body knows where it
-//! ends; [`verify`] finds that from the back.
+//! The sections have no marks, and their number follows from what is left of the file. The reader
+//! of the body knows where it ends; [`verify`] finds that from the back.
 
 use crate::chunk::Chunk;
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
@@ -38,8 +38,9 @@ const PIECES_AHEAD: usize = 4;
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
 /// Verification reads small chunks, because a disk serves reads before the log's syncs.
 const READ_BACK_BYTES: usize = 128 << 10;
-/// A snapshot is synced in pieces, so that the log's fdatasync waits for no more than one of them (the longest sync beside a
-/// snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the system writes back).
+/// A snapshot is synced in pieces, so that the log's fdatasync waits for no more than one of them
+/// (the longest sync beside a snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the
+/// system writes back).
 const SYNC_EVERY_BYTES: u64 = 256 << 10;
 /// Snapshots up to this size are verified without a pause.
 const RESTS_FROM_BYTES: u64 = 2 << 20;
@@ -48,7 +49,8 @@ const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 const SNAPPY_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// Magic, version 1, lowest compatible version 1.
-const SNAPPY_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
+const SNAPPY_HEADER: [u8; 16] =
+    [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 /// The longest block of any writer. Java's are 32 KiB.
 const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
@@ -56,8 +58,9 @@ const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 /// The digest that a snapshot carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotDigest {
-    /// The transaction after which the tree had this digest; 0 if nothing was applied. In Java's fuzzy snapshots it may lie above
-    /// the snapshot's zxid: the digest holds once the log was replayed up to there.
+    /// The transaction after which the tree had this digest; 0 if nothing was applied. In Java's
+    /// fuzzy snapshots it may lie above the snapshot's zxid: the digest holds once the log was
+    /// replayed up to there.
     pub zxid: Zxid,
     /// The version of the digest's calculation, 2 today.
     pub version: i32,
@@ -117,10 +120,16 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, String> 
 /// The longest end of a snapshot: a digest in binary form, and the terminator before it.
 const HELD_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST_ZXID_BYTES;
 
-/// Finds the sections at the end of `held`, the last bytes of a snapshot. `sum` covers the bytes before them.
+/// Finds the sections at the end of `held`, the last bytes of a snapshot. `sum` covers the bytes
+/// before them.
 fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), String> {
     const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
-    for tail in [SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES, SEAL_BYTES + DIGEST_BYTES, SEAL_BYTES + LAST_ZXID_BYTES, SEAL_BYTES] {
+    for tail in [
+        SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
+        SEAL_BYTES + DIGEST_BYTES,
+        SEAL_BYTES + LAST_ZXID_BYTES,
+        SEAL_BYTES,
+    ] {
         let Some(body) = held.len().checked_sub(tail) else { continue };
         if !held[..body].ends_with(&TERMINATOR) {
             continue;
@@ -158,7 +167,11 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         if stored != i64::from(actual) {
             return Err(format!("its checksum is {stored:#x} and should be {actual:#x}"));
         }
-        if take(rest, TERMINATOR.len())? != TERMINATOR { Err("a seal does not end with \"/\"".to_owned()) } else { Ok(()) }
+        if take(rest, TERMINATOR.len())? != TERMINATOR {
+            Err("a seal does not end with \"/\"".to_owned())
+        } else {
+            Ok(())
+        }
     };
     let mut rest = tail;
     let mut end = SnapshotEnd::default();
@@ -168,7 +181,8 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         let version = int(&mut rest)?;
         let digest = if version < 2 {
             let length = int(&mut rest)?;
-            let text = take(&mut rest, usize::try_from(length).map_err(|_| "its digest has no text")?)?;
+            let text =
+                take(&mut rest, usize::try_from(length).map_err(|_| "its digest has no text")?)?;
             let text = std::str::from_utf8(text).map_err(|_| "its digest is not a number")?;
             u64::from_str_radix(text, 16).map_err(|_| "its digest is not a number")?
         } else {
@@ -181,7 +195,11 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         end.last_zxid = Some(Zxid(long(&mut rest)?));
         seal(&mut rest)?;
     }
-    if rest.is_empty() { Ok(end) } else { Err(format!("{} bytes follow its last seal", rest.len())) }
+    if rest.is_empty() {
+        Ok(end)
+    } else {
+        Err(format!("{} bytes follow its last seal", rest.len()))
+    }
 }
 
 /// Returns the compression of a snapshot by its first bytes, for files without a telling name.
@@ -223,11 +241,18 @@ pub fn verify(disk: &DiskRef, path: &Path) -> io::Result<SnapshotEnd> {
 }
 
 /// Does the same as [`verify`], and calls `rest` after every piece, which may end the verification.
-pub fn verify_resting(disk: &DiskRef, path: &Path, rest: &mut dyn FnMut() -> io::Result<()>) -> io::Result<SnapshotEnd> {
+pub fn verify_resting(
+    disk: &DiskRef,
+    path: &Path,
+    rest: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<SnapshotEnd> {
     verify_all(SnapshotReader::open(disk, path)?, rest)
 }
 
-fn verify_all(mut reader: SnapshotReader, rest: &mut dyn FnMut() -> io::Result<()>) -> io::Result<SnapshotEnd> {
+fn verify_all(
+    mut reader: SnapshotReader,
+    rest: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<SnapshotEnd> {
     let mut sum = Adler32::from_checksum(reader.sum());
     let mut held: Vec<u8> = Vec::with_capacity(2 * HELD_BYTES);
     loop {
@@ -252,8 +277,8 @@ fn verify_all(mut reader: SnapshotReader, rest: &mut dyn FnMut() -> io::Result<(
     find_tail(&sum, &held).map(|(_, end)| end).map_err(damaged)
 }
 
-/// Reads the uncompressed bytes behind the header and sums them. Read the body (this is a [`BufRead`]) up to and including its
-/// terminator, then call [`SnapshotReader::finish`].
+/// Reads the uncompressed bytes behind the header and sums them. Read the body (this is a
+/// [`BufRead`]) up to and including its terminator, then call [`SnapshotReader::finish`].
 pub struct SnapshotReader {
     feed: Feed,
     /// The chunk of a file that is not read ahead.
@@ -288,15 +313,31 @@ impl SnapshotReader {
         let bytes = FileReader { file, offset: 0 };
         let unpacked: Box<dyn Read + Send> = match compression {
             Compression::None => Box::new(bytes),
-            Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(io::BufReader::with_capacity(64 << 10, bytes))),
-            Compression::Snappy => Box::new(SnappyReader::new(io::BufReader::with_capacity(64 << 10, bytes))),
+            Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(
+                io::BufReader::with_capacity(64 << 10, bytes),
+            )),
+            Compression::Snappy => {
+                Box::new(SnappyReader::new(io::BufReader::with_capacity(64 << 10, bytes)))
+            }
         };
-        let feed = if ahead && size >= READ_AHEAD_FROM_BYTES { read_ahead(unpacked)? } else { Feed::Inline(unpacked) };
+        let feed = if ahead && size >= READ_AHEAD_FROM_BYTES {
+            read_ahead(unpacked)?
+        } else {
+            Feed::Inline(unpacked)
+        };
         let chunk_bytes = if ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
-        let mut reader =
-            Self { feed, chunk_bytes, chunk: Chunk::default(), position: 0, sum_before: Adler32::new().finish(), header_rest: [0; 12] };
+        let mut reader = Self {
+            feed,
+            chunk_bytes,
+            chunk: Chunk::default(),
+            position: 0,
+            sum_before: Adler32::new().finish(),
+            header_rest: [0; 12],
+        };
         let mut header = [0; FILE_HEADER.len()];
-        reader.read_exact(&mut header).map_err(|error| if error.kind() == io::ErrorKind::UnexpectedEof { ended() } else { error })?;
+        reader.read_exact(&mut header).map_err(|error| {
+            if error.kind() == io::ErrorKind::UnexpectedEof { ended() } else { error }
+        })?;
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {
             return Err(damaged("the snapshot does not begin with ZKSN"));
@@ -305,9 +346,10 @@ impl SnapshotReader {
         Ok(reader)
     }
 
-    /// Decodes the body in pieces, and passes them to `take` in order. `decode` fills a piece, and returns false when there is none left. It
-    /// gets used pieces back, whose memory it may use again. A large body is decoded on a thread of its own, at most [`PIECES_AHEAD`]
-    /// pieces ahead.
+    /// Decodes the body in pieces, and passes them to `take` in order. `decode` fills a piece, and
+    /// returns false when there is none left. It gets used pieces back, whose memory it may use
+    /// again. A large body is decoded on a thread of its own, at most [`PIECES_AHEAD`] pieces
+    /// ahead.
     ///
     /// # Errors
     /// As `decode` or `take`, which ends the decoding, or when there can be no further thread.
@@ -340,7 +382,9 @@ impl SnapshotReader {
                     let mut piece = empty.try_recv().unwrap_or_default();
                     let outcome = decode(self, &mut piece);
                     let is_last = !matches!(outcome, Ok(true));
-                    if decoded.send(outcome.map(|is_filled| is_filled.then_some(piece))).is_err() || is_last {
+                    if decoded.send(outcome.map(|is_filled| is_filled.then_some(piece))).is_err()
+                        || is_last
+                    {
                         return;
                     }
                 }
@@ -371,7 +415,8 @@ impl SnapshotReader {
         let sum = self.sum();
         let mut tail = Vec::new();
         (&mut self).take(LONGEST_TAIL_BYTES as u64).read_to_end(&mut tail)?;
-        read_tail(sum, &tail).map_err(|reason| damaged(format!("the snapshot is damaged: {reason}")))
+        read_tail(sum, &tail)
+            .map_err(|reason| damaged(format!("the snapshot is damaged: {reason}")))
     }
 }
 
@@ -527,8 +572,8 @@ impl<R: BufRead> Read for SnappyReader<R> {
     }
 }
 
-/// Writes a snapshot. The file gets its name when it is whole, durable and verified, and is removed if this is dropped before.
-/// The body is written by [`io::Write`].
+/// Writes a snapshot. The file gets its name when it is whole, durable and verified, and is removed
+/// if this is dropped before. The body is written by [`io::Write`].
 pub struct SnapshotWriter {
     disk: DiskRef,
     directory: PathBuf,
@@ -550,17 +595,29 @@ enum Packer {
 
 impl SnapshotWriter {
     /// Begins a snapshot in a `version-2` directory.
-    pub fn create(disk: &DiskRef, directory: &Path, zxid: Zxid, compression: Compression) -> io::Result<Self> {
+    pub fn create(
+        disk: &DiskRef,
+        directory: &Path,
+        zxid: Zxid,
+        compression: Compression,
+    ) -> io::Result<Self> {
         Self::create_as(disk, directory, zxid, names::snapshot_name(zxid, compression), compression)
     }
 
     /// Begins the snapshot of a staged history.
     pub(crate) fn create_staged(disk: &DiskRef, directory: &Path, zxid: Zxid) -> io::Result<Self> {
-        let name = format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
+        let name =
+            format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
         Self::create_as(disk, directory, zxid, name, Compression::None)
     }
 
-    fn create_as(disk: &DiskRef, directory: &Path, zxid: Zxid, name: String, compression: Compression) -> io::Result<Self> {
+    fn create_as(
+        disk: &DiskRef,
+        directory: &Path,
+        zxid: Zxid,
+        name: String,
+        compression: Compression,
+    ) -> io::Result<Self> {
         let temporary = free_name(disk, directory, &name)?;
         let file = FileWriter {
             file: disk.open(&temporary, OpenMode::Create)?,
@@ -570,7 +627,10 @@ impl SnapshotWriter {
         };
         let packer = match compression {
             Compression::None => Packer::None(file),
-            Compression::Gz => Packer::Gz(Box::new(flate2::write::GzEncoder::new(file, flate2::Compression::default()))),
+            Compression::Gz => Packer::Gz(Box::new(flate2::write::GzEncoder::new(
+                file,
+                flate2::Compression::default(),
+            ))),
             Compression::Snappy => Packer::Snappy(SnappyWriter::new(file)),
         };
         let mut writer = Self {
@@ -597,9 +657,10 @@ impl SnapshotWriter {
         self.write_all(&TERMINATOR)
     }
 
-    /// Ends the body, whose terminator was written, writes the sections asked for, and makes the file durable under its name.
-    /// Java readers with default settings want both sections, neither, or the digest only. A large file is verified in a third of
-    /// the disk's time, and the rest is left to others.
+    /// Ends the body, whose terminator was written, writes the sections asked for, and makes the
+    /// file durable under its name. Java readers with default settings want both sections, neither,
+    /// or the digest only. A large file is verified in a third of the disk's time, and the rest is
+    /// left to others.
     pub fn finish(self, end: SnapshotEnd) -> io::Result<SnapshotFile> {
         if self.written < RESTS_FROM_BYTES {
             return self.finish_resting(end, &mut || Ok(()));
@@ -612,9 +673,13 @@ impl SnapshotWriter {
         })
     }
 
-    /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece. The callback can pause, or end
-    /// the verification with an error.
-    pub fn finish_resting(mut self, end: SnapshotEnd, rest: &mut dyn FnMut() -> io::Result<()>) -> io::Result<SnapshotFile> {
+    /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece.
+    /// The callback can pause, or end the verification with an error.
+    pub fn finish_resting(
+        mut self,
+        end: SnapshotEnd,
+        rest: &mut dyn FnMut() -> io::Result<()>,
+    ) -> io::Result<SnapshotFile> {
         self.seal()?;
         if let Some(digest) = end.digest {
             debug_assert!(digest.version >= 2, "older versions wrote text");
@@ -634,10 +699,11 @@ impl SnapshotWriter {
         };
         file.flush()?;
         file.file.sync_data()?;
-        // Verification should read the disk and not the cache. (The temporary name ends like the final one, so it shows the
-        // compression.)
+        // Verification should read the disk and not the cache. (The temporary name ends like the
+        // final one, so it shows the compression.)
         let _ = file.file.evict();
-        let read_back = verify_all(SnapshotReader::open_ahead(&self.disk, &self.temporary, false)?, rest)?;
+        let read_back =
+            verify_all(SnapshotReader::open_ahead(&self.disk, &self.temporary, false)?, rest)?;
         if read_back != end {
             return Err(damaged("the snapshot reads back with another end than was written"));
         }
@@ -665,8 +731,8 @@ impl Write for SnapshotWriter {
     }
 }
 
-/// Returns a path for an unfinished snapshot. One of the same name may still be held by an attempt that was given up, and is
-/// removed with it.
+/// Returns a path for an unfinished snapshot. One of the same name may still be held by an attempt
+/// that was given up, and is removed with it.
 fn free_name(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf> {
     let mut path = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     let mut number = 0;
@@ -740,7 +806,11 @@ struct SnappyWriter {
 
 impl SnappyWriter {
     fn new(file: FileWriter) -> Self {
-        Self { file, block: Vec::with_capacity(SNAPPY_BLOCK_BYTES), packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)] }
+        Self {
+            file,
+            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
+            packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
+        }
     }
 
     fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -756,7 +826,9 @@ impl SnappyWriter {
     }
 
     fn pack(&mut self) -> io::Result<()> {
-        let n = snap::raw::Encoder::new().compress(&self.block, &mut self.packed).map_err(io::Error::other)?;
+        let n = snap::raw::Encoder::new()
+            .compress(&self.block, &mut self.packed)
+            .map_err(io::Error::other)?;
         self.block.clear();
         self.file.write_all(&(n as u32).to_be_bytes())?;
         self.file.write_all(&self.packed[..n])

@@ -1,7 +1,8 @@
-//! Judges at a start what a member may have forgotten, by the record that it keeps of itself (`oxkeeper.epochs`).
+//! Judges at a start what a member may have forgotten, by the record that it keeps of itself
+//! (`oxkeeper.epochs`).
 //!
-//! Java ignores the record and may have run here since. Then the epochs may have grown, and what the record holds as committed is
-//! still true. `docs/internals/consensus.md` has the rules.
+//! Java ignores the record and may have run here since. Then the epochs may have grown, and what
+//! the record holds as committed is still true. `docs/internals/consensus.md` has the rules.
 
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
@@ -18,13 +19,15 @@ pub struct Record {
     pub current: i64,
     /// The epoch that `currentEpoch` may have become since.
     pub next: i64,
-    /// No leader has synchronised these files and they have led nobody, or the server has run alone since.
+    /// No leader has synchronised these files and they have led nobody, or the server has run alone
+    /// since.
     pub is_new: bool,
     /// The last transaction that is known to be committed and is durable here.
     pub held: Option<Milestone>,
     /// The first transaction of each epoch.
     pub begins: Begins,
-    /// First zxid of a log that was removed while the server was running, until a snapshot covers it.
+    /// First zxid of a log that was removed while the server was running, until a snapshot covers
+    /// it.
     pub lost_log: Option<Zxid>,
 }
 
@@ -69,7 +72,8 @@ impl Record {
     /// Returns the text of the file.
     pub fn to_text(&self) -> String {
         let mut text = TITLE.to_owned();
-        let mut line = |key: &str, value: String| write!(text, "\n{key} {value}").expect("a string takes all");
+        let mut line =
+            |key: &str, value: String| write!(text, "\n{key} {value}").expect("a string takes all");
         if let Some(server) = self.server {
             line("server", server.to_string());
         }
@@ -101,17 +105,22 @@ fn checksum(text: &str) -> String {
 
 fn parse_milestone(text: &str) -> Option<Milestone> {
     let (zxid, mark) = text.split_once(' ')?;
-    Some(Milestone { zxid: Zxid(i64::from_str_radix(zxid, 16).ok()?), mark: Mark(u64::from_str_radix(mark, 16).ok()?) })
+    Some(Milestone {
+        zxid: Zxid(i64::from_str_radix(zxid, 16).ok()?),
+        mark: Mark(u64::from_str_radix(mark, 16).ok()?),
+    })
 }
 
 /// The findings of a start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StartFindings {
-    /// The last zxid of the history; -1 if the database is missing and must not be created (`db.autocreate=false`).
+    /// The last zxid of the history; -1 if the database is missing and must not be created
+    /// (`db.autocreate=false`).
     pub last: Zxid,
     /// There is neither a log nor a snapshot.
     pub is_empty: bool,
-    /// The operator has put the file `initialize` there, and confirms that these files are all there is.
+    /// The operator has put the file `initialize` there, and confirms that these files are all
+    /// there is.
     pub is_initialized: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
@@ -157,30 +166,42 @@ pub fn judge(numbers: EpochNumbers, record: Option<&Record>, found: &StartFindin
         (Standing::New, reason, held.filter(|held| found.mark_at_held.is_same(held.mark)))
     } else if let Some(reason) = missing(accepted.max(promised), held, found) {
         match found.is_initialized {
-            true => (Standing::New, format!("{reason} The file `initialize` says that this is all there is."), None),
+            true => (
+                Standing::New,
+                format!("{reason} The file `initialize` says that this is all there is."),
+                None,
+            ),
             false => (Standing::Gap, reason, held),
         }
-    } else if record.map_or(numbers.accepted.is_none(), |record| record.is_new && numbers.current.unwrap_or(0) <= record.current) {
+    } else if record.map_or(numbers.accepted.is_none(), |record| {
+        record.is_new && numbers.current.unwrap_or(0) <= record.current
+    }) {
         (Standing::New, String::new(), held)
     } else if epoch_of_last > accepted.max(promised) {
-        let reason = format!("The history is of epoch {epoch_of_last:x}, which was never promised here.");
+        let reason =
+            format!("The history is of epoch {epoch_of_last:x}, which was never promised here.");
         (Standing::New, reason, held)
     } else {
         (Standing::Whole, String::new(), held)
     };
-    // An epoch file that the record does not explain proves nothing (`epoch-claimed-as-proven`). A higher claim would win an
-    // election with a history that is not there.
+    // An epoch file that the record does not explain proves nothing (`epoch-claimed-as-proven`). A
+    // higher claim would win an election with a history that is not there.
     let is_foreign = standing == Standing::New && !reason.is_empty();
     let claimed = match (numbers.current, record) {
         _ if is_foreign => 0,
-        (Some(current), Some(record)) if [record.current, record.next].contains(&current) => current,
+        (Some(current), Some(record)) if [record.current, record.next].contains(&current) => {
+            current
+        }
         // Java has followed a later leader, and has accepted every epoch that it has.
-        (Some(current), Some(record)) if accepted > record.accepted && current <= accepted => current,
+        (Some(current), Some(record)) if accepted > record.accepted && current <= accepted => {
+            current
+        }
         (_, Some(record)) => record.current,
         (current, None) => current.unwrap_or(0),
     };
     let current = claimed.max(epoch_of_last);
-    // What Java has promised stands in its files alone, of which one may be damaged. A promise too many does no harm.
+    // What Java has promised stands in its files alone, of which one may be damaged. A promise too
+    // many does no harm.
     let accepted = accepted.max(promised).max(epoch_of_last).max(numbers.current.unwrap_or(0));
     Judgement { standing, reason, accepted, current, held }
 }
@@ -191,28 +212,47 @@ fn foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Opt
     if let (Some(before), Some(now)) = (record.server, found.server)
         && before != now
     {
-        return Some(format!("The files were written by server {before}, and this is server {now}."));
+        return Some(format!(
+            "The files were written by server {before}, and this is server {now}."
+        ));
     }
     if let Some(held) = record.held.filter(|held| found.mark_at_held.differs(held.mark)) {
-        return Some(format!("The log has another transaction {} than this server has committed.", held.zxid));
+        return Some(format!(
+            "The log has another transaction {} than this server has committed.",
+            held.zxid
+        ));
     }
     let promised = record.accepted;
-    (accepted < promised).then(|| format!("acceptedEpoch is {accepted}, and {promised} has been promised: the files are older ones."))
+    (accepted < promised).then(|| {
+        format!(
+            "acceptedEpoch is {accepted}, and {promised} has been promised: the files are older \
+             ones."
+        )
+    })
 }
 
 /// Returns why the files must have held more, if they have.
 fn missing(epoch: i64, held: Option<Milestone>, found: &StartFindings) -> Option<String> {
     if let Some(held) = held.filter(|held| held.zxid > found.last) {
-        return Some(format!("The history ends with {}, and had reached {}.", Zxid(found.last.0.max(0)), held.zxid));
+        return Some(format!(
+            "The history ends with {}, and had reached {}.",
+            Zxid(found.last.0.max(0)),
+            held.zxid
+        ));
     }
     if let Some(zxid) = found.missing {
         return Some(format!("The log with {zxid} is gone."));
     }
     if let Some(zxid) = found.unfinished {
-        return Some(format!("The history ends with {}, and the snapshot {zxid} was not finished.", found.last));
+        return Some(format!(
+            "The history ends with {}, and the snapshot {zxid} was not finished.",
+            found.last
+        ));
     }
     if found.is_empty && epoch >= 1 {
-        return Some(format!("There is neither a log nor a snapshot, and epoch {epoch} had begun."));
+        return Some(format!(
+            "There is neither a log nor a snapshot, and epoch {epoch} had begun."
+        ));
     }
     (found.last.0 < 0).then(|| "There is no database, and db.autocreate is false.".to_owned())
 }
@@ -227,22 +267,41 @@ mod tests {
 
     fn record() -> Record {
         let held = Milestone { zxid: z(5, 7), mark: Mark(9) };
-        Record { server: Some(1), accepted: 6, current: 5, next: 5, held: Some(held), ..Record::default() }
+        Record {
+            server: Some(1),
+            accepted: 6,
+            current: 5,
+            next: 5,
+            held: Some(held),
+            ..Record::default()
+        }
     }
 
     fn found() -> StartFindings {
-        StartFindings { last: z(5, 9), server: Some(1), mark_at_held: Mark(9), ..StartFindings::default() }
+        StartFindings {
+            last: z(5, 9),
+            server: Some(1),
+            mark_at_held: Mark(9),
+            ..StartFindings::default()
+        }
     }
 
     const FILES: EpochNumbers = EpochNumbers { accepted: Some(6), current: Some(5) };
     const NONE: EpochNumbers = EpochNumbers { accepted: None, current: None };
 
-    /// Each row: what lies there, then the standing, the epochs accepted and current, and whether `held` stays.
+    /// Each row: what lies there, then the standing, the epochs accepted and current, and whether
+    /// `held` stays.
     #[test]
     fn a_start_recognises_what_a_member_may_have_forgotten() {
         use Standing::{Gap, New, Whole};
-        let files = |accepted, current| EpochNumbers { accepted: Some(accepted), current: Some(current) };
-        let empty = StartFindings { last: Zxid::ZERO, is_empty: true, mark_at_held: Mark::UNKNOWN, ..found() };
+        let files =
+            |accepted, current| EpochNumbers { accepted: Some(accepted), current: Some(current) };
+        let empty = StartFindings {
+            last: Zxid::ZERO,
+            is_empty: true,
+            mark_at_held: Mark::UNKNOWN,
+            ..found()
+        };
         let unmarked = StartFindings { mark_at_held: Mark::UNKNOWN, ..found() };
         let initialized = |found: StartFindings| StartFindings { is_initialized: true, ..found };
         let no_held = Record { held: None, ..record() };
@@ -257,22 +316,94 @@ mod tests {
                 StartFindings { last: z(8, 1), ..found() },
                 (Whole, 8, 8, true),
             ),
-            ("Java has finished what was promised", files(6, 6), Some(record()), found(), (Whole, 6, 5, true)),
-            ("the same, with writes", files(6, 6), Some(record()), StartFindings { last: z(6, 1), ..found() }, (Whole, 6, 6, true)),
-            ("a digit of currentEpoch has changed after Java", files(7, 9), Some(record()), found(), (Whole, 9, 5, true)),
-            ("a digit of acceptedEpoch has changed after Java", files(6, 8), Some(record()), found(), (Whole, 8, 5, true)),
-            ("a digit of currentEpoch has changed", files(6, 1), Some(record()), found(), (Whole, 6, 5, true)),
-            ("currentEpoch is gone", EpochNumbers { current: None, ..FILES }, Some(record()), found(), (Whole, 6, 5, true)),
+            (
+                "Java has finished what was promised",
+                files(6, 6),
+                Some(record()),
+                found(),
+                (Whole, 6, 5, true),
+            ),
+            (
+                "the same, with writes",
+                files(6, 6),
+                Some(record()),
+                StartFindings { last: z(6, 1), ..found() },
+                (Whole, 6, 6, true),
+            ),
+            (
+                "a digit of currentEpoch has changed after Java",
+                files(7, 9),
+                Some(record()),
+                found(),
+                (Whole, 9, 5, true),
+            ),
+            (
+                "a digit of acceptedEpoch has changed after Java",
+                files(6, 8),
+                Some(record()),
+                found(),
+                (Whole, 8, 5, true),
+            ),
+            (
+                "a digit of currentEpoch has changed",
+                files(6, 1),
+                Some(record()),
+                found(),
+                (Whole, 6, 5, true),
+            ),
+            (
+                "currentEpoch is gone",
+                EpochNumbers { current: None, ..FILES },
+                Some(record()),
+                found(),
+                (Whole, 6, 5, true),
+            ),
             ("only Java was here", FILES, None, found(), (Whole, 6, 5, false)),
             // Others' files, or older ones.
-            ("epoch files of a backup", files(3, 3), Some(record()), StartFindings { last: z(3, 9), ..unmarked }, (New, 6, 3, false)),
-            ("acceptedEpoch is gone", EpochNumbers { accepted: None, ..FILES }, Some(record()), found(), (New, 6, 5, true)),
-            ("of another server", FILES, Some(record()), StartFindings { server: Some(2), ..found() }, (New, 6, 5, true)),
-            ("another life's log", FILES, Some(record()), StartFindings { mark_at_held: Mark(8), ..found() }, (New, 6, 5, false)),
+            (
+                "epoch files of a backup",
+                files(3, 3),
+                Some(record()),
+                StartFindings { last: z(3, 9), ..unmarked },
+                (New, 6, 3, false),
+            ),
+            (
+                "acceptedEpoch is gone",
+                EpochNumbers { accepted: None, ..FILES },
+                Some(record()),
+                found(),
+                (New, 6, 5, true),
+            ),
+            (
+                "of another server",
+                FILES,
+                Some(record()),
+                StartFindings { server: Some(2), ..found() },
+                (New, 6, 5, true),
+            ),
+            (
+                "another life's log",
+                FILES,
+                Some(record()),
+                StartFindings { mark_at_held: Mark(8), ..found() },
+                (New, 6, 5, false),
+            ),
             ("all but the record is gone", NONE, Some(record()), empty, (New, 6, 0, false)),
-            ("a later history, by hand", files(6, 5), Some(record()), StartFindings { last: z(9, 1), ..found() }, (New, 9, 9, true)),
+            (
+                "a later history, by hand",
+                files(6, 5),
+                Some(record()),
+                StartFindings { last: z(9, 1), ..found() },
+                (New, 9, 9, true),
+            ),
             // More was there.
-            ("the log is shorter", FILES, Some(record()), StartFindings { last: z(5, 6), ..found() }, (Gap, 6, 5, true)),
+            (
+                "the log is shorter",
+                FILES,
+                Some(record()),
+                StartFindings { last: z(5, 6), ..found() },
+                (Gap, 6, 5, true),
+            ),
             (
                 "the same, and all there is",
                 FILES,
@@ -280,17 +411,47 @@ mod tests {
                 initialized(StartFindings { last: z(5, 6), ..found() }),
                 (New, 6, 5, false),
             ),
-            ("logs and snapshots are gone", FILES, Some(no_held.clone()), empty, (Gap, 6, 5, false)),
+            (
+                "logs and snapshots are gone",
+                FILES,
+                Some(no_held.clone()),
+                empty,
+                (Gap, 6, 5, false),
+            ),
             ("the same after Java", FILES, None, empty, (Gap, 6, 5, false)),
-            ("Java was taking in a snapshot", FILES, None, StartFindings { unfinished: Some(z(5, 20)), ..found() }, (Gap, 6, 5, false)),
-            ("a log between others is gone", FILES, Some(record()), StartFindings { missing: Some(z(4, 1)), ..found() }, (Gap, 6, 5, true)),
-            ("no database", NONE, None, StartFindings { last: Zxid(-1), ..empty }, (Gap, 0, 0, false)),
+            (
+                "Java was taking in a snapshot",
+                FILES,
+                None,
+                StartFindings { unfinished: Some(z(5, 20)), ..found() },
+                (Gap, 6, 5, false),
+            ),
+            (
+                "a log between others is gone",
+                FILES,
+                Some(record()),
+                StartFindings { missing: Some(z(4, 1)), ..found() },
+                (Gap, 6, 5, true),
+            ),
+            (
+                "no database",
+                NONE,
+                None,
+                StartFindings { last: Zxid(-1), ..empty },
+                (Gap, 0, 0, false),
+            ),
             // New ones.
             ("an empty directory", NONE, None, empty, (New, 0, 0, false)),
             ("a restored one, or a single server's", NONE, None, found(), (New, 5, 5, false)),
             ("it ran alone since", FILES, Some(alone.clone()), found(), (New, 6, 5, true)),
             ("and then Java was a member", files(7, 7), Some(alone), found(), (Whole, 7, 7, true)),
-            ("a crash while its first epoch became current", files(7, 7), Some(first), found(), (Whole, 7, 7, true)),
+            (
+                "a crash while its first epoch became current",
+                files(7, 7),
+                Some(first),
+                found(),
+                (Whole, 7, 7, true),
+            ),
             (
                 "a new one of version 1",
                 files(0, 0),
@@ -301,13 +462,20 @@ mod tests {
         ] {
             let judgement = judge(numbers, record.as_ref(), &found);
             let Judgement { standing, accepted, current, held, .. } = &judgement;
-            assert_eq!((*standing, *accepted, *current, held.is_some()), expected, "{case}: {judgement:?}");
+            assert_eq!(
+                (*standing, *accepted, *current, held.is_some()),
+                expected,
+                "{case}: {judgement:?}"
+            );
         }
     }
 
     #[test]
     fn a_record_is_read_as_it_was_written_or_not_at_all() {
-        let begins = Begins::new(vec![Milestone::default(), Milestone { zxid: z(5, 1), mark: Mark(u64::MAX) }]);
+        let begins = Begins::new(vec![
+            Milestone::default(),
+            Milestone { zxid: z(5, 1), mark: Mark(u64::MAX) },
+        ]);
         let record = Record { begins, is_new: true, next: 6, ..record() };
         let text = record.to_text();
         assert_eq!(Record::parse(text.as_bytes()), Some(record));

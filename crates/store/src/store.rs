@@ -1,4 +1,5 @@
-//! The directories of a server: opens them (locks, reads and repairs), and makes their logs and snapshots.
+//! The directories of a server: opens them (locks, reads and repairs), and makes their logs and
+//! snapshots.
 
 use crate::adopt::{cut_name, finish_adopting};
 use crate::copy_ahead::CopyAhead;
@@ -8,7 +9,9 @@ use crate::log_bytes::LogFile;
 use crate::log_format::scan_bytes;
 use crate::log_index::LogIndex;
 use crate::names::{self, Compression, VERSION_DIRECTORY};
-use crate::recovery::{self, Damaged, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay};
+use crate::recovery::{
+    self, Damaged, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay,
+};
 use crate::repair::repair;
 use crate::rules;
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
@@ -21,7 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The file beside `version-2` by which an operator confirms that an empty or new database is meant to be used.
+/// The file beside `version-2` by which an operator confirms that an empty or new database is meant
+/// to be used.
 const INITIALIZE: &str = "initialize";
 
 /// The data directories of a server.
@@ -59,14 +63,15 @@ pub struct Opened<T> {
     pub snapshot: Option<Loaded<T>>,
     /// The transactions to apply after it.
     pub log: Replay,
-    /// The last zxid of the history: 0 for an empty database, -1 for one that may be lost (`db.autocreate` off, no
-    /// `initialize` file, nothing there).
+    /// The last zxid of the history: 0 for an empty database, -1 for one that may be lost
+    /// (`db.autocreate` off, no `initialize` file, nothing there).
     pub last_zxid: Zxid,
-    /// Whether a first snapshot must be written before anything else, because the database is empty or its logs were trusted
-    /// without a snapshot. Neither program starts without one.
+    /// Whether a first snapshot must be written before anything else, because the database is empty
+    /// or its logs were trusted without a snapshot. Neither program starts without one.
     pub needs_snapshot: bool,
-    /// Whether the log has another digest at the snapshot's zxid than the snapshot, or the snapshot's digest is of an earlier
-    /// zxid. Then the snapshot may belong to another history, or a start has changed the tree without a transaction.
+    /// Whether the log has another digest at the snapshot's zxid than the snapshot, or the
+    /// snapshot's digest is of an earlier zxid. Then the snapshot may belong to another history, or
+    /// a start has changed the tree without a transaction.
     pub is_doubtful: bool,
     /// Remarks for the log.
     pub notes: Vec<String>,
@@ -95,13 +100,17 @@ impl Logged {
 
     /// Returns whether the history goes on behind a zxid, which itself may be in it or not.
     pub fn goes_past(&self, zxid: Zxid) -> bool {
-        let is_between = self.logs.iter().any(|first| *first <= zxid) && self.logs.iter().any(|first| *first > zxid);
+        let is_between = self.logs.iter().any(|first| *first <= zxid)
+            && self.logs.iter().any(|first| *first > zxid);
         is_between || self.lacks(zxid)
     }
 
-    /// Returns whether this transaction is missing between others, since a log behind the snapshot is.
+    /// Returns whether this transaction is missing between others, since a log behind the snapshot
+    /// is.
     pub fn lacks(&self, zxid: Zxid) -> bool {
-        zxid > self.behind && zxid <= self.last.zxid && !self.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid))
+        zxid > self.behind
+            && zxid <= self.last.zxid
+            && !self.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid))
     }
 }
 
@@ -122,9 +131,11 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the directories: locks them, syncs and reads the files, and repairs the end of the log.
+    /// Opens the directories: locks them, syncs and reads the files, and repairs the end of the
+    /// log.
     ///
-    /// `load` reads the body of a snapshot up to its terminator. It is called again with an older one if a snapshot is damaged.
+    /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
+    /// one if a snapshot is damaged.
     pub fn open<T>(
         disk: &DiskRef,
         directories: &Directories,
@@ -134,8 +145,8 @@ impl Store {
         Self::open_without(disk, directories, options, &[], load)
     }
 
-    /// Does the same as [`Store::open`] without these snapshots, which belong to another history. The log must prove the state
-    /// without them, as without damaged ones.
+    /// Does the same as [`Store::open`] without these snapshots, which belong to another history.
+    /// The log must prove the state without them, as without damaged ones.
     pub fn open_without<T>(
         disk: &DiskRef,
         directories: &Directories,
@@ -149,7 +160,8 @@ impl Store {
         })
     }
 
-    /// Does the same as [`Store::open`] for a `load` that reads to the end of the file (see [`recovery::read_opaque_body`]).
+    /// Does the same as [`Store::open`] for a `load` that reads to the end of the file (see
+    /// [`recovery::read_opaque_body`]).
     pub fn open_with<T>(
         disk: &DiskRef,
         directories: &Directories,
@@ -173,25 +185,43 @@ impl Store {
         if snapshots != logs {
             locks.push(lock(disk, &snapshots)?);
         }
-        finish_adopting(disk, directories).map_err(|error| OpenError::Io(snapshots.clone(), error))?;
+        finish_adopting(disk, directories)
+            .map_err(|error| OpenError::Io(snapshots.clone(), error))?;
         for directory in [&snapshots, &logs] {
-            remove_temporaries(disk, directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
+            remove_temporaries(disk, directory)
+                .map_err(|error| OpenError::Io(directory.clone(), error))?;
         }
         let place = Place { disk, snapshots: &snapshots, logs: &logs };
         let ahead = CopyAhead::begin(disk, &logs);
         let mut recovered = recovery::recover_in(&place, options, foreign, load)?;
-        repair(disk, &logs, &mut recovered, ahead).map_err(|error| OpenError::Io(logs.clone(), error))?;
+        repair(disk, &logs, &mut recovered, ahead)
+            .map_err(|error| OpenError::Io(logs.clone(), error))?;
         // It is removed when its effect is durable ([`EpochFiles::load`]).
         let initialize = directories.log.join(INITIALIZE);
-        let is_initialized = disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
+        let is_initialized =
+            disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
         if is_initialized {
-            recovered.history.notes.push("Initialize file found, an empty database will not block voting participation".to_owned());
+            recovered.history.notes.push(
+                "Initialize file found, an empty database will not block voting participation"
+                    .to_owned(),
+            );
         }
         let is_lost = recovered.is_empty && !is_initialized && !options.autocreate_database;
         let log = recovered.replay();
         let Recovered {
             snapshot,
-            history: History { last, notes, digest_at_base, begins, last_mark, places, unfinished, epochs, .. },
+            history:
+                History {
+                    last,
+                    notes,
+                    digest_at_base,
+                    begins,
+                    last_mark,
+                    places,
+                    unfinished,
+                    epochs,
+                    ..
+                },
             is_empty,
             ..
         } = recovered;
@@ -203,8 +233,20 @@ impl Store {
             read_back: BTreeMap::new(),
             own: BTreeSet::new(),
             last: Some(last),
-            found: StartFindings { last: last_zxid, is_empty, is_initialized, unfinished, ..StartFindings::default() },
-            logged: Logged { behind: base, begins, last: Milestone { zxid: last, mark: last_mark }, epochs, logs: Vec::new() },
+            found: StartFindings {
+                last: last_zxid,
+                is_empty,
+                is_initialized,
+                unfinished,
+                ..StartFindings::default()
+            },
+            logged: Logged {
+                behind: base,
+                begins,
+                last: Milestone { zxid: last, mark: last_mark },
+                epochs,
+                logs: Vec::new(),
+            },
             index: LogIndex::default(),
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize)),
             _locks: locks,
@@ -222,29 +264,49 @@ impl Store {
         if store.logged.last.mark == Mark::UNKNOWN {
             store.logged.last.mark = store.mark_at(base);
         }
-        let is_doubtful = snapshot.as_ref().is_some_and(|snapshot| is_doubtful(snapshot, digest_at_base));
-        Ok(Opened { is_doubtful, needs_snapshot: snapshot.is_none() && !is_lost, last_zxid, log, store, snapshot, notes })
+        let is_doubtful =
+            snapshot.as_ref().is_some_and(|snapshot| is_doubtful(snapshot, digest_at_base));
+        Ok(Opened {
+            is_doubtful,
+            needs_snapshot: snapshot.is_none() && !is_lost,
+            last_zxid,
+            log,
+            store,
+            snapshot,
+            notes,
+        })
     }
 
     /// Returns the log, to be continued. Only one may be open.
     pub fn txn_log(&self, options: LogOptions) -> io::Result<TxnLog> {
         let logs = self.directories.logs();
-        let earlier = self.disk.list(&logs)?.iter().filter(|entry| names::log_zxid(&entry.name).is_some()).map(|entry| entry.size).sum();
+        let earlier = self
+            .disk
+            .list(&logs)?
+            .iter()
+            .filter(|entry| names::log_zxid(&entry.name).is_some())
+            .map(|entry| entry.size)
+            .sum();
         Ok(TxnLog::new(&self.disk, &logs, options, self.last, earlier).indexed(self.index.clone()))
     }
 
     /// Begins a new snapshot.
-    pub fn snapshot_writer(&self, zxid: Zxid, compression: Compression) -> io::Result<SnapshotWriter> {
+    pub fn snapshot_writer(
+        &self,
+        zxid: Zxid,
+        compression: Compression,
+    ) -> io::Result<SnapshotWriter> {
         SnapshotWriter::create(&self.disk, &self.directories.snapshots(), zxid, compression)
     }
 
-    /// The newest snapshot that looks complete, opened. Its body and the log behind it ([`Store::read_log`]) make a state.
+    /// The newest snapshot that looks complete, opened. Its body and the log behind it
+    /// ([`Store::read_log`]) make a state.
     pub fn newest_snapshot(&self) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         self.open_snapshot(self.newest_snapshot_file(|_| true)?)
     }
 
-    /// Opens the newest snapshot that this process has written or started with, for a learner. Other files that have come into
-    /// the directory may belong to another history.
+    /// Opens the newest snapshot that this process has written or started with, for a learner.
+    /// Other files that have come into the directory may belong to another history.
     pub fn newest_own_snapshot(&self) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         self.open_snapshot(self.newest_own_file()?)
     }
@@ -258,9 +320,15 @@ impl Store {
         self.newest_snapshot_file(|entry| self.own.contains(&(entry.name.clone(), entry.size)))
     }
 
-    fn open_snapshot(&self, found: Option<(Zxid, Entry)>) -> io::Result<Option<(Zxid, SnapshotReader)>> {
+    fn open_snapshot(
+        &self,
+        found: Option<(Zxid, Entry)>,
+    ) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         let Some((zxid, entry)) = found else { return Ok(None) };
-        Ok(Some((zxid, SnapshotReader::open(&self.disk, &self.directories.snapshots().join(entry.name))?)))
+        Ok(Some((
+            zxid,
+            SnapshotReader::open(&self.disk, &self.directories.snapshots().join(entry.name))?,
+        )))
     }
 
     /// The length of the newest snapshot's file; 0 without one.
@@ -268,7 +336,10 @@ impl Store {
         Ok(self.newest_snapshot_file(|_| true)?.map_or(0, |(_, entry)| entry.size))
     }
 
-    fn newest_snapshot_file(&self, counts: impl Fn(&Entry) -> bool) -> io::Result<Option<(Zxid, Entry)>> {
+    fn newest_snapshot_file(
+        &self,
+        counts: impl Fn(&Entry) -> bool,
+    ) -> io::Result<Option<(Zxid, Entry)>> {
         let directory = self.directories.snapshots();
         let mut found: Vec<(Zxid, Entry)> = self
             .disk
@@ -286,55 +357,76 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the first zxid of a log that is missing although this process has written or found it, and a start would need it.
+    /// Returns the first zxid of a log that is missing although this process has written or found
+    /// it, and a start would need it.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn lost_log(&self) -> io::Result<Option<Zxid>> {
         let base = self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid);
         let logs = self.logs()?;
-        Ok(self.index.logs_behind(base).into_iter().find(|log| logs.iter().all(|(zxid, _)| zxid != log)))
+        Ok(self
+            .index
+            .logs_behind(base)
+            .into_iter()
+            .find(|log| logs.iter().all(|(zxid, _)| zxid != log)))
     }
 
-    /// Returns the transactions behind a zxid, those that are not synced included. They are checked here and read again later,
-    /// also if a purge removes the files meanwhile.
+    /// Returns the transactions behind a zxid, those that are not synced included. They are checked
+    /// here and read again later, also if a purge removes the files meanwhile.
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
         let logs = self.logs().map_err(io_error)?;
         let needed = &logs[recovery::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
-        if let Some(gone) = self.index.logs_behind(after).iter().find(|log| needed.iter().all(|(zxid, _)| zxid != *log)) {
-            return Err(OpenError::Io(directory.join(names::log_name(*gone)), io::ErrorKind::NotFound.into()));
+        if let Some(gone) = self
+            .index
+            .logs_behind(after)
+            .iter()
+            .find(|log| needed.iter().all(|(zxid, _)| zxid != *log))
+        {
+            return Err(OpenError::Io(
+                directory.join(names::log_name(*gone)),
+                io::ErrorKind::NotFound.into(),
+            ));
         }
-        let open = |(first, name): &(Zxid, String)| Ok(LogFile::open(&self.disk, &directory, name)?.from(self.index.offset(*first, after)));
-        let files = needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
+        let open = |(first, name): &(Zxid, String)| {
+            Ok(LogFile::open(&self.disk, &directory, name)?.from(self.index.offset(*first, after)))
+        };
+        let files =
+            needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
         let history = recovery::examine(after, &[], &files)?;
         Ok(Replay::new(after, files, &history))
     }
 
-    /// Finds where a peer's history leaves the log: the last logged zxid that is not above `peer`, and the transactions behind
-    /// it. `None` if the files do not reach back so far without a hole.
+    /// Finds where a peer's history leaves the log: the last logged zxid that is not above `peer`,
+    /// and the transactions behind it. `None` if the files do not reach back so far without a hole.
     ///
-    /// Snapshots on the way count, too: a tree may be ahead of the log, because others have made the quorum. After a power cut
-    /// its snapshot may be all that is left of what the log never got.
+    /// Snapshots on the way count, too: a tree may be ahead of the log, because others have made
+    /// the quorum. After a power cut its snapshot may be all that is left of what the log never
+    /// got.
     ///
-    /// The transactions may include some that are not synced or not committed. The caller knows how far to go.
+    /// The transactions may include some that are not synced or not committed. The caller knows how
+    /// far to go.
     pub fn read_from(&self, peer: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
         let logs = self.logs().map_err(io_error)?;
         let Some(at) = logs.iter().rposition(|(first, _)| *first <= peer) else {
             // A received snapshot may be all there is of the history up to its zxid.
-            let has_snapshot = self
-                .disk
-                .list(&self.directories.snapshots())
-                .map_err(io_error)?
-                .iter()
-                .any(|entry| names::is_plain_snapshot(&entry.name) && names::snapshot_zxid(&entry.name) == Some(peer));
+            let has_snapshot =
+                self.disk.list(&self.directories.snapshots()).map_err(io_error)?.iter().any(
+                    |entry| {
+                        names::is_plain_snapshot(&entry.name)
+                            && names::snapshot_zxid(&entry.name) == Some(peer)
+                    },
+                );
             return if has_snapshot { self.without_hole(peer) } else { Ok(None) };
         };
         let mut found = None;
-        let file = LogFile::open(&self.disk, &directory, &logs[at].1).map_err(io_error)?.from(self.index.offset(logs[at].0, peer));
+        let file = LogFile::open(&self.disk, &directory, &logs[at].1)
+            .map_err(io_error)?
+            .from(self.index.offset(logs[at].0, peer));
         let scanned = scan_bytes(&mut file.bytes(), |record| {
             if record.zxid <= peer {
                 found = Some(record.zxid);
@@ -347,15 +439,19 @@ impl Store {
         }
     }
 
-    /// Returns the log behind a zxid if it has the last transaction of every snapshot on the way, except Java's with counter 0,
-    /// which have none.
+    /// Returns the log behind a zxid if it has the last transaction of every snapshot on the way,
+    /// except Java's with counter 0, which have none.
     fn without_hole(&self, after: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
         let replay = self.read_log(after)?;
         let directory = self.directories.snapshots();
-        let entries = self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
-        let is_missing = |zxid: Zxid| zxid > after && zxid < replay.last() && zxid.counter() != 0 && !replay.contains(zxid);
+        let entries =
+            self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
+        let is_missing = |zxid: Zxid| {
+            zxid > after && zxid < replay.last() && zxid.counter() != 0 && !replay.contains(zxid)
+        };
         let mut snapshots = entries.iter().filter(|entry| names::is_plain_snapshot(&entry.name));
-        let has_hole = snapshots.any(|entry| names::snapshot_zxid(&entry.name).is_some_and(is_missing));
+        let has_hole =
+            snapshots.any(|entry| names::snapshot_zxid(&entry.name).is_some_and(is_missing));
         Ok((!has_hole).then_some((after, replay)))
     }
 
@@ -374,17 +470,21 @@ impl Store {
         &self.logged
     }
 
-    /// Returns whether the logs reach back to a zxid. Otherwise a received snapshot may be all there is up to it.
+    /// Returns whether the logs reach back to a zxid. Otherwise a received snapshot may be all
+    /// there is up to it.
     pub fn is_logged(&self, zxid: Zxid) -> io::Result<bool> {
         Ok(self.logs()?.iter().any(|(first, _)| *first <= zxid))
     }
 
-    /// Returns the mark of a logged transaction; unknown if no log has it, or if too much would have to be read.
+    /// Returns the mark of a logged transaction; unknown if no log has it, or if too much would
+    /// have to be read.
     pub fn mark_at(&self, zxid: Zxid) -> Mark {
         const LONGEST_LOG_BYTES: u64 = 256 << 20;
         let find = || -> io::Result<Option<Mark>> {
             let logs = self.logs()?;
-            let Some((_, name)) = logs.iter().rfind(|(first, _)| *first <= zxid) else { return Ok(None) };
+            let Some((_, name)) = logs.iter().rfind(|(first, _)| *first <= zxid) else {
+                return Ok(None);
+            };
             let file = LogFile::open(&self.disk, &self.directories.logs(), name)?;
             if file.length() > LONGEST_LOG_BYTES {
                 return Ok(None);
@@ -401,27 +501,38 @@ impl Store {
         find().ok().flatten().unwrap_or_default()
     }
 
-    /// Returns the bytes in the directories of snapshots and logs, as `dirs` reports them. Padding and replaced histories count,
-    /// other files of Oxkeeper do not.
+    /// Returns the bytes in the directories of snapshots and logs, as `dirs` reports them. Padding
+    /// and replaced histories count, other files of Oxkeeper do not.
     pub fn sizes(&self) -> io::Result<(u64, u64)> {
-        let counts = |name: &str| !name.starts_with(names::OWN_PREFIX) || name.starts_with(names::ASIDE_PREFIX);
+        let counts = |name: &str| {
+            !name.starts_with(names::OWN_PREFIX) || name.starts_with(names::ASIDE_PREFIX)
+        };
         let size = |directory: &Path| -> io::Result<u64> {
-            Ok(self.disk.list(directory)?.iter().filter(|entry| counts(&entry.name)).map(|entry| entry.size).sum())
+            Ok(self
+                .disk
+                .list(directory)?
+                .iter()
+                .filter(|entry| counts(&entry.name))
+                .map(|entry| entry.size)
+                .sum())
         };
         Ok((size(&self.directories.snapshots())?, size(&self.directories.logs())?))
     }
 
-    /// Estimates the bytes of the log behind a zxid that [`Store::read_from`] would read, up to some megabytes too many.
+    /// Estimates the bytes of the log behind a zxid that [`Store::read_from`] would read, up to
+    /// some megabytes too many.
     ///
     /// # Errors
     /// When the directory cannot be read.
     pub fn log_bytes_from(&self, peer: Zxid) -> io::Result<u64> {
         let entries = self.disk.list(&self.directories.logs())?;
         let logs = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
-        let mut logs: Vec<(Zxid, u64)> = logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
+        let mut logs: Vec<(Zxid, u64)> =
+            logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
         logs.sort_unstable();
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= peer).unwrap_or(0);
-        let before = logs.get(first).and_then(|(log, _)| self.index.offset(*log, peer)).unwrap_or(0);
+        let before =
+            logs.get(first).and_then(|(log, _)| self.index.offset(*log, peer)).unwrap_or(0);
         Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
     }
 
@@ -444,28 +555,39 @@ impl Store {
         Ok(logs)
     }
 
-    /// Truncates the history behind a transaction. The [`TxnLog`] must be closed before, and opened again afterwards. A crash in between
-    /// leaves a prefix of the old history that contains it.
+    /// Truncates the history behind a transaction. The [`TxnLog`] must be closed before, and opened
+    /// again afterwards. A crash in between leaves a prefix of the old history that contains it.
     ///
-    /// Snapshots above it are renamed so that no server reads them. Without a snapshot at or below it, or if the log lacks it or
-    /// has another one at that zxid, nothing is changed, and the caller must ask for a snapshot.
+    /// Snapshots above it are renamed so that no server reads them. Without a snapshot at or below
+    /// it, or if the log lacks it or has another one at that zxid, nothing is changed, and the
+    /// caller must ask for a snapshot.
     pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
         let zxid = to.zxid;
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
         let log_error = |error| OpenError::Io(logs.clone(), error);
-        let refuse =
-            |reason: String| OpenError::Damaged(Damaged { reason, remedy: "The server needs a snapshot from its leader.".to_owned() });
+        let refuse = |reason: String| {
+            OpenError::Damaged(Damaged {
+                reason,
+                remedy: "The server needs a snapshot from its leader.".to_owned(),
+            })
+        };
         let entries = self.disk.list(&snapshots).map_err(snapshot_error)?;
-        let found = entries.into_iter().filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)));
-        let (mut above, mut below): (Vec<_>, Vec<_>) = found.partition(|(at, _)| rules::is_beyond(*at, zxid));
+        let found = entries
+            .into_iter()
+            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)));
+        let (mut above, mut below): (Vec<_>, Vec<_>) =
+            found.partition(|(at, _)| rules::is_beyond(*at, zxid));
         below.retain(|(_, name)| names::is_plain_snapshot(name));
         below.sort();
         // The newest whole one. The leader waits, so no more are verified than needed.
-        let is_whole = |name: &String| crate::snapshot::verify(&self.disk, &snapshots.join(name)).is_ok();
+        let is_whole =
+            |name: &String| crate::snapshot::verify(&self.disk, &snapshots.join(name)).is_ok();
         let base = below.iter().rev().find(|(_, name)| is_whole(name)).map(|(at, _)| *at);
         let Some(base) = base else {
-            return Err(refuse(format!("cannot cut the log at {zxid}: there is no snapshot at or below it")));
+            return Err(refuse(format!(
+                "cannot cut the log at {zxid}: there is no snapshot at or below it"
+            )));
         };
         let files = self.logs().map_err(log_error)?;
         let at = files.iter().rposition(|(first, _)| *first <= zxid);
@@ -485,16 +607,21 @@ impl Store {
             return Err(refuse(format!("cannot cut the log at {zxid}: it is not there")));
         }
         if mark.is_some_and(|ours| ours.differs(to.mark)) {
-            return Err(refuse(format!("cannot cut the log at {zxid}: the leader has another transaction there")));
+            return Err(refuse(format!(
+                "cannot cut the log at {zxid}: the leader has another transaction there"
+            )));
         }
         above.sort();
         for (_, name) in above.iter().rev() {
-            self.disk.rename(&snapshots.join(name), &snapshots.join(cut_name(name, zxid))).map_err(snapshot_error)?;
+            self.disk
+                .rename(&snapshots.join(name), &snapshots.join(cut_name(name, zxid)))
+                .map_err(snapshot_error)?;
         }
         self.disk.sync_directory(&snapshots).map_err(snapshot_error)?;
         let later = match (at, end) {
             (Some(at), Some(_)) => at + 1,
-            // The snapshot ends at `zxid`, which is in no log: the logs above it go, and those below stay.
+            // The snapshot ends at `zxid`, which is in no log: the logs above it go, and those
+            // below stay.
             _ => files.iter().position(|(first, _)| *first > zxid).unwrap_or(files.len()),
         };
         for (_, name) in files[later..].iter().rev() {
@@ -502,7 +629,8 @@ impl Store {
             self.disk.sync_directory(&logs).map_err(log_error)?;
         }
         if let (Some(at), Some(end)) = (at, end) {
-            let file = self.disk.open(&logs.join(&files[at].1), OpenMode::ReadWrite).map_err(log_error)?;
+            let file =
+                self.disk.open(&logs.join(&files[at].1), OpenMode::ReadWrite).map_err(log_error)?;
             file.set_size(end).map_err(log_error)?;
             file.sync_data().map_err(log_error)?;
         }
@@ -511,14 +639,16 @@ impl Store {
         Ok(())
     }
 
-    /// Begins the staged snapshot of a leader's history, which does not count before [`Store::adopt_staged`].
+    /// Begins the staged snapshot of a leader's history, which does not count before
+    /// [`Store::adopt_staged`].
     pub fn staged_snapshot_writer(&self, zxid: Zxid) -> io::Result<SnapshotWriter> {
         SnapshotWriter::create_staged(&self.disk, &self.directories.snapshots(), zxid)
     }
 
     /// Opens the staged snapshot, once it is finished.
     pub fn staged_snapshot(&self, zxid: Zxid) -> io::Result<SnapshotReader> {
-        let name = format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
+        let name =
+            format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
         SnapshotReader::open(&self.disk, &self.directories.snapshots().join(name))
     }
 
@@ -530,7 +660,12 @@ impl Store {
     /// Removes the staged history, so that only the old one is left.
     pub fn drop_staged(&self) -> io::Result<()> {
         for directory in BTreeSet::from([self.directories.snapshots(), self.directories.logs()]) {
-            for entry in self.disk.list(&directory)?.iter().filter(|entry| entry.name.starts_with(names::STAGED_PREFIX)) {
+            for entry in self
+                .disk
+                .list(&directory)?
+                .iter()
+                .filter(|entry| entry.name.starts_with(names::STAGED_PREFIX))
+            {
                 self.disk.remove(&directory.join(&entry.name))?;
             }
             self.disk.sync_directory(&directory)?;
@@ -540,22 +675,37 @@ impl Store {
 }
 
 fn is_doubtful<T>(snapshot: &Loaded<T>, logged: Option<u64>) -> bool {
-    let Some(said) = snapshot.digest.filter(|said| said.version == DIGEST_VERSION && said.zxid != Zxid::ZERO) else { return false };
-    said.zxid < snapshot.zxid || (said.zxid == snapshot.zxid && logged.is_some_and(|logged| logged != said.digest))
+    let Some(said) =
+        snapshot.digest.filter(|said| said.version == DIGEST_VERSION && said.zxid != Zxid::ZERO)
+    else {
+        return false;
+    };
+    said.zxid < snapshot.zxid
+        || (said.zxid == snapshot.zxid && logged.is_some_and(|logged| logged != said.digest))
 }
 
-fn make_directories(disk: &DiskRef, directories: &Directories, options: &OpenOptions) -> Result<(), OpenError> {
+fn make_directories(
+    disk: &DiskRef,
+    directories: &Directories,
+    options: &OpenOptions,
+) -> Result<(), OpenError> {
     for (directory, kind) in [(directories.logs(), "data"), (directories.snapshots(), "snap")] {
         let io_error = |error| OpenError::Io(directory.clone(), error);
         if !disk.exists(&directory).map_err(io_error)? {
             if !options.autocreate_directories {
                 return Err(OpenError::Directory(format!(
-                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: make it by hand",
+                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: make \
+                     it by hand",
                     directory.display()
                 )));
             }
             let made = disk.create_directories(&directory);
-            made.map_err(|error| OpenError::Directory(format!("Unable to create {kind} directory {}: {error}", directory.display())))?;
+            made.map_err(|error| {
+                OpenError::Directory(format!(
+                    "Unable to create {kind} directory {}: {error}",
+                    directory.display()
+                ))
+            })?;
             if let Some(parent) = directory.parent() {
                 // The new directory's own name; further up it is the administrator's.
                 disk.sync_directory(parent).map_err(io_error)?;
@@ -566,22 +716,30 @@ fn make_directories(disk: &DiskRef, directories: &Directories, options: &OpenOpt
     Ok(())
 }
 
-/// Logs among the snapshots, or the other way round, say that dataDir or dataLogDir has been changed.
+/// Logs among the snapshots, or the other way round, say that dataDir or dataLogDir has been
+/// changed.
 fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
     let (snapshots, logs) = (directories.snapshots(), directories.logs());
     if snapshots == logs {
         return Ok(());
     }
     let has = |directory: &Path, prefix: &str| -> Result<bool, OpenError> {
-        let entries = disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
+        let entries =
+            disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
         Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
     };
     let advice = "dataDir or dataLogDir is probably not what it was";
     if has(&logs, "snapshot.")? {
-        return Err(OpenError::Misplaced(format!("Log directory has snapshot files: {}; {advice}", logs.display())));
+        return Err(OpenError::Misplaced(format!(
+            "Log directory has snapshot files: {}; {advice}",
+            logs.display()
+        )));
     }
     if has(&snapshots, "log.")? {
-        return Err(OpenError::Misplaced(format!("Snapshot directory has log files: {}; {advice}", snapshots.display())));
+        return Err(OpenError::Misplaced(format!(
+            "Snapshot directory has log files: {}; {advice}",
+            snapshots.display()
+        )));
     }
     Ok(())
 }
@@ -590,7 +748,10 @@ fn lock(disk: &DiskRef, directory: &Path) -> Result<Lock, OpenError> {
     match disk.lock(&directory.join(names::LOCK)) {
         Ok(Some(lock)) => Ok(lock),
         Ok(None) => Err(OpenError::InUse(directory.to_owned())),
-        Err(error) => Err(OpenError::Directory(format!("Cannot write to directory {}: {error}", directory.display()))),
+        Err(error) => Err(OpenError::Directory(format!(
+            "Cannot write to directory {}: {error}",
+            directory.display()
+        ))),
     }
 }
 

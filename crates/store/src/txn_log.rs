@@ -1,17 +1,21 @@
 //! Appending to the transaction log.
 //!
-//! The logging thread owns a [`TxnLog`]. It appends batches and syncs them, and only the return of [`TxnLog::sync`] proves that
-//! they are durable. After an error that leaves this in doubt nothing more is written.
+//! The logging thread owns a [`TxnLog`]. It appends batches and syncs them, and only the return of
+//! [`TxnLog::sync`] proves that they are durable. After an error that leaves this in doubt nothing
+//! more is written.
 //!
-//! An fdatasync is cheapest when it changes no metadata, so the log writes into space that was filled with zeros before. A hole,
-//! or space reserved with fallocate, costs a commit of the file system's journal in each sync. The first chunk is small, so that
-//! a new server's first write is quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
-//! would give it, and its rest is a hole. The next file is prepared in the same way while a long one is written, under a temporary
-//! name. Otherwise the batches that come when it begins would wait for space one after the other. A saturated log, whose
-//! batches are large, gets no zeros.
+//! An fdatasync is cheapest when it changes no metadata, so the log writes into space that was
+//! filled with zeros before. A hole, or space reserved with fallocate, costs a commit of the file
+//! system's journal in each sync. The first chunk is small, so that a new server's first write is
+//! quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
+//! would give it, and its rest is a hole. The next file is prepared in the same way while a long
+//! one is written, under a temporary name. Otherwise the batches that come when it begins would
+//! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
 
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
-use crate::log_format::{FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of};
+use crate::log_format::{
+    FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
+};
 use crate::log_index::{LogIndex, Waypoint};
 use crate::names;
 use oxkeeper_proto::zxid::Zxid;
@@ -27,18 +31,23 @@ const FIRST_CHUNK_BYTES: u64 = 64 << 10;
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
 /// The helper syncs after so many bytes, since a sync of the log waits for its zeros, too.
 const ZERO_SYNC_BYTES: u64 = 256 << 10;
-/// The space that is filled ahead of the log: more than a fast client can use while the helper sleeps (100 MB/s for 80 ms).
+/// The space that is filled ahead of the log: more than a fast client can use while the helper
+/// sleeps (100 MB/s for 80 ms).
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
-/// The space that is filled beyond the expected end of a file. Half of it must be used up before more is filled.
+/// The space that is filled beyond the expected end of a file. Half of it must be used up before
+/// more is filled.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
-/// With such a backlog no space is filled: writing each byte twice then costs more than the metadata that it saves a sync.
+/// With such a backlog no space is filled: writing each byte twice then costs more than the
+/// metadata that it saves a sync.
 const SATURATED_BYTES: u64 = 48 << 10;
 const AVERAGED_BATCHES: u64 = 16;
-/// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves it.
+/// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves
+/// it.
 const CACHED_BYTES: u64 = 8 << 20;
 const EVICTED_BYTES: u64 = 2 << 20;
 
-/// The next file is prepared when this part of the current one is used. A log of few transactions needs none.
+/// The next file is prepared when this part of the current one is used. A log of few transactions
+/// needs none.
 const NEXT_FROM_PART: u64 = 16;
 
 /// The options of a log.
@@ -46,7 +55,8 @@ const NEXT_FROM_PART: u64 = 16;
 pub struct LogOptions {
     /// `preAllocSize` in bytes; 0 or less for no padding.
     pub pre_alloc_bytes: i64,
-    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after a sync, padding included, is followed by another.
+    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after a sync, padding included, is
+    /// followed by another.
     pub size_limit_bytes: Option<u64>,
     /// `forceSync`: whether [`TxnLog::sync`] syncs at all.
     pub force_sync: bool,
@@ -56,22 +66,28 @@ pub struct LogOptions {
 
 impl Default for LogOptions {
     fn default() -> Self {
-        Self { pre_alloc_bytes: 64 << 20, size_limit_bytes: None, force_sync: true, reserve_bytes: 4 << 20 }
+        Self {
+            pre_alloc_bytes: 64 << 20,
+            size_limit_bytes: None,
+            force_sync: true,
+            reserve_bytes: 4 << 20,
+        }
     }
 }
 
 /// The reason why a batch was not appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
-    /// The disk is full. Nothing of the batch is in the log, what was appended before is intact, and the batch may be tried
-    /// again.
+    /// The disk is full. Nothing of the batch is in the log, what was appended before is intact,
+    /// and the batch may be tried again.
     NoSpace,
     /// The log is in doubt. The process must end without writing anything more.
     Fatal(String),
 }
 
-/// The reason why a sync has failed. The process must end without writing anything more: a second sync would succeed and prove
-/// nothing, since the system has forgotten the pages that it could not write.
+/// The reason why a sync has failed. The process must end without writing anything more: a second
+/// sync would succeed and prove nothing, since the system has forgotten the pages that it could not
+/// write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncError(pub String);
 
@@ -109,14 +125,22 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// Returns Java's warning about a slow sync, which tools search for, if this one took longer than the threshold.
-    pub fn warning(&self, thread_name: &str, elapsed: Duration, threshold_ms: i64) -> Option<String> {
+    /// Returns Java's warning about a slow sync, which tools search for, if this one took longer
+    /// than the threshold.
+    pub fn warning(
+        &self,
+        thread_name: &str,
+        elapsed: Duration,
+        threshold_ms: i64,
+    ) -> Option<String> {
         let elapsed_ms = elapsed.as_millis();
-        let is_slow = i128::try_from(elapsed_ms).is_ok_and(|elapsed| elapsed > i128::from(threshold_ms));
+        let is_slow =
+            i128::try_from(elapsed_ms).is_ok_and(|elapsed| elapsed > i128::from(threshold_ms));
         is_slow.then(|| {
             format!(
-                "fsync-ing the write ahead log in {thread_name} took {elapsed_ms}ms which will adversely effect operation latency.\
-                 File size is {} bytes. See the ZooKeeper troubleshooting guide",
+                "fsync-ing the write ahead log in {thread_name} took {elapsed_ms}ms which will \
+                 adversely effect operation latency.File size is {} bytes. See the ZooKeeper \
+                 troubleshooting guide",
                 self.file_bytes
             )
         })
@@ -154,7 +178,8 @@ pub struct TxnLog {
     /// The prefix of its file names, which only a staged history has.
     prefix: &'static str,
     next: Arc<Mutex<Next>>,
-    /// Moving average of the bytes of a batch behind its first record. They have queued up during the sync before.
+    /// Moving average of the bytes of a batch behind its first record. They have queued up during
+    /// the sync before.
     backlog_bytes: u64,
 }
 
@@ -215,7 +240,8 @@ enum Task {
 }
 
 impl ZeroAhead {
-    /// Prepares the space. An error costs speed and not safety, since the log then writes into a hole and finds a full disk itself.
+    /// Prepares the space. An error costs speed and not safety, since the log then writes into a
+    /// hole and finds a full disk itself.
     pub fn run(self) -> io::Result<()> {
         match self.0 {
             Task::Fill(filling) => filling.run(),
@@ -240,7 +266,8 @@ impl Beginning {
         if made.is_err() {
             let _ = self.disk.remove(&self.path);
         }
-        *unpoisoned(&self.next) = if made.is_ok() { Next::Ready { size: self.size, filled } } else { Next::Failed };
+        *unpoisoned(&self.next) =
+            if made.is_ok() { Next::Ready { size: self.size, filled } } else { Next::Failed };
         made
     }
 
@@ -274,8 +301,8 @@ struct Filling {
 
 impl Filling {
     fn run(self) -> io::Result<()> {
-        // The system reports a failed write once to each open file. Through the log's own one this sync would take the error away
-        // that the log's next sync must see.
+        // The system reports a failed write once to each open file. Through the log's own one this
+        // sync would take the error away that the log's next sync must see.
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
         let mut unsynced = 0;
@@ -311,9 +338,16 @@ fn unpoisoned<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl TxnLog {
-    /// Returns a log that continues behind `last` in `directory` (`version-2`). Like Java, it never continues an existing file,
-    /// and makes a new one with the first append. `earlier_bytes` is the length of the existing ones.
-    pub fn new(disk: &DiskRef, directory: &Path, options: LogOptions, last: Option<Zxid>, earlier_bytes: u64) -> Self {
+    /// Returns a log that continues behind `last` in `directory` (`version-2`). Like Java, it never
+    /// continues an existing file, and makes a new one with the first append. `earlier_bytes` is
+    /// the length of the existing ones.
+    pub fn new(
+        disk: &DiskRef,
+        directory: &Path,
+        options: LogOptions,
+        last: Option<Zxid>,
+        earlier_bytes: u64,
+    ) -> Self {
         Self {
             disk: disk.clone(),
             directory: directory.to_owned(),
@@ -342,8 +376,9 @@ impl TxnLog {
         Self { prefix: names::STAGED_PREFIX, ..self }
     }
 
-    /// Appends transactions (header, body, digest; in order of their zxids), usually with one write. They are durable when
-    /// [`TxnLog::sync`] has returned. Syncs by itself when more than [`LONGEST_BATCH_BYTES`] are not durable.
+    /// Appends transactions (header, body, digest; in order of their zxids), usually with one
+    /// write. They are durable when [`TxnLog::sync`] has returned. Syncs by itself when more than
+    /// [`LONGEST_BATCH_BYTES`] are not durable.
     ///
     /// # Panics
     /// If a payload is shorter than a transaction header.
@@ -351,8 +386,10 @@ impl TxnLog {
         self.check()?;
         let Some(first) = payloads.first() else { return Ok(()) };
         let first = zxid_of(first.as_ref()).expect("a transaction has a header");
-        let bytes: usize = payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
-        let unsynced = self.current.as_ref().map_or(0, |current| current.position - current.synced_position);
+        let bytes: usize =
+            payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
+        let unsynced =
+            self.current.as_ref().map_or(0, |current| current.position - current.synced_position);
         if unsynced > 0 && unsynced + bytes as u64 > LONGEST_BATCH_BYTES as u64 {
             self.sync()?;
         }
@@ -376,7 +413,8 @@ impl TxnLog {
         }
         self.last = last;
         let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
-        self.backlog_bytes = (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
+        self.backlog_bytes =
+            (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
         // The buffer of an unusually long record is not kept.
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);
@@ -384,12 +422,25 @@ impl TxnLog {
     }
 
     /// Begins a new file with these records.
-    fn begin_file<P: AsRef<[u8]>>(&mut self, first: Zxid, payloads: &[P], bytes: u64) -> Result<(), AppendError> {
+    fn begin_file<P: AsRef<[u8]>>(
+        &mut self,
+        first: Zxid,
+        payloads: &[P],
+        bytes: u64,
+    ) -> Result<(), AppendError> {
         let path = self.directory.join(format!("{}{}", self.prefix, names::log_name(first)));
         let records_end = FILE_HEADER.len() as u64 + bytes;
         // Like Java, computes the padding with the header in place.
-        let mut size = padded_size(FILE_HEADER.len() as u64, FILE_HEADER.len() as u64, self.options.pre_alloc_bytes);
-        let mut filled = if size > records_end { size.min(records_end.next_multiple_of(FIRST_CHUNK_BYTES)) } else { records_end };
+        let mut size = padded_size(
+            FILE_HEADER.len() as u64,
+            FILE_HEADER.len() as u64,
+            self.options.pre_alloc_bytes,
+        );
+        let mut filled = if size > records_end {
+            size.min(records_end.next_multiple_of(FIRST_CHUNK_BYTES))
+        } else {
+            records_end
+        };
         let prepared = self.take_next(&path, size, records_end);
         let (disk, buffer, force_sync) = (&self.disk, &mut self.buffer, self.options.force_sync);
         let make = || -> io::Result<FileRef> {
@@ -428,15 +479,24 @@ impl TxnLog {
                     synced_position: 0,
                     records: payloads.len() as u64,
                     size,
-                    frontier: Arc::new(Mutex::new(Frontier { written: records_end, zeroed: filled, busy: false })),
+                    frontier: Arc::new(Mutex::new(Frontier {
+                        written: records_end,
+                        zeroed: filled,
+                        busy: false,
+                    })),
                     prepared_until: 0,
                     evicted_until: 0,
                     is_named: false,
                 });
                 Ok(())
             }
-            // The removal must be durable: a refused transaction must not be there after a power cut.
-            Err(error) => match self.disk.remove(&path).and_then(|()| self.disk.sync_directory(&self.directory)) {
+            // The removal must be durable: a refused transaction must not be there after a power
+            // cut.
+            Err(error) => match self
+                .disk
+                .remove(&path)
+                .and_then(|()| self.disk.sync_directory(&self.directory))
+            {
                 Err(remove) if remove.kind() != io::ErrorKind::NotFound => {
                     Err(self.fail(format!("{}: {error}, then {remove}", path.display())))
                 }
@@ -446,7 +506,8 @@ impl TxnLog {
         }
     }
 
-    /// Gives the prepared file this path if it has the length and room for the first records. Returns it, and where its zeros end.
+    /// Gives the prepared file this path if it has the length and room for the first records.
+    /// Returns it, and where its zeros end.
     fn take_next(&mut self, path: &Path, wanted: u64, records_end: u64) -> Option<(FileRef, u64)> {
         let mut next = unpoisoned(&self.next);
         let Next::Ready { size, filled } = *next else { return None };
@@ -459,7 +520,12 @@ impl TxnLog {
     }
 
     /// Writes records behind the last one.
-    fn write_on<P: AsRef<[u8]>>(&mut self, first: Zxid, payloads: &[P], bytes: u64) -> Result<(), AppendError> {
+    fn write_on<P: AsRef<[u8]>>(
+        &mut self,
+        first: Zxid,
+        payloads: &[P],
+        bytes: u64,
+    ) -> Result<(), AppendError> {
         let current = self.current.as_mut().expect("a file is open");
         let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
         let end = current.position + bytes;
@@ -472,14 +538,23 @@ impl TxnLog {
             }
             self.buffer.clear();
             let force_sync = self.options.force_sync;
-            let mut pieces = Pieces { file: &*current.file, buffer: &mut self.buffer, at: current.position, force_sync };
+            let mut pieces = Pieces {
+                file: &*current.file,
+                buffer: &mut self.buffer,
+                at: current.position,
+                force_sync,
+            };
             payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
             pieces.write()
         };
         match write() {
             Ok(()) => {
                 if LogIndex::is_due(current.indexed_offset, current.position) {
-                    self.index.note(Waypoint { log: current.first, zxid: first, offset: current.position });
+                    self.index.note(Waypoint {
+                        log: current.first,
+                        zxid: first,
+                        offset: current.position,
+                    });
                     current.indexed_offset = current.position;
                 }
                 current.position = end;
@@ -488,14 +563,17 @@ impl TxnLog {
                 Ok(())
             }
             Err(error) if is_no_space(&error) => {
-                // Removes the written part of the batch and the space filled ahead, so that the next attempt begins at the same
-                // offset over zeros.
+                // Removes the written part of the batch and the space filled ahead, so that the
+                // next attempt begins at the same offset over zeros.
                 let position = current.position;
                 let size = current.size;
                 let mut frontier = unpoisoned(&current.frontier);
                 // This must be durable: a refused transaction must not be there after a power cut.
-                let cut =
-                    current.file.set_size(position).and_then(|()| current.file.set_size(size)).and_then(|()| current.file.sync_data());
+                let cut = current
+                    .file
+                    .set_size(position)
+                    .and_then(|()| current.file.set_size(size))
+                    .and_then(|()| current.file.sync_data());
                 frontier.written = position;
                 frontier.zeroed = position;
                 current.prepared_until = 0;
@@ -503,7 +581,10 @@ impl TxnLog {
                 match cut {
                     Ok(()) => Err(AppendError::NoSpace),
                     Err(cut) => {
-                        let reason = format!("{}: {error}, and cannot be cut back: {cut}", current.path.display());
+                        let reason = format!(
+                            "{}: {error}, and cannot be cut back: {cut}",
+                            current.path.display()
+                        );
                         Err(self.fail(reason))
                     }
                 }
@@ -515,7 +596,8 @@ impl TxnLog {
         }
     }
 
-    /// Makes everything appended durable: the file, and with its first records also its directory entry (`first-sync-counts`).
+    /// Makes everything appended durable: the file, and with its first records also its directory
+    /// entry (`first-sync-counts`).
     pub fn sync(&mut self) -> Result<Synced, SyncError> {
         self.check()?;
         let Some(current) = &mut self.current else {
@@ -527,7 +609,8 @@ impl TxnLog {
                 synced = self.disk.sync_directory(&self.directory);
             }
             if let Err(error) = synced {
-                let reason = format!("cannot bring the log {} to the disk: {error}", current.path.display());
+                let reason =
+                    format!("cannot bring the log {} to the disk: {error}", current.path.display());
                 return Err(match self.fail(reason) {
                     AppendError::Fatal(reason) => SyncError(reason),
                     AppendError::NoSpace => unreachable!("fail is fatal"),
@@ -557,18 +640,20 @@ impl TxnLog {
         }
     }
 
-    /// Returns work for a helper thread if more space should be prepared. To be called after each append; costs nothing otherwise.
+    /// Returns work for a helper thread if more space should be prepared. To be called after each
+    /// append; costs nothing otherwise.
     pub fn prepare_ahead(&mut self) -> Option<ZeroAhead> {
         self.prepare_for(u64::MAX)
     }
 
-    /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further transactions. Zeros behind them would
-    /// take the disk's time and space for nothing.
+    /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further
+    /// transactions. Zeros behind them would take the disk's time and space for nothing.
     pub fn prepare_for(&mut self, txns: u64) -> Option<ZeroAhead> {
         if self.backlog_bytes >= SATURATED_BYTES {
             return self.prepare_cache();
         }
-        let current = self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
+        let current =
+            self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
         let mut frontier = unpoisoned(&current.frontier);
         if self.failed.is_some() || frontier.busy {
             return None;
@@ -587,38 +672,56 @@ impl TxnLog {
         Some(ZeroAhead(Task::Fill(Filling { disk: self.disk.clone(), path, frontier, until })))
     }
 
-    /// Has old records of a saturated log dropped from the page cache. The next ones then get the same pages, which is faster than new
-    /// ones, and much faster in a virtual machine whose host has to provide them first.
+    /// Has old records of a saturated log dropped from the page cache. The next ones then get the
+    /// same pages, which is faster than new ones, and much faster in a virtual machine whose host
+    /// has to provide them first.
     fn prepare_cache(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
-        let until = current.synced_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
-        (std::mem::replace(&mut current.evicted_until, until) < until).then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
+        let until =
+            current.synced_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
+        (std::mem::replace(&mut current.evicted_until, until) < until)
+            .then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
     }
 
     /// The current file has enough space until `enough_until`.
     fn prepare_next(&mut self, enough_until: u64) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
-        let size = padded_size(FILE_HEADER.len() as u64, FILE_HEADER.len() as u64, self.options.pre_alloc_bytes);
+        let size = padded_size(
+            FILE_HEADER.len() as u64,
+            FILE_HEADER.len() as u64,
+            self.options.pre_alloc_bytes,
+        );
         let is_long = size > FILE_HEADER.len() as u64 && current.position >= size / NEXT_FROM_PART;
         let mut next = unpoisoned(&self.next);
         if !is_long || *next != Next::Missing || !self.prefix.is_empty() {
             // A file that is not long yet may become so earlier.
-            current.prepared_until = if is_long { enough_until } else { enough_until.min(size / NEXT_FROM_PART) };
+            current.prepared_until =
+                if is_long { enough_until } else { enough_until.min(size / NEXT_FROM_PART) };
             return None;
         }
         *next = Next::Begun;
         let path = self.directory.join(names::NEXT_LOG);
-        Some(ZeroAhead(Task::Begin(Beginning { disk: self.disk.clone(), path, size, next: self.next.clone() })))
+        Some(ZeroAhead(Task::Begin(Beginning {
+            disk: self.disk.clone(),
+            path,
+            size,
+            next: self.next.clone(),
+        })))
     }
 
-    /// Makes the reserve file if there is none. To be called at the start and when there is space again. `Ok(false)`: there is
-    /// not enough space.
+    /// Makes the reserve file if there is none. To be called at the start and when there is space
+    /// again. `Ok(false)`: there is not enough space.
     pub fn hold_reserve(&mut self) -> io::Result<bool> {
         if self.has_reserve || self.options.reserve_bytes == 0 {
             return Ok(true);
         }
         let path = self.directory.join(names::RESERVE);
-        if self.disk.open(&path, OpenMode::Read).and_then(|file| file.size()).is_ok_and(|size| size == self.options.reserve_bytes) {
+        if self
+            .disk
+            .open(&path, OpenMode::Read)
+            .and_then(|file| file.size())
+            .is_ok_and(|size| size == self.options.reserve_bytes)
+        {
             self.has_reserve = true;
             return Ok(true);
         }
@@ -645,7 +748,8 @@ impl TxnLog {
         Ok(self.has_reserve)
     }
 
-    /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns whether there was one.
+    /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns
+    /// whether there was one.
     pub fn release_reserve(&mut self) -> io::Result<bool> {
         if !std::mem::take(&mut self.has_reserve) {
             return Ok(false);
@@ -661,10 +765,14 @@ impl TxnLog {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
         }
-        if let (Some(current), Some(last), true) = (&self.current, self.synced, self.options.force_sync) {
+        if let (Some(current), Some(last), true) =
+            (&self.current, self.synced, self.options.force_sync)
+        {
             let name = current.path.file_name().unwrap_or_default().to_string_lossy();
             let mark = CleanMark { log: name.into_owned(), end: current.position, last };
-            if let Err(error) = write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes()) {
+            if let Err(error) =
+                write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes())
+            {
                 log::warn!("could not note that the log was closed in good order: {error}");
             }
         }
@@ -711,7 +819,9 @@ struct Pieces<'a> {
 
 impl Pieces<'_> {
     fn record(&mut self, payload: &[u8]) -> io::Result<()> {
-        if self.buffer.len() > FILE_HEADER.len() && self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES > PIECE_BYTES {
+        if self.buffer.len() > FILE_HEADER.len()
+            && self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES > PIECE_BYTES
+        {
             self.write()?;
             self.sync()?;
         }
@@ -743,8 +853,8 @@ pub(crate) fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The mark of a server that has closed its log. It names the log and its end, so that it no longer counts when another program
-/// has written since.
+/// The mark of a server that has closed its log. It names the log and its end, so that it no longer
+/// counts when another program has written since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CleanMark {
     pub(crate) log: String,
@@ -769,14 +879,26 @@ impl CleanMark {
     }
 }
 
-/// Replaces a small file atomically and durably: writes a temporary file, syncs and renames it, and syncs the directory.
-pub(crate) fn write_atomically(disk: &DiskRef, directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+/// Replaces a small file atomically and durably: writes a temporary file, syncs and renames it, and
+/// syncs the directory.
+pub(crate) fn write_atomically(
+    disk: &DiskRef,
+    directory: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
     let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     replace(disk, directory, &temporary, name, bytes)
 }
 
 /// Does the same as [`write_atomically`] with a temporary name of the caller's choice.
-pub(crate) fn replace(disk: &DiskRef, directory: &Path, temporary: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(
+    disk: &DiskRef,
+    directory: &Path,
+    temporary: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
     replace_with(disk, directory, temporary, name, |file| file.write_all_at(bytes, 0))
 }
 
@@ -793,7 +915,11 @@ pub(crate) fn replace_with(
 }
 
 /// Creates and syncs a file. Nothing is left of it after an error.
-pub(crate) fn write_durably(disk: &DiskRef, path: &Path, fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn write_durably(
+    disk: &DiskRef,
+    path: &Path,
+    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+) -> io::Result<()> {
     let write = || -> io::Result<()> {
         let file = disk.open(path, OpenMode::Create)?;
         fill(&*file)?;
@@ -803,7 +929,12 @@ pub(crate) fn write_durably(disk: &DiskRef, path: &Path, fill: impl FnOnce(&dyn 
 }
 
 /// Gives a synced file its name, which may be that of an older one, and syncs the directory.
-pub(crate) fn put_in_place(disk: &DiskRef, directory: &Path, temporary: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn put_in_place(
+    disk: &DiskRef,
+    directory: &Path,
+    temporary: &Path,
+    name: &str,
+) -> io::Result<()> {
     disk.rename(temporary, &directory.join(name))?;
     disk.sync_directory(directory)
 }

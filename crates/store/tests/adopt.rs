@@ -1,4 +1,5 @@
-//! One history takes the place of another: what either program finds after a crash at any step, and what is kept of the old one.
+//! One history takes the place of another: what either program finds after a crash at any step, and
+//! what is kept of the old one.
 
 mod common;
 
@@ -57,12 +58,17 @@ fn stage(store: &Store, zxid: Zxid) {
     log.close().unwrap();
 }
 
-/// What Java serves: its newest snapshot and all that the logs have behind it, whoever wrote that. The last zxid, and whose
-/// transactions were replayed.
+/// What Java serves: its newest snapshot and all that the logs have behind it, whoever wrote that.
+/// The last zxid, and whose transactions were replayed.
 fn found_by_java(disk: &SimDisk) -> (Zxid, Vec<Vec<u8>>) {
     let names = names(disk);
-    let base = names.iter().filter_map(|name| names::snapshot_zxid(name)).max().expect("Java finds no snapshot: an empty tree");
-    let mut logs: Vec<(Zxid, &String)> = names.iter().filter_map(|name| Some((names::log_zxid(name)?, name))).collect();
+    let base = names
+        .iter()
+        .filter_map(|name| names::snapshot_zxid(name))
+        .max()
+        .expect("Java finds no snapshot: an empty tree");
+    let mut logs: Vec<(Zxid, &String)> =
+        names.iter().filter_map(|name| Some((names::log_zxid(name)?, name))).collect();
     logs.sort();
     let first = logs.iter().rposition(|(zxid, _)| *zxid <= base).unwrap_or(0);
     let (mut last, mut kinds) = (base, Vec::new());
@@ -81,8 +87,14 @@ fn found_by_java(disk: &SimDisk) -> (Zxid, Vec<Vec<u8>>) {
 
 #[test]
 fn either_program_starts_after_a_crash_at_any_step() {
-    // The new history begins later, at the end of the old one (where both have a snapshot of that name), or before.
-    for (begins, snapshots) in [(Zxid::new(2, 7), &[10][..]), (Zxid(OLD_END), &[10, OLD_END]), (Zxid(5), &[10]), (Zxid(15), &[10, 18])] {
+    // The new history begins later, at the end of the old one (where both have a snapshot of that
+    // name), or before.
+    for (begins, snapshots) in [
+        (Zxid::new(2, 7), &[10][..]),
+        (Zxid(OLD_END), &[10, OLD_END]),
+        (Zxid(5), &[10]),
+        (Zxid(15), &[10, 18]),
+    ] {
         let mut adopted_whole = false;
         for step in 0.. {
             let disk = old_history(snapshots);
@@ -95,10 +107,13 @@ fn either_program_starts_after_a_crash_at_any_step() {
             disk.power_cut(step);
             let (last, kinds) = found_by_java(&disk);
             assert!(kinds.len() < 2, "{begins}, step {step}: a mixture up to {last}");
-            assert!(last <= Zxid(OLD_END) || (begins..=new_end).contains(&last), "{begins}, step {step}: {last}");
+            assert!(
+                last <= Zxid(OLD_END) || (begins..=new_end).contains(&last),
+                "{begins}, step {step}: {last}"
+            );
             let opened = open(&disk).unwrap();
-            let is_new =
-                opened.snapshot.as_ref().unwrap().zxid == begins && history(&opened).iter().all(|(_, payload)| payload.ends_with(b"new"));
+            let is_new = opened.snapshot.as_ref().unwrap().zxid == begins
+                && history(&opened).iter().all(|(_, payload)| payload.ends_with(b"new"));
             assert!(
                 is_new && opened.last_zxid == new_end || opened.last_zxid == Zxid(OLD_END),
                 "{begins}, step {step}: {}",
@@ -136,7 +151,12 @@ fn what_another_program_has_written_since_a_crash_counts() {
         disk.put(&at(&names::log_name(next)), &log);
         let opened = open(&disk).unwrap();
         assert_eq!(opened.last_zxid, next, "step {step}");
-        assert!(!names(&disk).iter().any(|name| name.starts_with(names::TEMPORARY_PREFIX) || name == names::ADOPTING), "step {step}");
+        assert!(
+            !names(&disk)
+                .iter()
+                .any(|name| name.starts_with(names::TEMPORARY_PREFIX) || name == names::ADOPTING),
+            "step {step}"
+        );
         continued += 1;
     }
     assert!(continued > 10);
@@ -156,7 +176,9 @@ fn an_adoption_of_the_earlier_version_is_finished() {
             for name in names(&disk) {
                 let new_name = match name.strip_prefix(names::STAGED_PREFIX) {
                     Some(log) if log.starts_with("log.") => log.to_owned(),
-                    None if names::log_zxid(&name).or(names::snapshot_zxid(&name)).is_some() => format!("{}{name}", names::ASIDE_PREFIX),
+                    None if names::log_zxid(&name).or(names::snapshot_zxid(&name)).is_some() => {
+                        format!("{}{name}", names::ASIDE_PREFIX)
+                    }
                     _ => continue,
                 };
                 shared(&disk).rename(&at(&name), &at(&new_name)).unwrap();
@@ -164,7 +186,11 @@ fn an_adoption_of_the_earlier_version_is_finished() {
         }
         disk.put(&at(names::ADOPTING), mark.as_bytes());
         let opened = open(&disk).unwrap();
-        assert_eq!((opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid), (begins, Zxid(begins.0 + 2)), "{mark}");
+        assert_eq!(
+            (opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid),
+            (begins, Zxid(begins.0 + 2)),
+            "{mark}"
+        );
         assert_eq!(history(&opened).len(), 2);
     }
 }
@@ -175,7 +201,9 @@ fn set_aside(disk: &SimDisk) -> Vec<String> {
 
 #[test]
 fn a_history_that_was_given_up_is_kept_and_one_that_was_replaced_is_purged() {
-    for (restored, begins, stays) in [(true, Zxid(OLD_END), true), (false, Zxid(OLD_END), false), (false, Zxid(5), true)] {
+    for (restored, begins, stays) in
+        [(true, Zxid(OLD_END), true), (false, Zxid(OLD_END), false), (false, Zxid(5), true)]
+    {
         let disk = old_history(&[10]);
         let mut opened = open(&disk).unwrap();
         let end = Zxid(begins.0 + 2);
@@ -188,18 +216,32 @@ fn a_history_that_was_given_up_is_kept_and_one_that_was_replaced_is_purged() {
         assert_eq!(first.len(), 4, "two snapshots and two logs: {first:?}");
         put_in_place(&mut opened.store);
         let both = set_aside(&disk);
-        assert!(first.iter().all(|name| both.contains(name)) && both.len() == 7, "the second deletes nothing of the first: {both:?}");
-        let bytes: u64 =
-            shared(&disk).list(&at("")).unwrap().iter().filter(|entry| both.contains(&entry.name)).map(|entry| entry.size).sum();
+        assert!(
+            first.iter().all(|name| both.contains(name)) && both.len() == 7,
+            "the second deletes nothing of the first: {both:?}"
+        );
+        let bytes: u64 = shared(&disk)
+            .list(&at(""))
+            .unwrap()
+            .iter()
+            .filter(|entry| both.contains(&entry.name))
+            .map(|entry| entry.size)
+            .sum();
         assert!(opened.store.sizes().unwrap().0 > bytes, "it is counted");
         // The new history has three snapshots of its own only after the third.
         for later in 1..=3 {
             assert_eq!(set_aside(&disk).len(), 7, "{later}");
-            common::write_snapshot(&mut opened.store, Zxid(end.0 + later), Compression::None, 40).unwrap();
+            common::write_snapshot(&mut opened.store, Zxid(end.0 + later), Compression::None, 40)
+                .unwrap();
             opened.store.purge(3).unwrap();
         }
         let is_there = set_aside(&disk).iter().filter(|name| first.contains(name)).count();
-        assert_eq!(is_there, if stays { 4 } else { 0 }, "restored {restored}, from {begins}: {:?}", names(&disk));
+        assert_eq!(
+            is_there,
+            if stays { 4 } else { 0 },
+            "restored {restored}, from {begins}: {:?}",
+            names(&disk)
+        );
     }
 }
 
@@ -216,6 +258,7 @@ fn a_snapshot_that_comes_again_survives_the_end_of_the_first_attempt() {
     drop(first);
     second.finish(SnapshotEnd::default()).unwrap();
     opened.store.staged_snapshot(Zxid(30)).expect("the second attempt has brought it");
-    let unfinished: Vec<_> = names(&disk).into_iter().filter(|name| name.starts_with(names::TEMPORARY_PREFIX)).collect();
+    let unfinished: Vec<_> =
+        names(&disk).into_iter().filter(|name| name.starts_with(names::TEMPORARY_PREFIX)).collect();
     assert_eq!(unfinished, [format!("{}snapshot.1e", names::STAGED_PREFIX)]);
 }

@@ -8,7 +8,10 @@ use oxkeeper_store::epochs::read_my_id;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::sim_disk::SimDisk;
-use oxkeeper_store::{Directories, EpochFiles, Logged, OpenError, OpenOptions, StartFindings, Store, begin_as_new_member};
+use oxkeeper_store::{
+    Directories, EpochFiles, Logged, OpenError, OpenOptions, StartFindings, Store,
+    begin_as_new_member,
+};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::Path;
@@ -59,7 +62,11 @@ fn truncation_keeps_the_zxid_and_nothing_above_it() {
         assert_eq!(base, if to >= 15 { 15 } else { 0 });
         let mut expected: Vec<i64> = (base + 1..=to).collect();
         expected.push(Zxid::new(1, 1).0);
-        assert_eq!(history(&opened).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(), expected, "to {to}");
+        assert_eq!(
+            history(&opened).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(),
+            expected,
+            "to {to}"
+        );
     }
 }
 
@@ -92,7 +99,10 @@ fn truncation_to_what_is_not_there_changes_nothing() {
     let of_another_history = Milestone { mark: Mark::of(&[1; 32]), ..at(4) };
     assert!(matches!(opened.store.truncate(of_another_history), Err(OpenError::Damaged(_))));
     assert_eq!(names(&disk), before);
-    opened.store.truncate(Milestone { mark: Mark::of(&payload(4, b"data")), ..at(4) }).expect("the same transaction");
+    opened
+        .store
+        .truncate(Milestone { mark: Mark::of(&payload(4, b"data")), ..at(4) })
+        .expect("the same transaction");
 }
 
 /// A leader would otherwise send the transactions behind such a hole as if nothing were missing.
@@ -115,7 +125,9 @@ fn a_hole_that_a_snapshot_has_filled_is_not_sent_to_learners() {
             common::write_snapshot(&mut opened.store, Zxid(*zxid), Compression::None, 40).unwrap();
         }
         let found = opened.store.read_from(Zxid(2)).unwrap();
-        found.map(|(zxid, replay)| (zxid.0, common::records(&replay).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>()))
+        found.map(|(zxid, replay)| {
+            (zxid.0, common::records(&replay).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>())
+        })
     };
     let next = Zxid::new(1, 1).0;
     let whole = Some((2, vec![3, next, next + 1]));
@@ -123,7 +135,11 @@ fn a_hole_that_a_snapshot_has_filled_is_not_sent_to_learners() {
     assert_eq!(after(&log, &[]), whole);
     assert_eq!(after(&log, &[3]), whole);
     assert_eq!(after(&log, &[3, next + 1]), whole);
-    assert_eq!(after(&log, &[Zxid::new(1, 0).0]), whole, "Java names one so when it begins to lead");
+    assert_eq!(
+        after(&log, &[Zxid::new(1, 0).0]),
+        whole,
+        "Java names one so when it begins to lead"
+    );
     assert_eq!(after(&log, &[next + 5]), whole, "the end is for the caller to judge");
     assert_eq!(after(&log, &[5]), None, "4 and 5 were never in this log");
 }
@@ -136,13 +152,17 @@ fn purge_keeps_good_snapshots_and_the_logs_they_need() {
     disk.crash();
     let mut opened = open(&disk).unwrap();
     let removed = opened.store.purge(1).unwrap();
-    let removed: Vec<_> = removed.iter().map(|path| path.file_name().unwrap().to_str().unwrap()).collect();
+    let removed: Vec<_> =
+        removed.iter().map(|path| path.file_name().unwrap().to_str().unwrap()).collect();
     assert_eq!(removed, ["snapshot.0", "snapshot.5", "log.1"]);
     drop(opened);
     let opened = open(&disk).unwrap();
     assert_eq!((opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid), (Zxid(25), Zxid(30)));
     assert_eq!(
-        common::records(&opened.store.read_log(Zxid(12)).unwrap()).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(),
+        common::records(&opened.store.read_log(Zxid(12)).unwrap())
+            .iter()
+            .map(|(zxid, _)| zxid.0)
+            .collect::<Vec<_>>(),
         (13..=30).collect::<Vec<_>>()
     );
     assert!(opened.store.read_log(Zxid(9)).is_err(), "the log before is gone");
@@ -208,7 +228,10 @@ fn files_that_are_set_aside_do_not_come_back() {
     opened.store.adopt_staged(leaders.next()).unwrap();
     disk.power_cut(3);
     let opened = open(&disk).unwrap();
-    assert_eq!((opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid), (leaders, leaders.next()));
+    assert_eq!(
+        (opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid),
+        (leaders, leaders.next())
+    );
     drop(opened);
     disk.rot(&Path::new(DIRECTORY).join(format!("snapshot.{leaders:x}")), 40, |byte| byte ^ 1);
     assert!(matches!(open(&disk), Err(OpenError::Damaged(_))));
@@ -218,7 +241,8 @@ fn files_that_are_set_aside_do_not_come_back() {
 fn an_empty_directory_is_an_empty_database_only_if_that_is_meant() {
     let start = |disk: &SimDisk, autocreate_database| {
         let options = OpenOptions { autocreate_database, ..OpenOptions::default() };
-        let opened = Store::open_with(&shared(disk), &directories(), &options, read_opaque_body).unwrap();
+        let opened =
+            Store::open_with(&shared(disk), &directories(), &options, read_opaque_body).unwrap();
         (opened.last_zxid, opened.needs_snapshot)
     };
     let disk = SimDisk::new();
@@ -226,9 +250,14 @@ fn an_empty_directory_is_an_empty_database_only_if_that_is_meant() {
     assert_eq!(start(&disk, false), (Zxid(-1), false));
     disk.put(Path::new("/data/initialize"), b"");
     assert_eq!(start(&disk, false), (Zxid(0), true));
-    assert_eq!(start(&disk, false), (Zxid(0), true), "the mark counts until its effect is written down");
+    assert_eq!(
+        start(&disk, false),
+        (Zxid(0), true),
+        "the mark counts until its effect is written down"
+    );
     let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
-    let store = Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap().store;
+    let store =
+        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap().store;
     store.epochs().load_alone(store.found(), store.logged()).unwrap();
     drop(store);
     disk.power_cut(7);
@@ -242,8 +271,12 @@ fn logs_without_a_snapshot_need_an_option() {
     shared(&disk).remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
     assert!(matches!(open(&disk), Err(OpenError::Damaged(_))));
     let options = OpenOptions { trust_empty_snapshot: true, ..OpenOptions::default() };
-    let opened = Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap();
-    assert_eq!((opened.last_zxid, opened.needs_snapshot, history(&opened).len()), (Zxid(30), true, 30));
+    let opened =
+        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap();
+    assert_eq!(
+        (opened.last_zxid, opened.needs_snapshot, history(&opened).len()),
+        (Zxid(30), true, 30)
+    );
     // An empty tree is no beginning for a log that lacks its own.
     drop(opened);
     shared(&disk).remove(&Path::new(DIRECTORY).join("log.1")).unwrap();
@@ -255,9 +288,14 @@ fn directories_are_checked() {
     let disk = SimDisk::new();
     let two = Directories { data: "/data".into(), log: "/logs".into() };
     let options = OpenOptions { autocreate_directories: false, ..OpenOptions::default() };
-    assert!(matches!(Store::open_with(&shared(&disk), &two, &options, read_opaque_body), Err(OpenError::Directory(_))));
-    let open_two =
-        |disk: &SimDisk| Store::open_with(&shared(disk), &two, &OpenOptions::default(), read_opaque_body).map(|opened| opened.last_zxid);
+    assert!(matches!(
+        Store::open_with(&shared(&disk), &two, &options, read_opaque_body),
+        Err(OpenError::Directory(_))
+    ));
+    let open_two = |disk: &SimDisk| {
+        Store::open_with(&shared(disk), &two, &OpenOptions::default(), read_opaque_body)
+            .map(|opened| opened.last_zxid)
+    };
     assert_eq!(open_two(&disk).unwrap(), Zxid(0));
     for misplaced in ["/data/version-2/log.1", "/logs/version-2/snapshot.0"] {
         let disk = disk.fork();
@@ -308,12 +346,17 @@ fn an_announced_epoch_takes_effect_with_its_first_transaction() {
         assert_eq!(claims(&epochs, Zxid::new(2, 1)), (2, 2, Standing::Whole));
         disk.power_cut(seed);
         let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(claims(&epochs, Zxid::new(3, 1)), (3, 3, Standing::New), "a history that was never promised here");
+        assert_eq!(
+            claims(&epochs, Zxid::new(3, 1)),
+            (3, 3, Standing::New),
+            "a history that was never promised here"
+        );
     }
     let disk = SimDisk::new();
     let fresh = open(&disk).unwrap().store.epochs();
     assert_eq!(claims(&fresh, Zxid(0)), (0, 0, Standing::New));
-    // A new member that dies in its first synchronisation has not got the epoch that it was being synchronised for.
+    // A new member that dies in its first synchronisation has not got the epoch that it was being
+    // synchronised for.
     fresh.set_accepted(3).unwrap();
     fresh.announce_current(3).unwrap();
     assert_eq!(claims(&fresh, Zxid(0)), (3, 0, Standing::New));
@@ -375,7 +418,8 @@ fn an_epoch_that_is_just_becoming_the_current_one_is_believed_before_and_after()
         let _ = epochs.set_current(2);
         disk.crash();
         disk.power_cut(operation);
-        let (accepted, current, standing) = claims(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
+        let (accepted, current, standing) =
+            claims(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
         assert_eq!((accepted, standing), (2, Standing::Whole), "before operation {operation}");
         found.insert(current);
     }
@@ -389,7 +433,14 @@ fn a_member_with_anothers_files_stays_new_through_a_crash() {
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.remember(Some(2), Milestone { zxid: Zxid(30), mark: Mark::UNKNOWN }, &Begins::default(), None).unwrap();
+    epochs
+        .remember(
+            Some(2),
+            Milestone { zxid: Zxid(30), mark: Mark::UNKNOWN },
+            &Begins::default(),
+            None,
+        )
+        .unwrap();
     let load = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
         let found = StartFindings { server: Some(1), ..store.found() };
@@ -401,7 +452,8 @@ fn a_member_with_anothers_files_stays_new_through_a_crash() {
         let store = open(&disk).unwrap().store;
         disk.stop_before(operation);
         let found = StartFindings { server: Some(1), ..store.found() };
-        failures += usize::from(store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).is_err());
+        failures +=
+            usize::from(store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).is_err());
         disk.crash();
         disk.power_cut(operation);
         assert_eq!(load(&disk).unwrap().standing, Standing::New, "before operation {operation}");
@@ -414,14 +466,18 @@ fn a_member_with_anothers_files_stays_new_through_a_crash() {
 fn what_version_1_wrote_is_whole() {
     let put = |files: &[(&str, &str)]| {
         let disk = SimDisk::new();
-        files.iter().for_each(|(name, text)| disk.put(&Path::new("/data/version-2").join(name), text.as_bytes()));
+        files.iter().for_each(|(name, text)| {
+            disk.put(&Path::new("/data/version-2").join(name), text.as_bytes())
+        });
         open(&disk).unwrap().store.epochs()
     };
     let last = Zxid::new(1, 5);
-    let files = [("acceptedEpoch", "2"), ("currentEpoch", "1"), ("oxkeeper.epochs", "2 1 010a0084\n")];
+    let files =
+        [("acceptedEpoch", "2"), ("currentEpoch", "1"), ("oxkeeper.epochs", "2 1 010a0084\n")];
     assert_eq!(claims(&put(&files), last), (2, 1, Standing::Whole));
     // Its power went while the second epoch became the current one.
-    let files = [("acceptedEpoch", "2"), ("currentEpoch", "2"), ("oxkeeper.epochs", "2 1 2 028400d6\n")];
+    let files =
+        [("acceptedEpoch", "2"), ("currentEpoch", "2"), ("oxkeeper.epochs", "2 1 2 028400d6\n")];
     assert_eq!(claims(&put(&files), last), (2, 2, Standing::Whole));
 }
 
@@ -432,7 +488,12 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_ne!(held.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
-        store.epochs().load(StartFindings { server: Some(server), ..store.found() }, store.logged(), |zxid| store.mark_at(zxid)).unwrap()
+        store
+            .epochs()
+            .load(StartFindings { server: Some(server), ..store.found() }, store.logged(), |zxid| {
+                store.mark_at(zxid)
+            })
+            .unwrap()
     };
     assert_eq!(load(&disk, 1).standing, Standing::New, "a single server's files");
     let epochs = open(&disk).unwrap().store.epochs();
@@ -440,17 +501,27 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     epochs.set_current(1).unwrap();
     epochs.remember(Some(1), held, &Begins::of_nothing(), None).unwrap();
     let loaded = load(&disk, 1);
-    assert_eq!((loaded.standing, loaded.held, loaded.begins), (Standing::Whole, Some(held), Begins::of_nothing()));
+    assert_eq!(
+        (loaded.standing, loaded.held, loaded.begins),
+        (Standing::Whole, Some(held), Begins::of_nothing())
+    );
     // Other files are put there.
     let other = disk.fork();
     let epochs = open(&other).unwrap().store.epochs();
-    epochs.remember(Some(1), Milestone { mark: Mark(7), ..held }, &Begins::default(), None).unwrap();
+    epochs
+        .remember(Some(1), Milestone { mark: Mark(7), ..held }, &Begins::default(), None)
+        .unwrap();
     let loaded = load(&other, 1);
     assert_eq!((loaded.standing, loaded.held), (Standing::New, None), "{}", loaded.reason);
     assert_eq!(load(&disk.fork(), 2).standing, Standing::New, "of another member");
     // Or they end too early.
     let shorter = disk.fork();
-    open(&shorter).unwrap().store.epochs().remember(Some(1), Milestone { zxid: Zxid(40), ..held }, &Begins::default(), None).unwrap();
+    open(&shorter)
+        .unwrap()
+        .store
+        .epochs()
+        .remember(Some(1), Milestone { zxid: Zxid(40), ..held }, &Begins::default(), None)
+        .unwrap();
     assert_eq!(load(&shorter, 1).standing, Standing::Gap);
     let alone = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
@@ -460,19 +531,30 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     // A server that has run alone is new when it joins others, and keeps what it held.
     let single = disk.fork();
     alone(&single).unwrap();
-    open(&single).unwrap().store.epochs().remember(None, Milestone { mark: Mark::UNKNOWN, ..held }, &Begins::default(), None).unwrap();
+    open(&single)
+        .unwrap()
+        .store
+        .epochs()
+        .remember(None, Milestone { mark: Mark::UNKNOWN, ..held }, &Begins::default(), None)
+        .unwrap();
     let loaded = load(&single, 1);
     assert_eq!((loaded.standing, loaded.held), (Standing::New, Some(held)));
     shorter.put(Path::new("/data/initialize"), b"");
     let loaded = load(&shorter, 1);
-    assert_eq!((loaded.standing, loaded.held, loaded.accepted), (Standing::New, None, 1), "{}", loaded.reason);
+    assert_eq!(
+        (loaded.standing, loaded.held, loaded.accepted),
+        (Standing::New, None, 1),
+        "{}",
+        loaded.reason
+    );
     // `oxkeeper restore --member` says so before it puts files there.
     begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     let loaded = load(&disk, 1);
     assert_eq!((loaded.standing, loaded.held, loaded.accepted), (Standing::New, None, 1));
 }
 
-/// An operator has put an older copy there, and Java's server has gone on from it. What the record holds as committed is of another life.
+/// An operator has put an older copy there, and Java's server has gone on from it. What the record
+/// holds as committed is of another life.
 #[test]
 fn what_java_has_continued_without_is_not_held() {
     let disk = filled(&[]);
@@ -483,11 +565,14 @@ fn what_java_has_continued_without_is_not_held() {
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.remember(Some(1), Milestone { zxid: Zxid(31), mark: Mark(7) }, &Begins::default(), None).unwrap();
+    epochs
+        .remember(Some(1), Milestone { zxid: Zxid(31), mark: Mark(7) }, &Begins::default(), None)
+        .unwrap();
     let claims = |disk: &SimDisk| {
         let store = open(disk).unwrap().store;
         let found = StartFindings { server: Some(1), ..store.found() };
-        let loaded = store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
+        let loaded =
+            store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
         (loaded.standing, loaded.held.map(|held| held.zxid))
     };
     assert_eq!(claims(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
@@ -498,14 +583,23 @@ fn what_java_has_continued_without_is_not_held() {
 
 #[test]
 fn my_id_is_read_without_trimming() {
-    for (text, expected) in [("3", Some(3)), ("3\n", Some(3)), ("3\r\nx", Some(3)), (" 3", None), ("3 ", None), ("", None), ("x", None)] {
+    for (text, expected) in [
+        ("3", Some(3)),
+        ("3\n", Some(3)),
+        ("3\r\nx", Some(3)),
+        (" 3", None),
+        ("3 ", None),
+        ("", None),
+        ("x", None),
+    ] {
         let disk = SimDisk::new();
         disk.put(Path::new("/data/myid"), text.as_bytes());
         assert_eq!(read_my_id(&shared(&disk), Path::new("/data")).ok(), expected, "{text:?}");
     }
 }
 
-/// A Java member was killed while it took in the snapshot of its leader, which is beyond its own log.
+/// A Java member was killed while it took in the snapshot of its leader, which is beyond its own
+/// log.
 #[test]
 fn a_snapshot_that_was_never_finished_costs_the_vote_and_not_the_start() {
     let disk = filled(&[20]);
@@ -517,8 +611,14 @@ fn a_snapshot_that_was_never_finished_costs_the_vote_and_not_the_start() {
         open(&disk).unwrap()
     };
     let opened = put("snapshot.100000005");
-    assert_eq!((opened.last_zxid, opened.store.found().unfinished), (Zxid(30), Some(Zxid::new(1, 5))));
-    assert!(opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_err(), "nobody else has the rest");
+    assert_eq!(
+        (opened.last_zxid, opened.store.found().unfinished),
+        (Zxid(30), Some(Zxid::new(1, 5)))
+    );
+    assert!(
+        opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_err(),
+        "nobody else has the rest"
+    );
     // One of the server's own is proven by the log.
     let opened = put("snapshot.19");
     assert_eq!((opened.last_zxid, opened.store.found().unfinished), (Zxid(30), None));
@@ -573,7 +673,9 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
         let store = open(disk).unwrap().store;
         store
             .epochs()
-            .load(StartFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| store.mark_at(zxid))
+            .load(StartFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| {
+                store.mark_at(zxid)
+            })
             .unwrap()
             .standing
     };
@@ -581,7 +683,9 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
     let mut store = open(&disk).unwrap().store;
     store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
     assert_eq!(store.lost_log().unwrap(), None);
-    for name in names(&disk).iter().filter(|name| name.starts_with("log.") || name.starts_with("snapshot.")) {
+    for name in
+        names(&disk).iter().filter(|name| name.starts_with("log.") || name.starts_with("snapshot."))
+    {
         shared(&disk).remove(&Path::new(DIRECTORY).join(name)).unwrap();
     }
     common::write_snapshot(&mut store, Zxid(15), Compression::None, 40).unwrap();
@@ -600,6 +704,7 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
     assert_eq!(standing(&disk), Standing::Gap);
     // A later snapshot needs no log.
     complete.crash();
-    common::write_snapshot(&mut open(&complete).unwrap().store, next, Compression::None, 40).unwrap();
+    common::write_snapshot(&mut open(&complete).unwrap().store, next, Compression::None, 40)
+        .unwrap();
     assert_eq!(standing(&complete), Standing::Whole);
 }

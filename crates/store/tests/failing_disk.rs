@@ -14,7 +14,11 @@ fn begin(disk: &SimDisk) -> TxnLog {
     if opened.needs_snapshot {
         common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).expect("space");
     }
-    let log = opened.store.txn_log(LogOptions { pre_alloc_bytes: 256 << 10, reserve_bytes: 0, ..LogOptions::default() });
+    let log = opened.store.txn_log(LogOptions {
+        pre_alloc_bytes: 256 << 10,
+        reserve_bytes: 0,
+        ..LogOptions::default()
+    });
     log.expect("lists")
 }
 
@@ -61,7 +65,8 @@ fn a_tail_in_doubt_is_written_again_even_without_space_for_a_copy() {
     for seed in 0..50 {
         let disk = SimDisk::new();
         let mut log = begin(&disk);
-        log.append(&(1..30).map(|zxid| payload(zxid, &[7; 1000])).collect::<Vec<_>>()).expect("space");
+        log.append(&(1..30).map(|zxid| payload(zxid, &[7; 1000])).collect::<Vec<_>>())
+            .expect("space");
         disk.fail_sync(0);
         log.sync().expect_err("fails");
         drop(log);

@@ -14,7 +14,8 @@ struct Large {
 
 impl Large {
     fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-large-{}-{name}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-large-{}-{name}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let path = directory.join("file");
         std::fs::write(&path, vec![7; BYTES]).unwrap();
@@ -55,7 +56,8 @@ fn the_space_of_a_removed_file_comes_back() {
     let begun = Instant::now();
     let is_held = || {
         let open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
-        open.filter_map(|entry| std::fs::read_link(entry.path()).ok()).any(|target| target.starts_with(&large.directory))
+        open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
+            .any(|target| target.starts_with(&large.directory))
     };
     while is_held() {
         assert!(begun.elapsed() < Duration::from_secs(60), "the file is held for ever");

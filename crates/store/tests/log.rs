@@ -34,7 +34,11 @@ fn padded_lengths_are_those_of_java() {
         (16, 16, -1024, 16),
     ];
     for (position, size, pre_alloc, expected) in cases {
-        assert_eq!(padded_size(position, size, pre_alloc), expected, "{position} {size} {pre_alloc}");
+        assert_eq!(
+            padded_size(position, size, pre_alloc),
+            expected,
+            "{position} {size} {pre_alloc}"
+        );
     }
 }
 
@@ -77,9 +81,16 @@ fn filling_ahead_never_touches_a_record() {
 fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
     use std::os::unix::fs::MetadataExt as _;
     const TXNS: i64 = 300;
-    let directory = std::env::temp_dir().join(format!("oxkeeper-planned-roll-{}", std::process::id()));
+    let directory =
+        std::env::temp_dir().join(format!("oxkeeper-planned-roll-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
-    let mut log = TxnLog::new(&oxkeeper_store::RealDisk::shared(), &directory, LogOptions::default(), None, 0);
+    let mut log = TxnLog::new(
+        &oxkeeper_store::RealDisk::shared(),
+        &directory,
+        LogOptions::default(),
+        None,
+        0,
+    );
     let filled = || std::fs::metadata(directory.join("log.1")).unwrap().blocks() * 512;
     let mut written = 0;
     for zxid in 1..=TXNS {
@@ -107,7 +118,9 @@ fn a_saturated_log_gets_no_zeros_and_leaves_the_page_cache() {
         let mut writes = 0;
         for _ in 0..batches {
             let zxids = (1..=records).map(|nth| Zxid((expected.len() + nth) as i64));
-            let batch: Vec<_> = zxids.map(|zxid| (zxid, payload(zxid.0, &vec![zxid.0 as u8; RECORD_BYTES]))).collect();
+            let batch: Vec<_> = zxids
+                .map(|zxid| (zxid, payload(zxid.0, &vec![zxid.0 as u8; RECORD_BYTES])))
+                .collect();
             log.append(&batch.iter().map(|(_, payload)| payload).collect::<Vec<_>>()).unwrap();
             log.sync().unwrap();
             expected.extend(batch);
@@ -180,7 +193,8 @@ fn a_log_rolls_by_size_and_on_demand() {
         .map(|entry| entry.name)
         .filter(|name| name.starts_with("log."))
         .collect();
-    // The thirteenth record of 1,045 bytes begins less than 4,096 bytes before the end of the first 16 KiB.
+    // The thirteenth record of 1,045 bytes begins less than 4,096 bytes before the end of the first
+    // 16 KiB.
     assert_eq!(names, ["log.1", "log.13", "log.20", "log.6"]);
     assert_eq!(history(&open(&disk).unwrap()).len(), 40);
 }
@@ -244,7 +258,13 @@ fn a_full_disk_refuses_a_batch_whole_and_takes_it_later() {
         log.sync().unwrap();
         kept.push(more);
         disk.power_cut(tight);
-        assert_eq!(history(&open(&disk).unwrap()).into_iter().map(|(_, payload)| payload).collect::<Vec<_>>(), kept);
+        assert_eq!(
+            history(&open(&disk).unwrap())
+                .into_iter()
+                .map(|(_, payload)| payload)
+                .collect::<Vec<_>>(),
+            kept
+        );
     }
 }
 
@@ -275,9 +295,11 @@ fn force_sync_off_syncs_nothing() {
 
 #[test]
 fn a_slow_sync_is_reported_in_the_words_that_tools_look_for() {
-    let (synced, elapsed) = (Synced { through: None, file_bytes: 67108880 }, Duration::from_millis(1001));
-    let expected = "fsync-ing the write ahead log in SyncThread:0 took 1001ms which will adversely effect operation latency.File size is 67108880 bytes. \
-                    See the ZooKeeper troubleshooting guide";
+    let (synced, elapsed) =
+        (Synced { through: None, file_bytes: 67108880 }, Duration::from_millis(1001));
+    let expected = "fsync-ing the write ahead log in SyncThread:0 took 1001ms which will \
+                    adversely effect operation latency.File size is 67108880 bytes. See the \
+                    ZooKeeper troubleshooting guide";
     assert_eq!(synced.warning("SyncThread:0", elapsed, 1000).as_deref(), Some(expected));
     assert_eq!(synced.warning("SyncThread:0", elapsed, 1001), None);
 }

@@ -1,5 +1,5 @@
-//! What is held of a log while a directory is opened, read and cut: a window, however long the log is. Bytes of memory are
-//! counted, so this file has one test.
+//! What is held of a log while a directory is opened, read and cut: a window, however long the log
+//! is. Bytes of memory are counted, so this file has one test.
 
 mod common;
 
@@ -25,7 +25,11 @@ fn within<T>(what: &str, run: impl FnOnce() -> T) -> T {
     MEMORY.reset_peak_usage();
     let result = run();
     let most = MEMORY.peak_usage().saturating_sub(before);
-    assert!(most <= ALLOWED_BYTES, "{what} held {most} bytes of a log of {} bytes", RECORDS as usize * RECORD_BYTES);
+    assert!(
+        most <= ALLOWED_BYTES,
+        "{what} held {most} bytes of a log of {} bytes",
+        RECORDS as usize * RECORD_BYTES
+    );
     result
 }
 
@@ -39,10 +43,16 @@ fn count(log: &Replay) -> usize {
 
 /// A long log behind a small snapshot, closed in good order or not.
 fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
-    let mut opened = Store::open_with(disk, directories, &OpenOptions::default(), read_opaque_body).expect("opens");
-    common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).expect("there is room");
-    let mut log = opened.store.txn_log(LogOptions { pre_alloc_bytes: 1 << 20, ..common::options() }).expect("lists");
-    let batch: Vec<Vec<u8>> = (1..=RECORDS).map(|zxid| payload(zxid, &vec![zxid as u8; RECORD_BYTES])).collect();
+    let mut opened = Store::open_with(disk, directories, &OpenOptions::default(), read_opaque_body)
+        .expect("opens");
+    common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40)
+        .expect("there is room");
+    let mut log = opened
+        .store
+        .txn_log(LogOptions { pre_alloc_bytes: 1 << 20, ..common::options() })
+        .expect("lists");
+    let batch: Vec<Vec<u8>> =
+        (1..=RECORDS).map(|zxid| payload(zxid, &vec![zxid as u8; RECORD_BYTES])).collect();
     log.append(&batch).expect("there is room");
     log.sync().expect("syncs");
     if closes {
@@ -54,18 +64,39 @@ fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
 fn a_long_log_is_never_held() {
     let sim = SimDisk::new();
     let directory = std::env::temp_dir().join(format!("oxkeeper-memory-{}", std::process::id()));
-    // The simulated disk is in memory itself: what a start writes anew after a crash would count there.
-    let places = [(shared(&sim), directories(), true), (RealDisk::shared(), Directories::one(&directory), false)];
+    // The simulated disk is in memory itself: what a start writes anew after a crash would count
+    // there.
+    let places = [
+        (shared(&sim), directories(), true),
+        (RealDisk::shared(), Directories::one(&directory), false),
+    ];
     for (disk, directories, closes) in places {
         fill(&disk, &directories, closes);
         sim.crash();
-        let open = || Store::open_with(&disk, &directories, &OpenOptions::default(), read_opaque_body).expect("opens");
+        let open = || {
+            Store::open_with(&disk, &directories, &OpenOptions::default(), read_opaque_body)
+                .expect("opens")
+        };
         let mut opened = within("a start", open);
-        assert_eq!((opened.last_zxid, within("the replay", || count(&opened.log))), (Zxid(RECORDS), RECORDS as usize));
-        let (from, log) = within("the search for a learner's place", || opened.store.read_from(Zxid(7))).expect("reads").expect("reaches");
-        assert_eq!((from, within("what a learner is sent", || count(&log))), (Zxid(7), RECORDS as usize - 7));
-        assert!(log.bytes() > (RECORDS as u64 - 7) * RECORD_BYTES as u64 && log.contains(Zxid(8)) && !log.contains(Zxid(7)));
-        within("a cut", || opened.store.truncate(Milestone::unmarked(Zxid(RECORDS - 1)))).expect("cuts");
+        assert_eq!(
+            (opened.last_zxid, within("the replay", || count(&opened.log))),
+            (Zxid(RECORDS), RECORDS as usize)
+        );
+        let (from, log) =
+            within("the search for a learner's place", || opened.store.read_from(Zxid(7)))
+                .expect("reads")
+                .expect("reaches");
+        assert_eq!(
+            (from, within("what a learner is sent", || count(&log))),
+            (Zxid(7), RECORDS as usize - 7)
+        );
+        assert!(
+            log.bytes() > (RECORDS as u64 - 7) * RECORD_BYTES as u64
+                && log.contains(Zxid(8))
+                && !log.contains(Zxid(7))
+        );
+        within("a cut", || opened.store.truncate(Milestone::unmarked(Zxid(RECORDS - 1))))
+            .expect("cuts");
     }
     let _ = std::fs::remove_dir_all(directory);
 }

@@ -1,5 +1,5 @@
-//! Power cuts: whatever a cut leaves of what was not synced, nothing acknowledged is missing and the server starts, also
-//! when the power goes again while it starts.
+//! Power cuts: whatever a cut leaves of what was not synced, nothing acknowledged is missing and
+//! the server starts, also when the power goes again while it starts.
 
 mod common;
 
@@ -30,33 +30,53 @@ fn data(zxid: i64, random: &mut Random) -> Vec<u8> {
 }
 
 /// One life of a server; returns the last acknowledged zxid and the last one appended.
-fn live(disk: &SimDisk, seed: u64, random: &mut Random, expect_at_least: i64, at_most: i64) -> (i64, i64) {
+fn live(
+    disk: &SimDisk,
+    seed: u64,
+    random: &mut Random,
+    expect_at_least: i64,
+    at_most: i64,
+) -> (i64, i64) {
     let mut opened = open(disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let base = opened.snapshot.as_ref().map_or(0, |snapshot| snapshot.zxid.0);
     let last = opened.last_zxid.0;
-    assert!((expect_at_least..=at_most).contains(&last), "seed {seed}: acknowledged {expect_at_least}, appended {at_most}, found {last}");
+    assert!(
+        (expect_at_least..=at_most).contains(&last),
+        "seed {seed}: acknowledged {expect_at_least}, appended {at_most}, found {last}"
+    );
     let found: Vec<_> = common::history(&opened);
-    assert_eq!(found.iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(), (base + 1..=last).collect::<Vec<_>>(), "seed {seed}");
+    assert_eq!(
+        found.iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(),
+        (base + 1..=last).collect::<Vec<_>>(),
+        "seed {seed}"
+    );
     for (zxid, payload) in &found {
         assert!(payload.ends_with(&zxid.0.to_be_bytes()), "seed {seed}: {zxid} has other content");
     }
     if opened.needs_snapshot {
         common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).expect("space");
     }
-    let mut log = opened.store.txn_log(LogOptions { pre_alloc_bytes: 64 << 10, ..options() }).expect("lists");
+    let mut log =
+        opened.store.txn_log(LogOptions { pre_alloc_bytes: 64 << 10, ..options() }).expect("lists");
     let mut zxid = last;
     let mut acknowledged = last;
     for _ in 0..random.below(25) {
-        let batch: Vec<_> = (0..1 + random.below(12)).map(|i| data(zxid + 1 + i as i64, random)).collect();
+        let batch: Vec<_> =
+            (0..1 + random.below(12)).map(|i| data(zxid + 1 + i as i64, random)).collect();
         log.append(&batch).expect("space");
         zxid += batch.len() as i64;
         match random.below(12) {
             0..=7 => acknowledged = sync(&mut log),
-            8 => acknowledged = log.roll().expect("syncs").through.map_or(acknowledged, |through| through.0),
+            8 => {
+                acknowledged =
+                    log.roll().expect("syncs").through.map_or(acknowledged, |through| through.0)
+            }
             9 => {
                 acknowledged = sync(&mut log);
-                let compression = [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];
-                common::write_snapshot(&mut opened.store, Zxid(acknowledged), compression, 5000).expect("space");
+                let compression = [Compression::None, Compression::Gz, Compression::Snappy]
+                    [random.below(3) as usize];
+                common::write_snapshot(&mut opened.store, Zxid(acknowledged), compression, 5000)
+                    .expect("space");
                 opened.store.purge(3).expect("purges");
             }
             10 => {
@@ -86,7 +106,8 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
         let (mut acknowledged, mut appended) = (0, 0);
         for life in 0..6 {
             (acknowledged, appended) = live(&disk, seed, random, acknowledged, appended);
-            // A crash of the process alone loses nothing that was appended, unless the power goes afterwards.
+            // A crash of the process alone loses nothing that was appended, unless the power goes
+            // afterwards.
             let only_the_process = random.below(4) == 0;
             if only_the_process {
                 disk.crash()
@@ -116,7 +137,8 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
 
 #[test]
 fn a_start_makes_what_it_found_durable() {
-    // Bytes written but never synced, a process that dies, a server that starts and acknowledges, then a power cut.
+    // Bytes written but never synced, a process that dies, a server that starts and acknowledges,
+    // then a power cut.
     for seed in 0..100 {
         let disk = SimDisk::new();
         let mut opened = open(&disk).unwrap();
@@ -163,7 +185,9 @@ fn earlier_logs_are_made_durable_too() {
         for first in [1, 4] {
             let mut bytes = FILE_HEADER.to_vec();
             (first..first + 3).for_each(|zxid| write_record(&mut bytes, &payload(zxid, &[5; 400])));
-            let file = files.open(&Path::new("/data/version-2").join(format!("log.{first}")), OpenMode::Create).unwrap();
+            let file = files
+                .open(&Path::new("/data/version-2").join(format!("log.{first}")), OpenMode::Create)
+                .unwrap();
             file.write_all_at(&bytes, 0).unwrap();
         }
         disk.crash();
@@ -184,7 +208,11 @@ fn a_snapshot_that_was_never_synced_is_made_durable() {
     for seed in 0..40 {
         let disk = SimDisk::new();
         drop(open(&disk).unwrap());
-        common::shared(&disk).open(path, OpenMode::Create).unwrap().write_all_at(&bytes, 0).unwrap();
+        common::shared(&disk)
+            .open(path, OpenMode::Create)
+            .unwrap()
+            .write_all_at(&bytes, 0)
+            .unwrap();
         assert_eq!(open(&disk).unwrap().last_zxid, Zxid(9));
         disk.power_cut(seed);
         assert_eq!(open(&disk).unwrap().last_zxid, Zxid(9), "seed {seed}");

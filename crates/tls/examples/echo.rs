@@ -19,7 +19,11 @@ fn main() {
 fn run() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (address, options) = arguments.split_first().ok_or("ADDRESS [OPTION=VALUE ...]")?;
-    let lookup = |name: &str| options.iter().find_map(|option| Some(option.strip_prefix(name)?.strip_prefix('=')?.to_owned()));
+    let lookup = |name: &str| {
+        options
+            .iter()
+            .find_map(|option| Some(option.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+    };
     let context = Context::open(Options::read(Family::Client, true, &lookup)?, Side::Server)?;
     let listener = TcpListener::bind(address)?;
     println!("listening on {}", listener.local_addr()?);

@@ -16,8 +16,14 @@ fn main() {
 
 fn run() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [address, word, options @ ..] = &arguments[..] else { return Err("HOST:PORT WORD [OPTION=VALUE ...]".into()) };
-    let lookup = |name: &str| options.iter().find_map(|option| Some(option.strip_prefix(name)?.strip_prefix('=')?.to_owned()));
+    let [address, word, options @ ..] = &arguments[..] else {
+        return Err("HOST:PORT WORD [OPTION=VALUE ...]".into());
+    };
+    let lookup = |name: &str| {
+        options
+            .iter()
+            .find_map(|option| Some(option.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+    };
     let context = Context::open(Options::read(Family::Client, true, &lookup)?, Side::Client)?;
     let (host, _) = address.rsplit_once(':').ok_or("HOST:PORT")?;
     let mut stream = TcpStream::connect(address)?;

@@ -1,9 +1,12 @@
-//! Signatures that are checked: on certificates and in handshakes. ring knows the usual ones, and Java takes more.
+//! Signatures that are checked: on certificates and in handshakes. ring knows the usual ones, and
+//! Java takes more.
 
 use oxkeeper_keystore::Certificate;
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm as Algorithm, alg_id};
+use rustls::pki_types::{
+    AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm as Algorithm, alg_id,
+};
 use sha2::digest::{Digest, FixedOutputReset, const_oid::AssociatedOid};
 use sha2::{Sha256, Sha384, Sha512};
 use std::sync::LazyLock;
@@ -75,19 +78,26 @@ impl Algorithm for Elliptic {
         }
     }
 
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         use p256::ecdsa::signature::hazmat::PrehashVerifier;
         macro_rules! verify {
             ($curve:ident, $hash:expr) => {
-                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)
-                    .and_then(|key| key.verify_prehash(&$hash, &$curve::ecdsa::Signature::from_der(signature)?))
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
+                    key.verify_prehash(&$hash, &$curve::ecdsa::Signature::from_der(signature)?)
+                })
             };
         }
         let hash = self.1.of(message);
         match self.0 {
             Curve::P256 => verify!(p256, hash),
             Curve::P384 => verify!(p384, hash),
-            // The crate takes no hash that is shorter than half a coordinate. The number stays the same.
+            // The crate takes no hash that is shorter than half a coordinate. The number stays the
+            // same.
             Curve::P521 => verify!(p521, [vec![0; 66 - hash.len()], hash].concat()),
         }
         .map_err(|_| InvalidSignature)
@@ -111,7 +121,12 @@ impl Algorithm for Rsa {
         self.of_ring.signature_alg_id()
     }
 
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         use rsa::traits::PublicKeyParts;
         let short = rsa_key(key)?;
         if short.n().bits() >= SHORTEST_OF_RING {
@@ -139,7 +154,12 @@ impl Algorithm for Pss {
         self.signature
     }
 
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         verify_rsa(rsa_key(key)?, self.hash, Some(self.salt), message, signature)
     }
 }
@@ -148,12 +168,22 @@ fn rsa_key(key: &[u8]) -> Result<rsa::RsaPublicKey, InvalidSignature> {
     use rsa::{BigUint, traits::PublicKeyParts};
     let key = rsa::pkcs1::RsaPublicKey::try_from(key).map_err(|_| InvalidSignature)?;
     let number = |digits: rsa::pkcs1::UintRef<'_>| BigUint::from_bytes_be(digits.as_bytes());
-    let key = rsa::RsaPublicKey::new_with_max_size(number(key.modulus), number(key.public_exponent), LONGEST_RSA);
+    let key = rsa::RsaPublicKey::new_with_max_size(
+        number(key.modulus),
+        number(key.public_exponent),
+        LONGEST_RSA,
+    );
     key.ok().filter(|key| key.n().bits() >= SHORTEST_RSA).ok_or(InvalidSignature)
 }
 
 /// PSS with a salt of this length, or else PKCS #1 1.5.
-fn verify_rsa(key: rsa::RsaPublicKey, hash: Hash, salt: Option<usize>, message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+fn verify_rsa(
+    key: rsa::RsaPublicKey,
+    hash: Hash,
+    salt: Option<usize>,
+    message: &[u8],
+    signature: &[u8],
+) -> Result<(), InvalidSignature> {
     fn verify<D: Digest + AssociatedOid + FixedOutputReset>(
         key: rsa::RsaPublicKey,
         salt: Option<usize>,
@@ -162,8 +192,11 @@ fn verify_rsa(key: rsa::RsaPublicKey, hash: Hash, salt: Option<usize>, message: 
     ) -> rsa::signature::Result<()> {
         use rsa::signature::Verifier;
         match salt {
-            Some(salt) => rsa::pss::VerifyingKey::<D>::new_with_salt_len(key, salt).verify(message, &signature.try_into()?),
-            None => rsa::pkcs1v15::VerifyingKey::<D>::new(key).verify(message, &signature.try_into()?),
+            Some(salt) => rsa::pss::VerifyingKey::<D>::new_with_salt_len(key, salt)
+                .verify(message, &signature.try_into()?),
+            None => {
+                rsa::pkcs1v15::VerifyingKey::<D>::new(key).verify(message, &signature.try_into()?)
+            }
         }
     }
     match hash {
@@ -215,10 +248,17 @@ static USUAL: [&dyn Algorithm; 19] = [
     PSS_SHA512,
 ];
 
-/// For handshakes, the best first. TLS 1.3 takes the first algorithm of a scheme, and in TLS 1.2 a scheme says nothing about the curve.
+/// For handshakes, the best first. TLS 1.3 takes the first algorithm of a scheme, and in TLS 1.2 a
+/// scheme says nothing about the curve.
 static SCHEMES: [(SignatureScheme, &[&dyn Algorithm]); 10] = [
-    (SignatureScheme::ECDSA_NISTP384_SHA384, &[ring::ECDSA_P384_SHA384, ring::ECDSA_P256_SHA384, P521_SHA384]),
-    (SignatureScheme::ECDSA_NISTP256_SHA256, &[ring::ECDSA_P256_SHA256, ring::ECDSA_P384_SHA256, P521_SHA256]),
+    (
+        SignatureScheme::ECDSA_NISTP384_SHA384,
+        &[ring::ECDSA_P384_SHA384, ring::ECDSA_P256_SHA384, P521_SHA384],
+    ),
+    (
+        SignatureScheme::ECDSA_NISTP256_SHA256,
+        &[ring::ECDSA_P256_SHA256, ring::ECDSA_P384_SHA256, P521_SHA256],
+    ),
     (SignatureScheme::ECDSA_NISTP521_SHA512, &[P521_SHA512, P384_SHA512, P256_SHA512]),
     (SignatureScheme::ED25519, &[ring::ED25519]),
     (SignatureScheme::RSA_PSS_SHA512, &[PSS_SHA512]),
@@ -246,15 +286,18 @@ pub(crate) fn can_check_key_of(certificate: &Certificate) -> bool {
     ALL.iter().any(|known| *known.public_key_alg_id() == *certificate.key_algorithm())
 }
 
-/// The library compares descriptions byte by byte, so there is one for each length of a salt: that of the hash, the default, none, and
-/// the longest for a key, which OpenSSL takes.
+/// The library compares descriptions byte by byte, so there is one for each length of a salt: that
+/// of the hash, the default, none, and the longest for a key, which OpenSSL takes.
 fn every_pss() -> Vec<&'static dyn Algorithm> {
     let mut found: Vec<&dyn Algorithm> = Vec::new();
     for hash in [Hash::Sha256, Hash::Sha384, Hash::Sha512] {
-        let longest = (SHORTEST_RSA..=LONGEST_RSA).step_by(512).filter_map(|bits| (bits / 8).checked_sub(hash.length() + 2));
+        let longest = (SHORTEST_RSA..=LONGEST_RSA)
+            .step_by(512)
+            .filter_map(|bits| (bits / 8).checked_sub(hash.length() + 2));
         for salt in [hash.length(), DEFAULT_SALT, 0].into_iter().chain(longest) {
             for has_null in [true, false] {
-                let signature = AlgorithmIdentifier::from_slice(described(hash, salt, has_null).leak());
+                let signature =
+                    AlgorithmIdentifier::from_slice(described(hash, salt, has_null).leak());
                 for key in [alg_id::RSA_ENCRYPTION, KEY_FOR_PSS] {
                     found.push(Box::leak(Box::new(Pss { key, signature, hash, salt })));
                 }
@@ -282,6 +325,7 @@ fn described(hash: Hash, salt: usize, has_null: bool) -> Vec<u8> {
     // Numbers have no zeros in front, except before a bit that would make them negative.
     let digits = (salt as u16).to_be_bytes();
     let digits = if salt < 0x80 { &digits[1..] } else { &digits };
-    let salt = if salt == DEFAULT_SALT { Vec::new() } else { element(0xa2, &[&element(0x02, &[digits])]) };
+    let salt =
+        if salt == DEFAULT_SALT { Vec::new() } else { element(0xa2, &[&element(0x02, &[digits])]) };
     [PSS, &element(0x30, &[&element(0xa0, &[&hash]), &element(0xa1, &[&mask]), &salt])].concat()
 }

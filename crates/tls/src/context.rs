@@ -19,7 +19,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::SystemTime;
 
 /// Where systems keep the certificates of public authorities, as PEM.
-const SYSTEM_AUTHORITIES: [&str; 3] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+const SYSTEM_AUTHORITIES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Which side of connections a context is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +40,8 @@ pub enum Reload {
     Unchanged,
     /// New connections use the new ones.
     Done,
-    /// They have changed and cannot be used: the old certificates stay. Reported once for each change.
+    /// They have changed and cannot be used: the old certificates stay. Reported once for each
+    /// change.
     Failed(OptionError),
 }
 
@@ -65,7 +67,8 @@ pub struct Context {
     of_peers: Arc<Misfits>,
 }
 
-/// The subjects of certificates that do not name the host which was dialled, by that host. The configuration bounds the hosts.
+/// The subjects of certificates that do not name the host which was dialled, by that host. The
+/// configuration bounds the hosts.
 pub(crate) type Misfits = Mutex<BTreeMap<String, String>>;
 
 /// A member's certificate that does not name its host.
@@ -87,11 +90,18 @@ impl Context {
         // The marks first: a file that changes while it is read is read again.
         let marks = Mutex::new(Marks::of(&options));
         let current = RwLock::new(build(&options, side, now)?);
-        Ok(Self { options, side, marks, current, own_hosts: Mutex::default(), of_peers: Arc::default() })
+        Ok(Self {
+            options,
+            side,
+            marks,
+            current,
+            own_hosts: Mutex::default(),
+            of_peers: Arc::default(),
+        })
     }
 
-    /// Reads the stores again if one of their files has changed, or if the certificate has ended and the store has another one. Cheap
-    /// otherwise: call it every few seconds.
+    /// Reads the stores again if one of their files has changed, or if the certificate has ended
+    /// and the store has another one. Cheap otherwise: call it every few seconds.
     pub fn reload(&self) -> Reload {
         self.reload_at(now())
     }
@@ -108,35 +118,41 @@ impl Context {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         match new {
             // New tickets would end all sessions that can be resumed.
-            Ok(new) if !has_changed && new.own == current.own => current.next_choice = new.next_choice,
+            Ok(new) if !has_changed && new.own == current.own => {
+                current.next_choice = new.next_choice
+            }
             Ok(new) => {
                 *current = new;
                 return Reload::Done;
             }
-            // No certificate is valid any more, which others report. The next one may be valid soon.
+            // No certificate is valid any more, which others report. The next one may be valid
+            // soon.
             Err(_) if !has_changed => current.next_choice = Some(now + 60),
             Err(error) => return Reload::Failed(error),
         }
         Reload::Unchanged
     }
 
-    /// The last second of our own certificate's life, counted from 1970. `None` without a key store.
+    /// The last second of our own certificate's life, counted from 1970. `None` without a key
+    /// store.
     pub fn not_after(&self) -> Option<i64> {
         self.current().own.iter().map(Certificate::not_after).min()
     }
 
-    /// What is left out, without effect or odd, one line each, for the log at the start and after [`Reload::Done`].
+    /// What is left out, without effect or odd, one line each, for the log at the start and after
+    /// [`Reload::Done`].
     pub fn remarks(&self) -> Vec<String> {
         [self.options.remarks(), &self.current().remarks].concat()
     }
 
-    /// Says that our own certificate should have one of these names, of which the first one is the host.
+    /// Says that our own certificate should have one of these names, of which the first one is the
+    /// host.
     pub fn expect_own_host(&self, names: Vec<String>) {
         self.own_hosts.lock().unwrap_or_else(PoisonError::into_inner).push(names);
     }
 
-    /// Our own certificates, and those of the members that were dialled, which do not name their hosts. There are none if
-    /// `hostnameVerification` is false.
+    /// Our own certificates, and those of the members that were dialled, which do not name their
+    /// hosts. There are none if `hostnameVerification` is false.
     pub fn misfits(&self) -> Vec<Misfit> {
         if !self.options.reports_names {
             return Vec::new();
@@ -157,8 +173,9 @@ impl Context {
 
     /// A session for a connection that was accepted.
     ///
-    /// `names` are the hosts and addresses that the client may be: its certificate must have one of them where
-    /// `clientHostnameVerification` asks for it. Give the peer's address, and between servers the hosts of the configuration.
+    /// `names` are the hosts and addresses that the client may be: its certificate must have one of
+    /// them where `clientHostnameVerification` asks for it. Give the peer's address, and between
+    /// servers the hosts of the configuration.
     ///
     /// # Panics
     /// If the context was made for [`Side::Client`].
@@ -169,8 +186,9 @@ impl Context {
 
     /// A session for a connection that was dialled.
     ///
-    /// `names` are the host and, where that counts as well, the address that were dialled: the server's certificate must have one of
-    /// them unless `hostnameVerification` is off. The first one is sent to the server (SNI) if it is a host name.
+    /// `names` are the host and, where that counts as well, the address that were dialled: the
+    /// server's certificate must have one of them unless `hostnameVerification` is off. The first
+    /// one is sent to the server (SNI) if it is a host name.
     ///
     /// # Panics
     /// If the context was made for [`Side::Server`].
@@ -178,9 +196,13 @@ impl Context {
         let config = self.current().client.expect("a context for dialling");
         let host = names.first().and_then(|name| ServerName::try_from((*name).to_owned()).ok());
         // Addresses are not sent, and neither are names that DNS does not allow.
-        let host = host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
+        let host =
+            host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
         let session = Session::dial(config, host, wanted(self.options.checks_server_name, names));
-        match wanted(self.options.family == Family::Quorum && !self.options.checks_server_name, names) {
+        match wanted(
+            self.options.family == Family::Quorum && !self.options.checks_server_name,
+            names,
+        ) {
             Some(names) => session.reporting(names, Arc::clone(&self.of_peers)),
             None => session,
         }
@@ -196,10 +218,15 @@ fn wanted(is_checked: bool, names: &[&str]) -> Option<Vec<String>> {
 }
 
 fn build(options: &Options, side: Side, now: i64) -> Result<Configurations, OptionError> {
-    let missing = |name: &str| OptionError { option: format!("{}{name}", options.family.prefix()), file: None, cause: Cause::Missing };
+    let missing = |name: &str| OptionError {
+        option: format!("{}{name}", options.family.prefix()),
+        file: None,
+        cause: Cause::Missing,
+    };
     #[allow(
         deprecated,
-        reason = "it has no post-quantum algorithms, which Java 17 does not have either; the other provider is three times as large"
+        reason = "it has no post-quantum algorithms, which Java 17 does not have either; the \
+                  other provider is three times as large"
     )]
     let mut provider = ring::default_provider();
     provider.cipher_suites = options.suites.clone();
@@ -209,9 +236,12 @@ fn build(options: &Options, side: Side, now: i64) -> Result<Configurations, Opti
     provider.kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     let provider = Arc::new(provider);
     let mut remarks = Vec::new();
-    let keys = options.key_store.as_ref().map(|store| Keys::read(store, now, &mut remarks)).transpose()?;
+    let keys =
+        options.key_store.as_ref().map(|store| Keys::read(store, now, &mut remarks)).transpose()?;
     let own = |purpose: Purpose, remarks: &mut Vec<String>| {
-        let chosen = keys.as_ref().map(|keys| keys.choose(provider.key_provider, purpose, remarks).map(|key| (keys.store, key)));
+        let chosen = keys.as_ref().map(|keys| {
+            keys.choose(provider.key_provider, purpose, remarks).map(|key| (keys.store, key))
+        });
         chosen.transpose()
     };
     let to_clients = if side == Side::Client { None } else { own(OF_SERVER, &mut remarks)? };
@@ -219,10 +249,15 @@ fn build(options: &Options, side: Side, now: i64) -> Result<Configurations, Opti
     if side != Side::Client && to_clients.is_none() {
         return Err(missing("keyStore.location"));
     }
-    let trusted = options.trust_store.as_ref().map(|store| trusted(store, &store.read()?.trusted, &mut remarks)).transpose()?;
+    let trusted = options
+        .trust_store
+        .as_ref()
+        .map(|store| trusted(store, &store.read()?.trusted, &mut remarks))
+        .transpose()?;
     let needs_trust = match options.client_auth {
         ClientAuth::Need => true,
-        // The port for metrics asks for certificates by default, and its identities count for nothing.
+        // The port for metrics asks for certificates by default, and its identities count for
+        // nothing.
         ClientAuth::Want => options.family != Family::Metrics,
         ClientAuth::None => false,
     };
@@ -239,7 +274,8 @@ fn build(options: &Options, side: Side, now: i64) -> Result<Configurations, Opti
         ..Configurations::default()
     };
     if let Some((store, key)) = to_clients {
-        configurations.server = Some(Arc::new(server(options, &provider, store, key, trusted.clone())?));
+        configurations.server =
+            Some(Arc::new(server(options, &provider, store, key, trusted.clone())?));
     }
     if side != Side::Server {
         let trusted = trusted.unwrap_or_else(system_authorities);
@@ -258,18 +294,25 @@ fn server(
 ) -> Result<ServerConfig, OptionError> {
     let refused = |error| store.error(cause(error));
     check_suites(options, provider, key)?;
-    let builder = ServerConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(&options.versions).map_err(refused)?;
+    let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
+        .with_protocol_versions(&options.versions)
+        .map_err(refused)?;
     let builder = match trusted.filter(|_| options.client_auth != ClientAuth::None) {
         Some(trusted) => {
-            let clients = Clients { trusted, is_mandatory: options.client_auth == ClientAuth::Need };
+            let clients =
+                Clients { trusted, is_mandatory: options.client_auth == ClientAuth::Need };
             builder.with_client_cert_verifier(Arc::new(clients))
         }
-        // Without a trust store clients of the port for metrics are not asked: no certificate would be trusted.
+        // Without a trust store clients of the port for metrics are not asked: no certificate would
+        // be trusted.
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder.with_single_cert(chain_of(key), for_rustls(key)).map_err(|error| store.error(cause_of_key(&error, key)))?;
-    // Clients keep the state of their sessions, so that after an outage all can resume them. New stores come with new keys for tickets:
-    // whoever is not trusted any more cannot resume. A client has one connection, and needs one ticket.
+    let mut config = builder
+        .with_single_cert(chain_of(key), for_rustls(key))
+        .map_err(|error| store.error(cause_of_key(&error, key)))?;
+    // Clients keep the state of their sessions, so that after an outage all can resume them. New
+    // stores come with new keys for tickets: whoever is not trusted any more cannot resume. A
+    // client has one connection, and needs one ticket.
     config.ticketer = ring::Ticketer::new().map_err(refused)?;
     config.send_tls13_tickets = 1;
     // For `Session::into_records`.
@@ -277,8 +320,13 @@ fn server(
     Ok(config)
 }
 
-/// Suites of TLS 1.2 are for RSA or for elliptic curves. A server whose key fits none of them would serve nobody.
-fn check_suites(options: &Options, provider: &CryptoProvider, key: &KeyEntry) -> Result<(), OptionError> {
+/// Suites of TLS 1.2 are for RSA or for elliptic curves. A server whose key fits none of them would
+/// serve nobody.
+fn check_suites(
+    options: &Options,
+    provider: &CryptoProvider,
+    key: &KeyEntry,
+) -> Result<(), OptionError> {
     // A key that cannot be read is reported by whoever uses it.
     let Ok(signer) = provider.key_provider.load_private_key(for_rustls(key)) else { return Ok(()) };
     let (own, other, example) = match signer.algorithm() {
@@ -286,10 +334,13 @@ fn check_suites(options: &Options, provider: &CryptoProvider, key: &KeyEntry) ->
         _ => ("an elliptic curve", "RSA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
     };
     let fits = |suite: &SupportedCipherSuite| match suite {
-        SupportedCipherSuite::Tls12(suite) => suite.sign.iter().any(|scheme| signer.choose_scheme(&[*scheme]).is_some()),
+        SupportedCipherSuite::Tls12(suite) => {
+            suite.sign.iter().any(|scheme| signer.choose_scheme(&[*scheme]).is_some())
+        }
         SupportedCipherSuite::Tls13(_) => true,
     };
-    if options.suites.iter().any(|suite| options.versions.contains(&suite.version()) && fits(suite)) {
+    if options.suites.iter().any(|suite| options.versions.contains(&suite.version()) && fits(suite))
+    {
         return Ok(());
     }
     let option = format!("{}ciphersuites", options.family.prefix());
@@ -302,16 +353,20 @@ fn client(
     key: Option<(&StoreFile, &KeyEntry)>,
     trusted: Trusted,
 ) -> Result<ClientConfig, OptionError> {
-    let refused = |error| OptionError { option: format!("{}*", options.family.prefix()), file: None, cause: cause(error) };
+    let refused = |error| OptionError {
+        option: format!("{}*", options.family.prefix()),
+        file: None,
+        cause: cause(error),
+    };
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&options.versions)
         .map_err(refused)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Servers { trusted }));
     let mut config = match key {
-        Some((store, key)) => {
-            builder.with_client_auth_cert(chain_of(key), for_rustls(key)).map_err(|error| store.error(cause_of_key(&error, key)))?
-        }
+        Some((store, key)) => builder
+            .with_client_auth_cert(chain_of(key), for_rustls(key))
+            .map_err(|error| store.error(cause_of_key(&error, key)))?,
         None => builder.with_no_client_auth(),
     };
     // A resumed session would not check the server's certificate again.
@@ -340,21 +395,29 @@ fn report_signatures(store: &StoreFile, key: &KeyEntry, remarks: &mut Vec<String
     for one in key.chain.iter().filter(|one| !algorithms::can_check(one)) {
         let (subject, name) = (one.subject(), algorithm_name(one.signature_algorithm()));
         remarks.push(store.remark(&format!(
-            "the certificate of {subject:?} is signed with {name}, which Oxkeeper's servers and tools refuse; issue it again with SHA-256"
+            "the certificate of {subject:?} is signed with {name}, which Oxkeeper's servers and \
+             tools refuse; issue it again with SHA-256"
         )));
     }
 }
 
 /// Seconds since 1970.
 pub(crate) fn now() -> i64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed())
+    SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs().cast_signed())
 }
 
-fn trusted(store: &StoreFile, certificates: &[Certificate], remarks: &mut Vec<String>) -> Result<Trusted, OptionError> {
+fn trusted(
+    store: &StoreFile,
+    certificates: &[Certificate],
+    remarks: &mut Vec<String>,
+) -> Result<Trusted, OptionError> {
     if certificates.is_empty() {
         return Err(store.error(Cause::NobodyTrusted));
     }
-    let unusable: Vec<_> = certificates.iter().filter(|one| !algorithms::can_check_key_of(one)).collect();
+    let unusable: Vec<_> =
+        certificates.iter().filter(|one| !algorithms::can_check_key_of(one)).collect();
     if let [first, ..] = unusable[..]
         && unusable.len() == certificates.len()
     {
@@ -362,17 +425,24 @@ fn trusted(store: &StoreFile, certificates: &[Certificate], remarks: &mut Vec<St
     }
     remarks.extend(unusable.iter().map(|one| {
         let (subject, name) = (one.subject(), algorithm_name(one.key_algorithm()));
-        store.remark(&format!("the key of {subject:?} is of {name}, which is not supported, so nobody is trusted by it; {KEYS}"))
+        store.remark(&format!(
+            "the key of {subject:?} is of {name}, which is not supported, so nobody is trusted by \
+             it; {KEYS}"
+        ))
     }));
     Trusted::new(certificates).map_err(|error| store.error(cause(error)))
 }
 
-/// The authorities that this system trusts: what a client without a trust store goes by. Nobody if there is no such file.
+/// The authorities that this system trusts: what a client without a trust store goes by. Nobody if
+/// there is no such file.
 fn system_authorities() -> Trusted {
-    let file = SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok()).unwrap_or_default();
+    let file =
+        SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok()).unwrap_or_default();
     let found = oxkeeper_keystore::read(&file, "", None).unwrap_or_default();
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.trusted.iter().filter(|one| one.is_authority()).map(|one| one.der().to_vec().into()));
+    roots.add_parsable_certificates(
+        found.trusted.iter().filter(|one| one.is_authority()).map(|one| one.der().to_vec().into()),
+    );
     Trusted { roots: Arc::new(roots), subjects: Vec::new(), certificates: Arc::new([]) }
 }
 
@@ -392,7 +462,13 @@ mod tests {
             "ssl.clientAuth" => Some("none".to_owned()),
             _ => None,
         };
-        let open = |now| Context::open_at(Options::read(Family::Client, true, &lookup).unwrap(), Side::Server, now);
+        let open = |now| {
+            Context::open_at(
+                Options::read(Family::Client, true, &lookup).unwrap(),
+                Side::Server,
+                now,
+            )
+        };
         let context = open(year(2020, 6)).unwrap();
         let shown = || context.current().own[0].subject();
         assert_eq!(shown(), "CN=first");

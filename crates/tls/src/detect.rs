@@ -11,8 +11,9 @@ pub enum FirstBytes {
     Unclear,
 }
 
-/// Looks at the first bytes of a connection, which is TLS if it begins with a handshake. Nothing plain that ZooKeeper's ports take does,
-/// so that a plain `ruok` and a plain learner are recognised by their first byte.
+/// Looks at the first bytes of a connection, which is TLS if it begins with a handshake. Nothing
+/// plain that ZooKeeper's ports take does, so that a plain `ruok` and a plain learner are
+/// recognised by their first byte.
 pub fn first_bytes(bytes: &[u8]) -> FirstBytes {
     match bytes {
         [] | [0x16] | [0x16, 3] | [0x16, 3, _] | [0x16, 3, _, _] => FirstBytes::Unclear,
@@ -30,9 +31,19 @@ mod tests {
     fn a_verdict_does_not_depend_on_how_the_bytes_are_cut() {
         for bytes in (0..=0xff_ffff_u32).step_by(997).chain((0x16_0000..0x17_0000).step_by(31)) {
             let bytes = [&bytes.to_be_bytes()[1..], &[1, 2, 3]].concat();
-            let verdicts: Vec<FirstBytes> = (0..=bytes.len()).map(|count| first_bytes(&bytes[..count])).collect();
-            assert!(verdicts.windows(2).all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]), "{bytes:?}");
-            assert_eq!(verdicts.last() == Some(&FirstBytes::Tls), bytes.starts_with(&[0x16, 3]), "{bytes:?}");
+            let verdicts: Vec<FirstBytes> =
+                (0..=bytes.len()).map(|count| first_bytes(&bytes[..count])).collect();
+            assert!(
+                verdicts
+                    .windows(2)
+                    .all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]),
+                "{bytes:?}"
+            );
+            assert_eq!(
+                verdicts.last() == Some(&FirstBytes::Tls),
+                bytes.starts_with(&[0x16, 3]),
+                "{bytes:?}"
+            );
         }
     }
 }

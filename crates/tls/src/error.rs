@@ -70,28 +70,58 @@ impl fmt::Display for OptionError {
             Cause::Value(expected) => write!(f, "the value is not valid; use {expected}"),
             Cause::Unsupported(remedy) => f.write_str(remedy),
             Cause::OtherSuites { own, other, example } => {
-                write!(f, "all suites are for keys of {other}, and the key store has one of {own}; add {example}")
+                write!(
+                    f,
+                    "all suites are for keys of {other}, and the key store has one of {own}; add \
+                     {example}"
+                )
             }
-            Cause::File(std::io::ErrorKind::NotFound) => write!(f, "there is no such file; correct the path"),
-            Cause::File(std::io::ErrorKind::PermissionDenied) => write!(f, "this user may not read the file; change its owner or mode"),
+            Cause::File(std::io::ErrorKind::NotFound) => {
+                write!(f, "there is no such file; correct the path")
+            }
+            Cause::File(std::io::ErrorKind::PermissionDenied) => {
+                write!(f, "this user may not read the file; change its owner or mode")
+            }
             Cause::File(kind) => write!(f, "the file cannot be read: {kind}"),
             Cause::Store(error) => write!(f, "{error}"),
-            Cause::NoKey => write!(f, "the store has no private key with a certificate; put both into it"),
+            Cause::NoKey => {
+                write!(f, "the store has no private key with a certificate; put both into it")
+            }
             Cause::NobodyTrusted => write!(
                 f,
-                "the store has no trusted certificate; add one with keytool -importcert (openssl pkcs12 -nokeys does not mark them as trusted)"
+                "the store has no trusted certificate; add one with keytool -importcert (openssl \
+                 pkcs12 -nokeys does not mark them as trusted)"
             ),
             Cause::OtherKeys(name) => {
-                write!(f, "the trusted certificates have keys of kinds that are not supported ({name}); {KEYS}")
+                write!(
+                    f,
+                    "the trusted certificates have keys of kinds that are not supported ({name}); \
+                     {KEYS}"
+                )
             }
             Cause::Expired(days) => write!(f, "the certificate expired {days} days ago; renew it"),
-            Cause::NotYetValid(days) => write!(f, "the certificate is valid only in {days} days; check the clock, or renew it"),
+            Cause::NotYetValid(days) => write!(
+                f,
+                "the certificate is valid only in {days} days; check the clock, or renew it"
+            ),
             Cause::FirstVersion => {
-                write!(f, "a certificate has version 1; make it with extensions, for instance with openssl x509 -req -extfile")
+                write!(
+                    f,
+                    "a certificate has version 1; make it with extensions, for instance with \
+                     openssl x509 -req -extfile"
+                )
             }
-            Cause::OtherKey => write!(f, "the private key does not belong to the first certificate; put the key's own certificate first"),
+            Cause::OtherKey => write!(
+                f,
+                "the private key does not belong to the first certificate; put the key's own \
+                 certificate first"
+            ),
             Cause::Refused(text) => {
-                write!(f, "the key or certificate is not supported ({text}); use RSA from 2048 bits, P-256, P-384, P-521 or Ed25519")
+                write!(
+                    f,
+                    "the key or certificate is not supported ({text}); use RSA from 2048 bits, \
+                     P-256, P-384, P-521 or Ed25519"
+                )
             }
         }
     }

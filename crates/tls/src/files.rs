@@ -6,7 +6,8 @@ use oxkeeper_keystore::{Contents, KeyEntry};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What a file is recognised by. Symbolic links are followed, since Kubernetes swaps one of a directory above the files.
+/// What a file is recognised by. Symbolic links are followed, since Kubernetes swaps one of a
+/// directory above the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Mark {
     path: PathBuf,
@@ -20,7 +21,13 @@ impl Mark {
     fn of(path: &Path) -> Option<Self> {
         let path = path.canonicalize().ok()?;
         let data = path.metadata().ok()?;
-        Some(Self { path, device: data.dev(), inode: data.ino(), modified: (data.mtime(), data.mtime_nsec()), length: data.len() })
+        Some(Self {
+            path,
+            device: data.dev(),
+            inode: data.ino(),
+            modified: (data.mtime(), data.mtime_nsec()),
+            length: data.len(),
+        })
     }
 }
 
@@ -31,7 +38,10 @@ pub(crate) struct Marks(Vec<Option<Mark>>);
 impl Marks {
     pub fn of(options: &Options) -> Self {
         let stores = [&options.key_store, &options.trust_store];
-        let files = stores.into_iter().flatten().flat_map(|store| [Some(&store.path), store.password_file.as_ref()]);
+        let files = stores
+            .into_iter()
+            .flatten()
+            .flat_map(|store| [Some(&store.path), store.password_file.as_ref()]);
         Self(files.flatten().map(|path| Mark::of(path)).collect())
     }
 }
@@ -58,15 +68,20 @@ impl StoreFile {
             }
             None => self.password.0.clone(),
         };
-        let bytes = std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
-        oxkeeper_keystore::read(&bytes, &password, self.kind).map_err(|error| self.error(Cause::Store(error)))
+        let bytes =
+            std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
+        oxkeeper_keystore::read(&bytes, &password, self.kind)
+            .map_err(|error| self.error(Cause::Store(error)))
     }
 
-    /// The keys that have certificates. What is odd about the store, and no error, is added to `remarks`.
+    /// The keys that have certificates. What is odd about the store, and no error, is added to
+    /// `remarks`.
     pub fn read_keys(&self, remarks: &mut Vec<String>) -> Result<Vec<KeyEntry>, OptionError> {
         let mut contents = self.read()?;
         if contents.has_needless_password {
-            remarks.push(self.remark("the private key is not encrypted, and its password is not used"));
+            remarks.push(
+                self.remark("the private key is not encrypted, and its password is not used"),
+            );
         }
         contents.keys.retain(|entry| !entry.chain.is_empty());
         Ok(contents.keys)

@@ -1,9 +1,10 @@
 //! TLS for clients' connections and for links between servers.
 //!
-//! [`Options::read`] takes the options `ssl.*` or `ssl.quorum.*`; [`Context::open`] reads the stores that they name and follows
-//! their changes; [`Context::accept`] and [`Context::dial`] make a [`Session`], a state machine over byte buffers. Sockets, threads
-//! and time limits are the caller's. The example `echo` shows all of it. After the handshake [`Session::into_records`] gives the
-//! protection of an `oxkeeper_net::Stream`, which is faster.
+//! [`Options::read`] takes the options `ssl.*` or `ssl.quorum.*`; [`Context::open`] reads the
+//! stores that they name and follows their changes; [`Context::accept`] and [`Context::dial`] make
+//! a [`Session`], a state machine over byte buffers. Sockets, threads and time limits are the
+//! caller's. The example `echo` shows all of it. After the handshake [`Session::into_records`]
+//! gives the protection of an `oxkeeper_net::Stream`, which is faster.
 
 #![forbid(unsafe_code)]
 

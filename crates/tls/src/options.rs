@@ -91,7 +91,8 @@ impl Texts<'_> {
         (self.lookup)(&format!("{}{name}", self.prefix)).filter(|value| !value.is_empty())
     }
 
-    /// Java takes every other word for false. That would take away the protection that "yes" asks for.
+    /// Java takes every other word for false. That would take away the protection that "yes" asks
+    /// for.
     fn is_true(&self, name: &str, default: bool) -> Result<bool, OptionError> {
         match self.get(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
             None => Ok(default),
@@ -109,9 +110,12 @@ impl Texts<'_> {
         let Some(path) = self.get(&format!("{name}.location")) else { return Ok(None) };
         let kind_option = format!("{name}.type");
         let kind = self.get(&kind_option).map(|kind| kind.parse::<StoreType>()).transpose();
-        let kind = kind.map_err(|_| self.error(&kind_option, Cause::Value("JKS, PKCS12 or PEM")))?;
+        let kind =
+            kind.map_err(|_| self.error(&kind_option, Cause::Value("JKS, PKCS12 or PEM")))?;
         if kind == Some(StoreType::Bcfks) {
-            return Err(self.error(&kind_option, Cause::Store(oxkeeper_keystore::StoreError::Bcfks)));
+            return Err(
+                self.error(&kind_option, Cause::Store(oxkeeper_keystore::StoreError::Bcfks))
+            );
         }
         Ok(Some(StoreFile {
             option: format!("{}{name}.location", self.prefix),
@@ -123,15 +127,28 @@ impl Texts<'_> {
     }
 
     fn list(&self, name: &str) -> Option<Vec<String>> {
-        self.get(name).map(|list| list.split(',').map(|word| word.trim().to_owned()).filter(|word| !word.is_empty()).collect())
+        self.get(name).map(|list| {
+            list.split(',')
+                .map(|word| word.trim().to_owned())
+                .filter(|word| !word.is_empty())
+                .collect()
+        })
     }
 
-    fn versions(&self, family: Family, remarks: &mut Vec<String>) -> Result<Vec<&'static SupportedProtocolVersion>, OptionError> {
-        const BOTH: [&SupportedProtocolVersion; 2] = [&rustls::version::TLS13, &rustls::version::TLS12];
+    fn versions(
+        &self,
+        family: Family,
+        remarks: &mut Vec<String>,
+    ) -> Result<Vec<&'static SupportedProtocolVersion>, OptionError> {
+        const BOTH: [&SupportedProtocolVersion; 2] =
+            [&rustls::version::TLS13, &rustls::version::TLS12];
         let (name, words) = match (self.list("enabledProtocols"), self.get("protocol")) {
             (Some(words), _) => ("enabledProtocols", words),
-            // Java offers only the protocol that is named to clients, and between servers the older one, too.
-            (None, Some(word)) if family == Family::Client || word == "TLSv1.2" => ("protocol", vec![word]),
+            // Java offers only the protocol that is named to clients, and between servers the older
+            // one, too.
+            (None, Some(word)) if family == Family::Client || word == "TLSv1.2" => {
+                ("protocol", vec![word])
+            }
             _ => return Ok(BOTH.to_vec()),
         };
         let mut versions: Vec<&'static SupportedProtocolVersion> = Vec::new();
@@ -140,63 +157,102 @@ impl Texts<'_> {
                 "TLS" => versions.extend(BOTH),
                 "TLSv1.3" => versions.push(&rustls::version::TLS13),
                 "TLSv1.2" => versions.push(&rustls::version::TLS12),
-                _ => remarks.push(format!("{}{name}: {word} is not supported and left out", self.prefix)),
+                _ => remarks
+                    .push(format!("{}{name}: {word} is not supported and left out", self.prefix)),
             }
         }
-        if versions.is_empty() { Err(self.error(name, Cause::Value("TLSv1.3 or TLSv1.2"))) } else { Ok(versions) }
+        if versions.is_empty() {
+            Err(self.error(name, Cause::Value("TLSv1.3 or TLSv1.2")))
+        } else {
+            Ok(versions)
+        }
     }
 
-    fn suites(&self, versions: &[&SupportedProtocolVersion], remarks: &mut Vec<String>) -> Result<Vec<SupportedCipherSuite>, OptionError> {
+    fn suites(
+        &self,
+        versions: &[&SupportedProtocolVersion],
+        remarks: &mut Vec<String>,
+    ) -> Result<Vec<SupportedCipherSuite>, OptionError> {
         let Some(words) = self.list("ciphersuites") else { return Ok(suites::all()) };
         let mut found = Vec::new();
         for word in words {
             match suites::by_name(&word) {
                 Some(suite) => found.push(suite),
-                None => remarks.push(format!("{}ciphersuites: {word} is not supported and left out", self.prefix)),
+                None => remarks.push(format!(
+                    "{}ciphersuites: {word} is not supported and left out",
+                    self.prefix
+                )),
             }
         }
-        if versions.iter().any(|version| found.iter().any(|suite: &SupportedCipherSuite| suite.version() == *version)) {
+        if versions.iter().any(|version| {
+            found.iter().any(|suite: &SupportedCipherSuite| suite.version() == *version)
+        }) {
             return Ok(found);
         }
-        let remedy = "none of these suites is supported with the enabled protocols; \
-            add TLS_AES_256_GCM_SHA384 for TLSv1.3 or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 for TLSv1.2";
+        let remedy = "none of these suites is supported with the enabled protocols; add \
+                      TLS_AES_256_GCM_SHA384 for TLSv1.3 or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 \
+                      for TLSv1.2";
         Err(self.error("ciphersuites", Cause::Unsupported(remedy)))
     }
 }
 
 impl Options {
-    /// Reads the family's options. `lookup` gives an option's text by its full name, `ssl.keyStore.location`.
+    /// Reads the family's options. `lookup` gives an option's text by its full name,
+    /// `ssl.keyStore.location`.
     ///
-    /// `fips_mode` is the option `fips-mode`, whose default is true. Host names between servers are then checked only if
-    /// `hostnameVerification` is set: ZooKeeper up to 3.9.5 checks none, so certificates without them are common.
-    pub fn read(family: Family, fips_mode: bool, lookup: &dyn Fn(&str) -> Option<String>) -> Result<Self, OptionError> {
+    /// `fips_mode` is the option `fips-mode`, whose default is true. Host names between servers are
+    /// then checked only if `hostnameVerification` is set: ZooKeeper up to 3.9.5 checks none, so
+    /// certificates without them are common.
+    pub fn read(
+        family: Family,
+        fips_mode: bool,
+        lookup: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, OptionError> {
         let texts = Texts { prefix: family.prefix(), lookup };
         for (name, remedy) in [
-            ("crl", "revocation lists are not supported; remove the option, and issue certificates with a short life"),
-            ("ocsp", "OCSP is not supported; remove the option, and issue certificates with a short life"),
+            (
+                "crl",
+                "revocation lists are not supported; remove the option, and issue certificates \
+                 with a short life",
+            ),
+            (
+                "ocsp",
+                "OCSP is not supported; remove the option, and issue certificates with a short \
+                 life",
+            ),
         ] {
             if texts.is_true(name, false)? {
                 return Err(texts.error(name, Cause::Unsupported(remedy)));
             }
         }
         if texts.get("context.supplier.class").is_some() {
-            let remedy =
-                "Java classes cannot be loaded; remove the option, and name the stores with keyStore.location and trustStore.location";
+            let remedy = "Java classes cannot be loaded; remove the option, and name the stores \
+                          with keyStore.location and trustStore.location";
             return Err(texts.error("context.supplier.class", Cause::Unsupported(remedy)));
         }
         let mut remarks = Vec::new();
         if texts.is_true("allowReverseDnsLookup", false)? {
-            remarks.push(format!("{}allowReverseDnsLookup has no effect: reverse DNS proves no host name", texts.prefix));
+            remarks.push(format!(
+                "{}allowReverseDnsLookup has no effect: reverse DNS proves no host name",
+                texts.prefix
+            ));
         }
-        let client_auth = match texts.get("clientAuth").map(|value| value.to_ascii_lowercase()).as_deref() {
-            None | Some("need") => ClientAuth::Need,
-            Some("want") => ClientAuth::Want,
-            Some("none") => ClientAuth::None,
-            Some(_) => return Err(texts.error("clientAuth", Cause::Value("none, want or need"))),
-        };
-        let checks_names = texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
+        let client_auth =
+            match texts.get("clientAuth").map(|value| value.to_ascii_lowercase()).as_deref() {
+                None | Some("need") => ClientAuth::Need,
+                Some("want") => ClientAuth::Want,
+                Some("none") => ClientAuth::None,
+                Some(_) => {
+                    return Err(texts.error("clientAuth", Cause::Value("none, want or need")));
+                }
+            };
+        let checks_names =
+            texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
         let versions = texts.versions(family, &mut remarks)?;
-        let detection_ms = texts.get("handshakeDetectionTimeoutMillis").and_then(|text| text.parse().ok()).filter(|&ms| ms > 0);
+        let detection_ms = texts
+            .get("handshakeDetectionTimeoutMillis")
+            .and_then(|text| text.parse().ok())
+            .filter(|&ms| ms > 0);
         Ok(Self {
             family,
             key_store: texts.store("keyStore")?,
@@ -205,14 +261,17 @@ impl Options {
             versions,
             client_auth,
             checks_server_name: checks_names,
-            checks_client_name: texts.is_true("clientHostnameVerification", family == Family::Quorum)? && checks_names,
+            checks_client_name: texts
+                .is_true("clientHostnameVerification", family == Family::Quorum)?
+                && checks_names,
             reports_names: texts.is_true("hostnameVerification", true)?,
             detection_ms: detection_ms.unwrap_or(5000),
             remarks,
         })
     }
 
-    /// With another value for `clientAuth`: the AdminServer and the port for metrics have options of their own for that.
+    /// With another value for `clientAuth`: the AdminServer and the port for metrics have options
+    /// of their own for that.
     #[must_use]
     pub fn with_client_auth(self, client_auth: ClientAuth) -> Self {
         Self { client_auth, ..self }
@@ -239,7 +298,8 @@ impl Options {
         self.family
     }
 
-    /// How long a port between servers waits for the first bytes before it takes a peer for a plain one.
+    /// How long a port between servers waits for the first bytes before it takes a peer for a plain
+    /// one.
     pub fn detection_ms(&self) -> u64 {
         self.detection_ms
     }

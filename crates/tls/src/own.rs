@@ -1,4 +1,5 @@
-//! Which key of a store is shown. Java chooses for each connection; here the choice is made when it can change.
+//! Which key of a store is shown. Java chooses for each connection; here the choice is made when it
+//! can change.
 
 use crate::error::{Cause, OptionError};
 use crate::options::StoreFile;
@@ -6,7 +7,8 @@ use oxkeeper_keystore::{Certificate, KeyEntry, Usage};
 use rustls::crypto::KeyProvider;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
-/// What a certificate is needed for: as `extendedKeyUsage` names it, and whether one may be used for it.
+/// What a certificate is needed for: as `extendedKeyUsage` names it, and whether one may be used
+/// for it.
 pub(crate) type Purpose = (&'static str, fn(Usage) -> bool);
 
 pub(crate) const OF_SERVER: Purpose = ("serverAuth", |usage| usage.servers);
@@ -21,12 +23,21 @@ pub(crate) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    pub fn read(store: &'a StoreFile, now: i64, remarks: &mut Vec<String>) -> Result<Self, OptionError> {
+    pub fn read(
+        store: &'a StoreFile,
+        now: i64,
+        remarks: &mut Vec<String>,
+    ) -> Result<Self, OptionError> {
         let entries = store.read_keys(remarks)?;
-        if entries.is_empty() { Err(store.error(Cause::NoKey)) } else { Ok(Self { store, entries, now }) }
+        if entries.is_empty() {
+            Err(store.error(Cause::NoKey))
+        } else {
+            Ok(Self { store, entries, now })
+        }
     }
 
-    /// The first key that suits best, as in Java: the purpose of its certificate counts more than the dates.
+    /// The first key that suits best, as in Java: the purpose of its certificate counts more than
+    /// the dates.
     ///
     /// # Errors
     /// Not even this one can be used today.
@@ -38,8 +49,13 @@ impl<'a> Keys<'a> {
     ) -> Result<&KeyEntry, OptionError> {
         let faults = |entry: &KeyEntry| {
             let leaf = &entry.chain[0];
-            let is_unknown = self.entries.len() > 1 && provider.load_private_key(for_rustls(entry)).is_err();
-            (is_unknown, !(suits(leaf.usage()) && leaf.usage().signatures), problem(leaf, self.now).is_some())
+            let is_unknown =
+                self.entries.len() > 1 && provider.load_private_key(for_rustls(entry)).is_err();
+            (
+                is_unknown,
+                !(suits(leaf.usage()) && leaf.usage().signatures),
+                problem(leaf, self.now).is_some(),
+            )
         };
         let chosen = self.entries.iter().min_by_key(|entry| faults(entry)).expect("one at least");
         if let Some(cause) = problem(&chosen.chain[0], self.now) {
@@ -52,12 +68,16 @@ impl<'a> Keys<'a> {
                 (_, true, _) => "has a certificate for another purpose",
                 _ => "has a certificate that is not valid today",
             };
-            remarks.push(self.store.remark(&format!("the key {:?} is used, since {:?} {reason}", chosen.alias, first.alias)));
+            remarks.push(self.store.remark(&format!(
+                "the key {:?} is used, since {:?} {reason}",
+                chosen.alias, first.alias
+            )));
         }
         if faults(chosen).1 {
             remarks.push(self.store.remark(&format!(
-                "the certificate of {:?} is for another purpose, and the other side may refuse it; \
-                 issue it again with extendedKeyUsage={purpose} and keyUsage=digitalSignature, or without these extensions",
+                "the certificate of {:?} is for another purpose, and the other side may refuse \
+                 it; issue it again with extendedKeyUsage={purpose} and \
+                 keyUsage=digitalSignature, or without these extensions",
                 chosen.chain[0].subject()
             )));
         }
@@ -66,8 +86,12 @@ impl<'a> Keys<'a> {
 
     /// When another key may be the right one, in seconds since 1970.
     pub fn next_choice(&self) -> Option<i64> {
-        let leaves = self.entries.iter().map(|entry| &entry.chain[0]).filter(|_| self.entries.len() > 1);
-        leaves.flat_map(|leaf| [leaf.not_before(), leaf.not_after() + 1]).filter(|&time| time > self.now).min()
+        let leaves =
+            self.entries.iter().map(|entry| &entry.chain[0]).filter(|_| self.entries.len() > 1);
+        leaves
+            .flat_map(|leaf| [leaf.not_before(), leaf.not_after() + 1])
+            .filter(|&time| time > self.now)
+            .min()
     }
 }
 
@@ -80,7 +104,9 @@ fn problem(leaf: &Certificate, now: i64) -> Option<Cause> {
     const DAY: i64 = 86_400;
     match leaf {
         _ if leaf.not_after() < now => Some(Cause::Expired((now - leaf.not_after()) / DAY)),
-        _ if leaf.not_before() > now => Some(Cause::NotYetValid((leaf.not_before() - now) / DAY + 1)),
+        _ if leaf.not_before() > now => {
+            Some(Cause::NotYetValid((leaf.not_before() - now) / DAY + 1))
+        }
         _ if leaf.version() < 3 => Some(Cause::FirstVersion),
         _ => None,
     }

@@ -1,15 +1,21 @@
-//! The records of a session whose handshake is over, encrypted and decrypted in the buffers of the caller.
+//! The records of a session whose handshake is over, encrypted and decrypted in the buffers of the
+//! caller.
 //!
-//! The library has made the keys and makes new ones; its ciphers do the work. Left to the library as a whole, each record would be
-//! copied twice, and an idle connection would be larger.
+//! The library has made the keys and makes new ones; its ciphers do the work. Left to the library
+//! as a whole, each record would be copied twice, and an idle connection would be larger.
 
 use crate::session::SessionError;
 use oxkeeper_net::{Opened, Protection};
 use rustls::client::ClientConnectionData;
-use rustls::crypto::cipher::{InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage};
+use rustls::crypto::cipher::{
+    InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage,
+};
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
-use rustls::{AlertDescription, ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets, PeerMisbehaved, ProtocolVersion};
+use rustls::{
+    AlertDescription, ConnectionTrafficSecrets, ContentType, Error, ExtractedSecrets,
+    PeerMisbehaved, ProtocolVersion,
+};
 use rustls::{InvalidMessage, SupportedCipherSuite};
 use std::io;
 
@@ -122,8 +128,9 @@ impl Records {
         }
     }
 
-    /// Begins a record with each frame that is sent. ZooKeeper's C client reads one frame for each event of its socket, and does not see
-    /// that its TLS library holds another one of the same record.
+    /// Begins a record with each frame that is sent. ZooKeeper's C client reads one frame for each
+    /// event of its socket, and does not see that its TLS library holds another one of the same
+    /// record.
     #[must_use]
     pub fn by_frames(mut self) -> Self {
         self.frames = Some(Frames::default());
@@ -134,12 +141,18 @@ impl Records {
         matches!(self.keys.suite(), SupportedCipherSuite::Tls13(_))
     }
 
-    /// Decrypts one record. Its data then begin behind the place of the header; their length is returned.
+    /// Decrypts one record. Its data then begin behind the place of the header; their length is
+    /// returned.
     fn open_record(&mut self, record: &mut [u8]) -> Result<Content, Error> {
-        let (kind, version) = (ContentType::from(record[0]), ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]])));
+        let (kind, version) = (
+            ContentType::from(record[0]),
+            ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]])),
+        );
         let body = &mut record[HEADER_BYTES..];
         let start = body.as_ptr().addr();
-        let message = self.decrypter.decrypt(InboundOpaqueMessage::new(kind, version, body), self.received)?;
+        let message = self
+            .decrypter
+            .decrypt(InboundOpaqueMessage::new(kind, version, body), self.received)?;
         self.received += 1;
         if message.typ == ContentType::ApplicationData && !message.payload.is_empty() {
             self.empty_records = 0;
@@ -154,13 +167,18 @@ impl Records {
             (ContentType::ApplicationData, _) => Ok(Content::Nothing),
             // In TLS 1.2 other warnings may be ignored, and nobody sends them.
             (ContentType::Alert, &[_, 0]) => Ok(Content::End),
-            (ContentType::Alert, &[_, description]) => Err(Error::AlertReceived(AlertDescription::from(description))),
+            (ContentType::Alert, &[_, description]) => {
+                Err(Error::AlertReceived(AlertDescription::from(description)))
+            }
             (ContentType::Handshake, payload) if self.is_newest() => {
                 let payload = payload.to_vec();
                 self.take_handshake(&payload).map(|()| Content::Nothing)
             }
             // Above all a client that wants to negotiate anew.
-            _ => Err(Error::InappropriateMessage { expect_types: vec![ContentType::ApplicationData], got_type: message.typ }),
+            _ => Err(Error::InappropriateMessage {
+                expect_types: vec![ContentType::ApplicationData],
+                got_type: message.typ,
+            }),
         }
     }
 
@@ -175,11 +193,14 @@ impl Records {
                 // New keys begin with the next record.
                 &[KEY_UPDATE, 0, 0, 1, wants_ours @ 0..=1] => {
                     let (first, secrets) = self.keys.next_for_receiving()?;
-                    (self.received, self.decrypter) = (first, decrypter(self.keys.suite(), secrets));
+                    (self.received, self.decrypter) =
+                        (first, decrypter(self.keys.suite(), secrets));
                     self.owes_key_update |= wants_ours == 1;
                     return Ok(());
                 }
-                &[NEW_SESSION_TICKET, high, middle, low, ref rest @ ..] if matches!(self.keys, Keys::Client(_)) => {
+                &[NEW_SESSION_TICKET, high, middle, low, ref rest @ ..]
+                    if matches!(self.keys, Keys::Client(_)) =>
+                {
                     self.ticket_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
                     payload = rest;
                 }
@@ -188,9 +209,18 @@ impl Records {
         }
     }
 
-    fn seal_record(&mut self, kind: ContentType, data: &[u8], records: &mut Vec<u8>) -> Result<(), Error> {
+    fn seal_record(
+        &mut self,
+        kind: ContentType,
+        data: &[u8],
+        records: &mut Vec<u8>,
+    ) -> Result<(), Error> {
         // TLS 1.3 has the version of 1.2 on its records.
-        let message = OutboundPlainMessage { typ: kind, version: ProtocolVersion::TLSv1_2, payload: OutboundChunks::Single(data) };
+        let message = OutboundPlainMessage {
+            typ: kind,
+            version: ProtocolVersion::TLSv1_2,
+            payload: OutboundChunks::Single(data),
+        };
         let sealed = self.encrypter.encrypt(message, self.sent)?.encode();
         self.sent += 1;
         self.sealed_bytes += data.len() as u64;
@@ -252,12 +282,15 @@ impl Protection for Records {
         let mut rest = data;
         while !rest.is_empty() {
             let data;
-            (data, rest) = rest.split_at(self.frames.as_mut().map_or(rest.len(), |frames| frames.pass(rest)));
+            (data, rest) =
+                rest.split_at(self.frames.as_mut().map_or(rest.len(), |frames| frames.pass(rest)));
             if !rest.is_empty() {
                 // Room for all records, which are small, at once.
                 records.reserve(data.len() + rest.len() + rest.len() / 4);
             }
-            data.chunks(LONGEST_DATA).try_for_each(|data| self.seal_record(ContentType::ApplicationData, data, records)).map_err(broken)?;
+            data.chunks(LONGEST_DATA)
+                .try_for_each(|data| self.seal_record(ContentType::ApplicationData, data, records))
+                .map_err(broken)?;
         }
         Ok(())
     }
@@ -272,26 +305,37 @@ fn broken(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, SessionError::Protocol(error))
 }
 
-fn encrypter(suite: SupportedCipherSuite, secrets: ConnectionTrafficSecrets) -> Box<dyn MessageEncrypter> {
+fn encrypter(
+    suite: SupportedCipherSuite,
+    secrets: ConnectionTrafficSecrets,
+) -> Box<dyn MessageEncrypter> {
     let (key, iv) = parts(secrets);
     match suite {
         SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
         SupportedCipherSuite::Tls12(suite) => {
-            let (fixed, explicit) = iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
+            let (fixed, explicit) =
+                iv.as_ref().split_at(suite.aead_alg.key_block_shape().fixed_iv_len);
             suite.aead_alg.encrypter(key, fixed, explicit)
         }
     }
 }
 
-fn decrypter(suite: SupportedCipherSuite, secrets: ConnectionTrafficSecrets) -> Box<dyn MessageDecrypter> {
+fn decrypter(
+    suite: SupportedCipherSuite,
+    secrets: ConnectionTrafficSecrets,
+) -> Box<dyn MessageDecrypter> {
     let (key, iv) = parts(secrets);
     match suite {
         SupportedCipherSuite::Tls13(suite) => suite.aead_alg.decrypter(key, iv),
-        SupportedCipherSuite::Tls12(suite) => suite.aead_alg.decrypter(key, &iv.as_ref()[..suite.aead_alg.key_block_shape().fixed_iv_len]),
+        SupportedCipherSuite::Tls12(suite) => suite
+            .aead_alg
+            .decrypter(key, &iv.as_ref()[..suite.aead_alg.key_block_shape().fixed_iv_len]),
     }
 }
 
-fn parts(secrets: ConnectionTrafficSecrets) -> (rustls::crypto::cipher::AeadKey, rustls::crypto::cipher::Iv) {
+fn parts(
+    secrets: ConnectionTrafficSecrets,
+) -> (rustls::crypto::cipher::AeadKey, rustls::crypto::cipher::Iv) {
     match secrets {
         ConnectionTrafficSecrets::Aes128Gcm { key, iv }
         | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
@@ -317,15 +361,20 @@ mod tests {
         Context::open(Options::read(Family::Client, true, &lookup).unwrap(), side).unwrap()
     }
 
-    /// Both sides of a connection behind its handshake, and what the server has received of later records.
+    /// Both sides of a connection behind its handshake, and what the server has received of later
+    /// records.
     fn pair(protocol: &str) -> (Records, Records) {
         let mut server = context(Side::Server, "server.pem", protocol).accept(PortMode::Tls, &[]);
         let mut client = context(Side::Client, "client.pem", protocol).dial(&["localhost"]);
         let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
         client.receive(&mut [], &mut plain, &mut to_server).unwrap();
         while server.phase() != Phase::Open || client.phase() != Phase::Open {
-            server.receive(&mut std::mem::take(&mut to_server), &mut plain, &mut to_client).unwrap();
-            client.receive(&mut std::mem::take(&mut to_client), &mut plain, &mut to_server).unwrap();
+            server
+                .receive(&mut std::mem::take(&mut to_server), &mut plain, &mut to_client)
+                .unwrap();
+            client
+                .receive(&mut std::mem::take(&mut to_client), &mut plain, &mut to_server)
+                .unwrap();
         }
         let (server, client) = (server.into_records().unwrap(), client.into_records().unwrap());
         assert!(server.incomplete.is_empty() && client.incomplete.is_empty());
@@ -358,9 +407,17 @@ mod tests {
             // All but the last byte: the farewell has not come yet.
             let mut early = records[..records.len() - 1].to_vec();
             let opened = client.open(&mut early).unwrap();
-            assert!(opened.data == 4 && opened.incomplete > 0 && !opened.has_ended && early.starts_with(b"last"));
+            assert!(
+                opened.data == 4
+                    && opened.incomplete > 0
+                    && !opened.has_ended
+                    && early.starts_with(b"last")
+            );
             let mut rest = records[records.len() - 1 - opened.incomplete..].to_vec();
-            assert_eq!(client.open(&mut rest).unwrap(), Opened { data: 0, incomplete: 0, has_ended: true });
+            assert_eq!(
+                client.open(&mut rest).unwrap(),
+                Opened { data: 0, incomplete: 0, has_ended: true }
+            );
         }
     }
 
@@ -378,14 +435,19 @@ mod tests {
             }
             let (mut at, mut data) = (0, Vec::new());
             while at < sealed.len() {
-                let end = at + HEADER_BYTES + usize::from(u16::from_be_bytes([sealed[at + 3], sealed[at + 4]]));
+                let end = at
+                    + HEADER_BYTES
+                    + usize::from(u16::from_be_bytes([sealed[at + 3], sealed[at + 4]]));
                 let length = client.open(&mut sealed[at..end]).unwrap().data;
                 data.extend_from_slice(&sealed[at..at + length]);
                 ends.push(data.len());
                 at = end;
             }
             assert!(data == frames, "{cut}");
-            assert!([4, 9, 113, 117 + LONGEST_DATA, frames.len()].iter().all(|end| ends.contains(end)), "{cut}: {ends:?}");
+            assert!(
+                [4, 9, 113, 117 + LONGEST_DATA, frames.len()].iter().all(|end| ends.contains(end)),
+                "{cut}: {ends:?}"
+            );
             assert!(cut < frames.len() || ends.len() == 6, "{ends:?}");
         }
     }
@@ -399,7 +461,9 @@ mod tests {
         say(&mut server, &mut client, b"more");
         // A peer may ask for new keys of ours, too.
         let mut records = Vec::new();
-        client.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 1], &mut records).unwrap();
+        client
+            .seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 1], &mut records)
+            .unwrap();
         let (first, secrets) = client.keys.next_for_sending().unwrap();
         (client.sent, client.encrypter) = (first, encrypter(client.keys.suite(), secrets));
         assert_eq!(server.open(&mut records).unwrap(), Opened::default());

@@ -1,4 +1,5 @@
-//! One connection's TLS over byte buffers: bytes that were received go in, plaintext and bytes to send come out.
+//! One connection's TLS over byte buffers: bytes that were received go in, plaintext and bytes to
+//! send come out.
 
 use crate::context::{Misfits, now};
 use crate::detect::{FirstBytes, first_bytes};
@@ -8,12 +9,15 @@ use oxkeeper_keystore::{Certificate, algorithm_name};
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
-use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic};
+use rustls::unbuffered::{
+    ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic,
+};
 use rustls::{CertificateError, ClientConfig, CommonState, ServerConfig};
 use std::fmt;
 use std::sync::{Arc, PoisonError};
 
-/// An incomplete record and the parts of a handshake message before it are shorter than this, however they are cut.
+/// An incomplete record and the parts of a handshake message before it are shorter than this,
+/// however they are cut.
 const LONGEST_WAITING: usize = 96 * 1024;
 
 /// What a port takes.
@@ -34,7 +38,8 @@ pub enum Phase {
     Handshake,
     /// Data can be sent.
     Open,
-    /// This is a plain connection: what was received is in `plain` as it came. The session can be dropped.
+    /// This is a plain connection: what was received is in `plain` as it came. The session can be
+    /// dropped.
     Plain,
     /// The peer sends no more.
     Ended,
@@ -70,39 +75,68 @@ impl fmt::Display for SessionError {
         use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
         match self {
             Self::NotTls => f.write_str("the peer speaks no TLS, and this port takes nothing else"),
-            Self::Protocol(NoCertificatesPresented) => {
-                f.write_str("the peer has shown no certificate; give it a key store, or set clientAuth=want")
-            }
-            Self::Protocol(InvalidCertificate(CertificateError::UnknownIssuer)) => {
-                f.write_str("the trust store has no authority that has signed the peer's certificate")
-            }
+            Self::Protocol(NoCertificatesPresented) => f.write_str(
+                "the peer has shown no certificate; give it a key store, or set clientAuth=want",
+            ),
+            Self::Protocol(InvalidCertificate(CertificateError::UnknownIssuer)) => f.write_str(
+                "the trust store has no authority that has signed the peer's certificate",
+            ),
             Self::Protocol(InvalidCertificate(CertificateError::Other(error)))
                 if format!("{error:?}").contains("UnsupportedCertVersion") =>
             {
-                f.write_str("the peer's certificate has version 1; make it with extensions, for instance with openssl x509 -req -extfile")
+                f.write_str(
+                    "the peer's certificate has version 1; make it with extensions, for instance \
+                     with openssl x509 -req -extfile",
+                )
             }
-            Self::Protocol(InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext {
-                signature_algorithm_id, ..
-            })) => {
+            Self::Protocol(InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmContext {
+                    signature_algorithm_id,
+                    ..
+                },
+            )) => {
                 let name = algorithm_name(signature_algorithm_id);
-                write!(f, "a certificate of the peer is signed with {name}, which is not supported; issue it again with SHA-256")
+                write!(
+                    f,
+                    "a certificate of the peer is signed with {name}, which is not supported; \
+                     issue it again with SHA-256"
+                )
             }
-            Self::Protocol(InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
-                public_key_algorithm_id,
-                ..
-            })) => {
+            Self::Protocol(InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+                    public_key_algorithm_id,
+                    ..
+                },
+            )) => {
                 let name = algorithm_name(public_key_algorithm_id);
-                write!(f, "a certificate of the peer is signed by a key of {name}, which is not supported; {KEYS}")
+                write!(
+                    f,
+                    "a certificate of the peer is signed by a key of {name}, which is not \
+                     supported; {KEYS}"
+                )
             }
-            Self::Protocol(InvalidCertificate(CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. })) => {
-                f.write_str("the peer's certificate, or one of its issuers', is not valid today; renew it or check the clock")
+            Self::Protocol(InvalidCertificate(
+                CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYetContext { .. },
+            )) => f.write_str(
+                "the peer's certificate, or one of its issuers', is not valid today; renew it or \
+                 check the clock",
+            ),
+            Self::Protocol(InvalidCertificate(CertificateError::Other(error))) => {
+                write!(f, "{error}")
             }
-            Self::Protocol(InvalidCertificate(CertificateError::Other(error))) => write!(f, "{error}"),
             Self::Protocol(error) => write!(f, "{error}"),
             Self::OtherHost { subject, wanted } => {
-                write!(f, "the certificate of {subject:?} names none of the hosts {wanted:?}; add one to its subjectAltName")
+                write!(
+                    f,
+                    "the certificate of {subject:?} names none of the hosts {wanted:?}; add one \
+                     to its subjectAltName"
+                )
             }
-            Self::Dates { subject } => write!(f, "the certificate of {subject:?} is not valid today; renew it or check the clock"),
+            Self::Dates { subject } => write!(
+                f,
+                "the certificate of {subject:?} is not valid today; renew it or check the clock"
+            ),
             Self::TooLong => f.write_str("the peer has sent a handshake message in too many parts"),
         }
     }
@@ -132,10 +166,11 @@ pub struct Established {
     pub incomplete: Vec<u8>,
 }
 
-/// One connection's TLS. The caller owns the socket and its time limits; [`Context`](crate::Context) makes sessions.
+/// One connection's TLS. The caller owns the socket and its time limits;
+/// [`Context`](crate::Context) makes sessions.
 ///
-/// Call [`receive`](Self::receive) with whatever the socket has, and send what it leaves in `unsent`. A session that dials is
-/// started by a call without bytes.
+/// Call [`receive`](Self::receive) with whatever the socket has, and send what it leaves in
+/// `unsent`. A session that dials is started by a call without bytes.
 pub struct Session {
     machine: Box<Machine>,
     phase: Phase,
@@ -149,13 +184,30 @@ pub struct Session {
 }
 
 impl Session {
-    pub(crate) fn accept(config: Arc<ServerConfig>, mode: PortMode, names: Option<Vec<String>>) -> Self {
-        let server = UnbufferedServerConnection::new(config).expect("a configuration without limits on sizes");
-        Self { machine: Box::new(Machine::Server(server)), phase: Phase::Detecting, mode, waiting: Vec::new(), names, misfits: None }
+    pub(crate) fn accept(
+        config: Arc<ServerConfig>,
+        mode: PortMode,
+        names: Option<Vec<String>>,
+    ) -> Self {
+        let server = UnbufferedServerConnection::new(config)
+            .expect("a configuration without limits on sizes");
+        Self {
+            machine: Box::new(Machine::Server(server)),
+            phase: Phase::Detecting,
+            mode,
+            waiting: Vec::new(),
+            names,
+            misfits: None,
+        }
     }
 
-    pub(crate) fn dial(config: Arc<ClientConfig>, host: ServerName<'static>, names: Option<Vec<String>>) -> Self {
-        let client = UnbufferedClientConnection::new(config, host).expect("a configuration without limits on sizes");
+    pub(crate) fn dial(
+        config: Arc<ClientConfig>,
+        host: ServerName<'static>,
+        names: Option<Vec<String>>,
+    ) -> Self {
+        let client = UnbufferedClientConnection::new(config, host)
+            .expect("a configuration without limits on sizes");
         Self {
             machine: Box::new(Machine::Client(client)),
             phase: Phase::Handshake,
@@ -185,9 +237,14 @@ impl Session {
         chain.first().and_then(|leaf| Certificate::from_der(leaf).ok())
     }
 
-    /// Takes bytes from the socket, which are changed. Appends what the peer has said to `plain`, and what must be sent to it to
-    /// `unsent`. After an error the session is of no further use.
-    pub fn receive(&mut self, received: &mut [u8], plain: &mut Vec<u8>, unsent: &mut Vec<u8>) -> Result<Phase, SessionError> {
+    /// Takes bytes from the socket, which are changed. Appends what the peer has said to `plain`,
+    /// and what must be sent to it to `unsent`. After an error the session is of no further use.
+    pub fn receive(
+        &mut self,
+        received: &mut [u8],
+        plain: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<Phase, SessionError> {
         let before = (plain.len(), unsent.len());
         let result = self.take(received, plain, unsent);
         if let Err(error) = &result {
@@ -202,7 +259,8 @@ impl Session {
         result
     }
 
-    /// Ends the time in which the first bytes must show what the connection is: one that is still unclear is plain.
+    /// Ends the time in which the first bytes must show what the connection is: one that is still
+    /// unclear is plain.
     pub fn end_detection(&mut self, plain: &mut Vec<u8>) -> Result<Phase, SessionError> {
         if self.phase == Phase::Detecting
             && let Err(error) = self.become_plain(plain)
@@ -213,7 +271,8 @@ impl Session {
         Ok(self.phase)
     }
 
-    /// Encrypts and appends to `unsent`. All that belongs together should come in one call: each makes a record of its own.
+    /// Encrypts and appends to `unsent`. All that belongs together should come in one call: each
+    /// makes a record of its own.
     ///
     /// # Panics
     /// If the session is not open.
@@ -224,15 +283,19 @@ impl Session {
         self.write(size, unsent, |traffic, buffer| traffic.encrypt(data, buffer))
     }
 
-    /// Ends the part of the library, which is the handshake. Call it when the session is [`Phase::Open`] and what was left in `unsent` is on
-    /// its way.
+    /// Ends the part of the library, which is the handshake. Call it when the session is
+    /// [`Phase::Open`] and what was left in `unsent` is on its way.
     ///
     /// # Errors
     /// The session is not open.
     pub fn into_records(self) -> Result<Established, SessionError> {
         let (secrets, keys) = match *self.machine {
-            Machine::Server(server) => server.dangerous_into_kernel_connection().map(|(secrets, keys)| (secrets, Keys::Server(keys))),
-            Machine::Client(client) => client.dangerous_into_kernel_connection().map(|(secrets, keys)| (secrets, Keys::Client(keys))),
+            Machine::Server(server) => server
+                .dangerous_into_kernel_connection()
+                .map(|(secrets, keys)| (secrets, Keys::Server(keys))),
+            Machine::Client(client) => client
+                .dangerous_into_kernel_connection()
+                .map(|(secrets, keys)| (secrets, Keys::Client(keys))),
         }
         .map_err(SessionError::Protocol)?;
         Ok(Established { records: Records::new(secrets, keys), incomplete: self.waiting })
@@ -251,7 +314,12 @@ impl Session {
         }
     }
 
-    fn take(&mut self, received: &mut [u8], plain: &mut Vec<u8>, unsent: &mut Vec<u8>) -> Result<Phase, SessionError> {
+    fn take(
+        &mut self,
+        received: &mut [u8],
+        plain: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<Phase, SessionError> {
         match self.phase {
             Phase::Plain => plain.extend_from_slice(received),
             Phase::Ended | Phase::Failed => {}
@@ -280,7 +348,12 @@ impl Session {
         Ok(())
     }
 
-    fn decrypt(&mut self, received: &mut [u8], plain: &mut Vec<u8>, unsent: &mut Vec<u8>) -> Result<(), SessionError> {
+    fn decrypt(
+        &mut self,
+        received: &mut [u8],
+        plain: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<(), SessionError> {
         // Most of the time complete records come, and an idle session holds no buffer.
         let mut waiting = std::mem::take(&mut self.waiting);
         let input = if waiting.is_empty() {
@@ -309,7 +382,8 @@ impl Session {
         Ok(())
     }
 
-    /// What the library does not look at: hosts, and the dates of certificates in resumed sessions and trust stores.
+    /// What the library does not look at: hosts, and the dates of certificates in resumed sessions
+    /// and trust stores.
     fn check_peer(&self) -> Result<(), SessionError> {
         let Some(peer) = self.shown() else { return Ok(()) };
         if !(peer.not_before()..=peer.not_after()).contains(&now()) {
@@ -318,7 +392,11 @@ impl Session {
         let Some(names) = &self.names else { return Ok(()) };
         let fits = names.iter().any(|name| peer.names_host(name));
         let Some(misfits) = &self.misfits else {
-            return if fits { Ok(()) } else { Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() }) };
+            return if fits {
+                Ok(())
+            } else {
+                Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
+            };
         };
         let mut misfits = misfits.lock().unwrap_or_else(PoisonError::into_inner);
         match names.first() {
@@ -337,8 +415,12 @@ impl Session {
     ) -> Result<(), SessionError> {
         // The library looks again at what it has left.
         match &mut *self.machine {
-            Machine::Server(server) => write_traffic(server, &mut self.waiting, size, unsent, write),
-            Machine::Client(client) => write_traffic(client, &mut self.waiting, size, unsent, write),
+            Machine::Server(server) => {
+                write_traffic(server, &mut self.waiting, size, unsent, write)
+            }
+            Machine::Client(client) => {
+                write_traffic(client, &mut self.waiting, size, unsent, write)
+            }
         }
         .map_err(SessionError::Protocol)
     }
@@ -348,7 +430,10 @@ impl Session {
 trait Connection {
     type Data;
 
-    fn process<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
+    fn process<'c, 'i>(
+        &'c mut self,
+        received: &'i mut [u8],
+    ) -> UnbufferedStatus<'c, 'i, Self::Data>;
 
     fn has_unsent(&self) -> bool;
 }
@@ -356,7 +441,10 @@ trait Connection {
 impl Connection for UnbufferedServerConnection {
     type Data = ServerConnectionData;
 
-    fn process<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+    fn process<'c, 'i>(
+        &'c mut self,
+        received: &'i mut [u8],
+    ) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(received)
     }
 
@@ -368,7 +456,10 @@ impl Connection for UnbufferedServerConnection {
 impl Connection for UnbufferedClientConnection {
     type Data = ClientConnectionData;
 
-    fn process<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+    fn process<'c, 'i>(
+        &'c mut self,
+        received: &'i mut [u8],
+    ) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(received)
     }
 
@@ -393,7 +484,8 @@ impl<Data> Traffic for WriteTraffic<'_, Data> {
     }
 }
 
-/// Goes on until more bytes are needed. Tells how many were used, and whether the peer has closed its side.
+/// Goes on until more bytes are needed. Tells how many were used, and whether the peer has closed
+/// its side.
 fn advance<C: Connection>(
     connection: &mut C,
     input: &mut [u8],
@@ -412,15 +504,26 @@ fn advance<C: Connection>(
                     plain.extend_from_slice(record.payload);
                 }
             }
-            Ok(ConnectionState::EncodeTlsData(mut data)) => encode(unsent, |buffer| data.encode(buffer)),
+            Ok(ConnectionState::EncodeTlsData(mut data)) => {
+                encode(unsent, |buffer| data.encode(buffer))
+            }
             Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
-            Ok(ConnectionState::PeerClosed | ConnectionState::Closed) => return Ok((input.len(), true)),
-            Ok(ConnectionState::WriteTraffic(_) | ConnectionState::BlockedHandshake) => is_blocked = true,
-            Ok(_) => return Err(rustls::Error::General("early data, which is never offered".to_owned())),
+            Ok(ConnectionState::PeerClosed | ConnectionState::Closed) => {
+                return Ok((input.len(), true));
+            }
+            Ok(ConnectionState::WriteTraffic(_) | ConnectionState::BlockedHandshake) => {
+                is_blocked = true
+            }
+            Ok(_) => {
+                return Err(rustls::Error::General(
+                    "early data, which is never offered".to_owned(),
+                ));
+            }
             Err(error) => {
                 // The alert that tells the peer why. The input must not be looked at again.
                 while connection.has_unsent()
-                    && let Ok(ConnectionState::EncodeTlsData(mut data)) = connection.process(&mut []).state
+                    && let Ok(ConnectionState::EncodeTlsData(mut data)) =
+                        connection.process(&mut []).state
                 {
                     encode(unsent, |buffer| data.encode(buffer));
                 }
@@ -464,10 +567,14 @@ fn write_traffic<C: Connection>(
                     written => written,
                 };
                 unsent.truncate(start + written.as_ref().map_or(0, |written| *written));
-                return written.map(|_| ()).map_err(|error| rustls::Error::General(error.to_string()));
+                return written
+                    .map(|_| ())
+                    .map_err(|error| rustls::Error::General(error.to_string()));
             }
             // An answer to a change of keys goes first.
-            ConnectionState::EncodeTlsData(mut data) => encode(unsent, |buffer| data.encode(buffer)),
+            ConnectionState::EncodeTlsData(mut data) => {
+                encode(unsent, |buffer| data.encode(buffer))
+            }
             ConnectionState::TransmitTlsData(data) => data.done(),
             _ => return Err(rustls::Error::HandshakeNotComplete),
         }

@@ -49,7 +49,10 @@ impl SigningKey for P521 {
 
 impl Signer for P521 {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let signature: ecdsa::Signature = self.0.try_sign(message).map_err(|_| Error::General("P-521 does not sign".to_owned()))?;
+        let signature: ecdsa::Signature = self
+            .0
+            .try_sign(message)
+            .map_err(|_| Error::General("P-521 does not sign".to_owned()))?;
         Ok(signature.to_der().as_bytes().to_vec())
     }
 

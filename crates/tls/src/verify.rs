@@ -1,4 +1,5 @@
-//! Whether the other side's certificate is trusted. Host names and dates are checked by the session.
+//! Whether the other side's certificate is trusted. Host names and dates are checked by the
+//! session.
 
 use crate::algorithms;
 use crate::own::{OF_CLIENT, OF_SERVER, Purpose};
@@ -7,7 +8,10 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
+};
 use std::fmt;
 use std::sync::Arc;
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
@@ -15,11 +19,13 @@ use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, Verifie
 /// The certificates of a trust store.
 #[derive(Clone, Debug)]
 pub(crate) struct Trusted {
-    /// The authorities among them. The library takes every root for an issuer, whatever its extensions say.
+    /// The authorities among them. The library takes every root for an issuer, whatever its
+    /// extensions say.
     pub roots: Arc<RootCertStore>,
     /// The subjects of all of them, by which clients choose the certificate to show.
     pub subjects: Vec<DistinguishedName>,
-    /// Java trusts what is in the store without looking further: self-signed certificates, and those of unknown authorities.
+    /// Java trusts what is in the store without looking further: self-signed certificates, and
+    /// those of unknown authorities.
     pub certificates: Arc<[Certificate]>,
 }
 
@@ -32,13 +38,22 @@ impl Trusted {
                 roots.add(certificate.der().into())?;
             }
         }
-        Ok(Self { roots: Arc::new(roots), subjects: all.subjects(), certificates: certificates.into() })
+        Ok(Self {
+            roots: Arc::new(roots),
+            subjects: all.subjects(),
+            certificates: certificates.into(),
+        })
     }
 
     /// Whether the issuer of a certificate is in the store and is no authority.
     fn has_as_mere_peer(&self, issued: &CertificateDer<'_>) -> bool {
-        let issued = Certificate::from_der(issued).ok().filter(|issued| !issued.is_issued_by(issued));
-        issued.is_some_and(|issued| self.certificates.iter().any(|trusted| issued.is_issued_by(trusted) && !trusted.is_authority()))
+        let issued =
+            Certificate::from_der(issued).ok().filter(|issued| !issued.is_issued_by(issued));
+        issued.is_some_and(|issued| {
+            self.certificates
+                .iter()
+                .any(|trusted| issued.is_issued_by(trusted) && !trusted.is_authority())
+        })
     }
 
     fn has(&self, certificate: &CertificateDer<'_>) -> bool {
@@ -67,18 +82,26 @@ impl fmt::Display for Refusal {
             Self::Purpose(missing) => {
                 write!(
                     f,
-                    "the peer's certificate is for another purpose; issue it again with extendedKeyUsage={missing}, or without this extension"
+                    "the peer's certificate is for another purpose; issue it again with \
+                     extendedKeyUsage={missing}, or without this extension"
                 )
             }
             Self::NoSignatures => f.write_str(
-                "the key of the peer's certificate may not sign, which TLS needs; issue it again with keyUsage=digitalSignature",
+                "the key of the peer's certificate may not sign, which TLS needs; issue it again \
+                 with keyUsage=digitalSignature",
             ),
-            Self::Authority => f.write_str("the peer shows the certificate of an authority; issue one with basicConstraints=CA:FALSE"),
+            Self::Authority => f.write_str(
+                "the peer shows the certificate of an authority; issue one with \
+                 basicConstraints=CA:FALSE",
+            ),
             Self::NoAuthority => f.write_str(
-                "the peer's certificate has an issuer that may not sign certificates; \
-                 it needs basicConstraints=CA:TRUE, and keyCertSign if it has the extension keyUsage",
+                "the peer's certificate has an issuer that may not sign certificates; it needs \
+                 basicConstraints=CA:TRUE, and keyCertSign if it has the extension keyUsage",
             ),
-            Self::Other(error) => write!(f, "the peer's certificate breaks a rule of X.509 ({error:?}); issue it again"),
+            Self::Other(error) => write!(
+                f,
+                "the peer's certificate breaks a rule of X.509 ({error:?}); issue it again"
+            ),
         }
     }
 }
@@ -95,15 +118,23 @@ impl From<Refusal> for Error {
 fn refused(error: webpki::Error) -> Error {
     match error {
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer.into(),
-        webpki::Error::CertExpired { time, not_after } => CertificateError::ExpiredContext { time, not_after }.into(),
-        webpki::Error::CertNotValidYet { time, not_before } => CertificateError::NotValidYetContext { time, not_before }.into(),
-        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
-        webpki::Error::BadDer | webpki::Error::BadDerTime | webpki::Error::TrailingData(_) => CertificateError::BadEncoding.into(),
-        webpki::Error::UnsupportedSignatureAlgorithmContext(of) => CertificateError::UnsupportedSignatureAlgorithmContext {
-            signature_algorithm_id: of.signature_algorithm_id,
-            supported_algorithms: of.supported_algorithms,
+        webpki::Error::CertExpired { time, not_after } => {
+            CertificateError::ExpiredContext { time, not_after }.into()
         }
-        .into(),
+        webpki::Error::CertNotValidYet { time, not_before } => {
+            CertificateError::NotValidYetContext { time, not_before }.into()
+        }
+        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
+        webpki::Error::BadDer | webpki::Error::BadDerTime | webpki::Error::TrailingData(_) => {
+            CertificateError::BadEncoding.into()
+        }
+        webpki::Error::UnsupportedSignatureAlgorithmContext(of) => {
+            CertificateError::UnsupportedSignatureAlgorithmContext {
+                signature_algorithm_id: of.signature_algorithm_id,
+                supported_algorithms: of.supported_algorithms,
+            }
+            .into()
+        }
         webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(of) => {
             CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
                 signature_algorithm_id: of.signature_algorithm_id,
@@ -117,7 +148,8 @@ fn refused(error: webpki::Error) -> Error {
     }
 }
 
-/// Java asks for a purpose only in a peer's own certificate, where the library would ask in those of its issuers, too.
+/// Java asks for a purpose only in a peer's own certificate, where the library would ask in those
+/// of its issuers, too.
 struct AnyPurpose;
 
 impl ExtendedKeyUsageValidator for AnyPurpose {
@@ -127,7 +159,9 @@ impl ExtendedKeyUsageValidator for AnyPurpose {
 }
 
 fn usage_of(certificate: &CertificateDer<'_>) -> Result<Usage, webpki::Error> {
-    Certificate::from_der(certificate).map(|certificate| certificate.usage()).map_err(|_| webpki::Error::BadDer)
+    Certificate::from_der(certificate)
+        .map(|certificate| certificate.usage())
+        .map_err(|_| webpki::Error::BadDer)
 }
 
 fn issuers_may_sign(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
@@ -138,7 +172,8 @@ fn issuers_may_sign(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
 }
 
 impl Trusted {
-    /// Checks a peer's chain as Java's trust manager does. `purpose` is what `extendedKeyUsage` must have where it is there.
+    /// Checks a peer's chain as Java's trust manager does. `purpose` is what `extendedKeyUsage`
+    /// must have where it is there.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -151,8 +186,18 @@ impl Trusted {
         }
         let algorithms = algorithms::supported().all;
         let parsed = EndEntityCert::try_from(leaf).map_err(refused)?;
-        match parsed.verify_for_usage(algorithms, &self.roots.roots, others, now, AnyPurpose, None, Some(&issuers_may_sign)) {
-            Err(webpki::Error::UnknownIssuer) if self.has_as_mere_peer(leaf) => return Err(Refusal::NoAuthority.into()),
+        match parsed.verify_for_usage(
+            algorithms,
+            &self.roots.roots,
+            others,
+            now,
+            AnyPurpose,
+            None,
+            Some(&issuers_may_sign),
+        ) {
+            Err(webpki::Error::UnknownIssuer) if self.has_as_mere_peer(leaf) => {
+                return Err(Refusal::NoAuthority.into());
+            }
             verified => verified.map_err(refused)?,
         };
         let usage = usage_of(leaf).map_err(refused)?;

@@ -1,4 +1,5 @@
-//! Certificates of all kinds that Java takes: `chains/make.sh` in the stores of the crate `keystore`.
+//! Certificates of all kinds that Java takes: `chains/make.sh` in the stores of the crate
+//! `keystore`.
 
 mod common;
 
@@ -9,17 +10,25 @@ fn chain(name: &str) -> String {
     format!("chains/{name}.pem")
 }
 
-/// What a client with this chain gets from a server that trusts the authority, and a server with it from a client.
+/// What a client with this chain gets from a server that trusts the authority, and a server with it
+/// from a client.
 fn meet(name: &str, authority: &str) -> [Result<(), String>; 2] {
-    let (own, authority) = (if name.starts_with('/') { name.to_owned() } else { chain(name) }, chain(&format!("{authority}-ca")));
+    let (own, authority) = (
+        if name.starts_with('/') { name.to_owned() } else { chain(name) },
+        chain(&format!("{authority}-ca")),
+    );
     let usual = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
     let special = [("ssl.keyStore.location", own.as_str()), ("ssl.trustStore.location", "ca.pem")];
     let trusting = [usual[0], ("ssl.trustStore.location", authority.as_str())];
     let try_to = |accepts: &[(&str, &str)], dials: &[(&str, &str)]| {
-        let context =
-            |side, values| Context::open(options(Family::Client, true, &stores(values)).unwrap(), side).map_err(|e| e.to_string());
-        let (mut accepted, mut dialled) =
-            (context(Side::Server, accepts)?.accept(PortMode::Tls, &[]), context(Side::Client, dials)?.dial(&["localhost"]));
+        let context = |side, values| {
+            Context::open(options(Family::Client, true, &stores(values)).unwrap(), side)
+                .map_err(|e| e.to_string())
+        };
+        let (mut accepted, mut dialled) = (
+            context(Side::Server, accepts)?.accept(PortMode::Tls, &[]),
+            context(Side::Client, dials)?.dial(&["localhost"]),
+        );
         talk(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
         assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open));
         Ok(())
@@ -62,7 +71,10 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
     for name in SIGNED {
         let own = with_first_certificate(&chain(name), |bytes| *bytes.last_mut().unwrap() ^= 1);
         for result in meet(&own, name) {
-            assert!(result.as_ref().is_err_and(|error| error.contains("BadSignature")), "{name}: {result:?}");
+            assert!(
+                result.as_ref().is_err_and(|error| error.contains("BadSignature")),
+                "{name}: {result:?}"
+            );
         }
     }
 }
@@ -73,27 +85,51 @@ fn what_is_not_supported_is_named_with_a_remedy() {
         (
             "sha1",
             "signed with RSA and SHA-1, which",
-            "a certificate of the peer is signed with RSA and SHA-1, which is not supported; issue it again",
+            "a certificate of the peer is signed with RSA and SHA-1, which is not supported; \
+             issue it again",
         ),
-        ("sha224", "signed with ECDSA and SHA-224, which", "a certificate of the peer is signed with ECDSA and SHA-224, which"),
-        ("ed448", "signed with Ed448, which", "the trusted certificates have keys of kinds that are not supported (Ed448); use RSA"),
+        (
+            "sha224",
+            "signed with ECDSA and SHA-224, which",
+            "a certificate of the peer is signed with ECDSA and SHA-224, which",
+        ),
+        (
+            "ed448",
+            "signed with Ed448, which",
+            "the trusted certificates have keys of kinds that are not supported (Ed448); use RSA",
+        ),
     ] {
         for result in meet(name, name) {
-            assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{name}: {result:?}");
+            assert!(
+                result.as_ref().is_err_and(|error| error.contains(expected)),
+                "{name}: {result:?}"
+            );
         }
         let own_chain = [("ssl.keyStore.location", &*chain(name)), ("ssl.clientAuth", "none")];
         let remarks = context(Family::Client, Side::Server, &own_chain).remarks();
-        assert!(remarks.len() == 1 && remarks[0].contains(own) && remarks[0].contains("issue it again"), "{remarks:?}");
+        assert!(
+            remarks.len() == 1 && remarks[0].contains(own) && remarks[0].contains("issue it again"),
+            "{remarks:?}"
+        );
     }
     let short = meet("own-rsa1024", "own-rsa1024");
-    assert!(short.iter().all(|result| result.as_ref().is_err_and(|error| error.contains("not supported (RSA); use RSA from 2048 bits"))));
+    assert!(short.iter().all(|result| {
+        result
+            .as_ref()
+            .is_err_and(|error| error.contains("not supported (RSA); use RSA from 2048 bits"))
+    }));
     // One that can be used makes the others a mere remark.
     let read = |name: &str| std::fs::read_to_string(format!("{STORES}{name}")).unwrap();
     let both = concat!(env!("CARGO_TARGET_TMPDIR"), "/both.pem");
     std::fs::write(both, read("chains/ed448-ca.pem") + &read("ca.pem")).unwrap();
     let values = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", both)];
     let remarks = context(Family::Client, Side::Server, &values).remarks();
-    assert!(remarks.len() == 1 && remarks[0].contains("the key of \"CN=CA ed448\" is of Ed448, which is not supported"), "{remarks:?}");
+    assert!(
+        remarks.len() == 1
+            && remarks[0]
+                .contains("the key of \"CN=CA ed448\" is of Ed448, which is not supported"),
+        "{remarks:?}"
+    );
 }
 
 #[test]
@@ -101,10 +137,19 @@ fn keys_on_the_curve_p521_sign_handshakes() {
     for protocol in ["TLSv1.3", "TLSv1.2"] {
         let own = chain("own-p521");
         let trust = chain("own-p521-ca");
-        let values = [("ssl.keyStore.location", &*own), ("ssl.trustStore.location", &trust), ("ssl.protocol", protocol)];
-        let (server, client) = (context(Family::Client, Side::Server, &values), context(Family::Client, Side::Client, &values));
-        let (mut accepted, mut dialled) = (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
-        talk(&mut accepted, &mut dialled, 4096).unwrap_or_else(|error| panic!("{protocol}: {error}"));
+        let values = [
+            ("ssl.keyStore.location", &*own),
+            ("ssl.trustStore.location", &trust),
+            ("ssl.protocol", protocol),
+        ];
+        let (server, client) = (
+            context(Family::Client, Side::Server, &values),
+            context(Family::Client, Side::Client, &values),
+        );
+        let (mut accepted, mut dialled) =
+            (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
+        talk(&mut accepted, &mut dialled, 4096)
+            .unwrap_or_else(|error| panic!("{protocol}: {error}"));
         assert_eq!(accepted.peer().unwrap().subject(), "CN=own-p521");
     }
 }
@@ -112,7 +157,10 @@ fn keys_on_the_curve_p521_sign_handshakes() {
 /// What Java's trust manager says to the same chains.
 #[test]
 fn certificates_are_taken_for_what_they_are_made_for() {
-    let (purpose, signature) = (Some("for another purpose; issue it again with extendedKeyUsage="), Some("may not sign, which TLS needs"));
+    let (purpose, signature) = (
+        Some("for another purpose; issue it again with extendedKeyUsage="),
+        Some("may not sign, which TLS needs"),
+    );
     let issuer = Some("has an issuer that may not sign");
     for (name, of_client, of_server) in [
         ("use-any", None, None),
@@ -140,22 +188,47 @@ fn certificates_are_taken_for_what_they_are_made_for() {
     }
     let values = [("ssl.keyStore.location", "chains/use-client.pem"), ("ssl.clientAuth", "none")];
     let remarks = context(Family::Client, Side::Server, &values).remarks();
-    assert!(remarks.len() == 1 && remarks[0].contains("issue it again with extendedKeyUsage=serverAuth"), "{remarks:?}");
+    assert!(
+        remarks.len() == 1
+            && remarks[0].contains("issue it again with extendedKeyUsage=serverAuth"),
+        "{remarks:?}"
+    );
 }
 
 /// Java chooses the same: the first key for the purpose whose certificate is valid.
 #[test]
 fn the_best_key_of_a_store_is_shown() {
     for (store, of_server, of_client, remark) in [
-        ("entries.p12", "CN=second", "CN=second", "the key \"second\" is used, since \"first\" has a certificate that is not valid today"),
-        ("purposes.p12", "CN=server", "CN=client", "the key \"server\" is used, since \"client\" has a certificate for another purpose"),
+        (
+            "entries.p12",
+            "CN=second",
+            "CN=second",
+            "the key \"second\" is used, since \"first\" has a certificate that is not valid today",
+        ),
+        (
+            "purposes.p12",
+            "CN=server",
+            "CN=client",
+            "the key \"server\" is used, since \"client\" has a certificate for another purpose",
+        ),
     ] {
         let trust = common::as_trust_store(store, "changeit");
-        let values = [("ssl.keyStore.location", store), ("ssl.keyStore.password", "changeit"), ("ssl.trustStore.location", &trust)];
-        let (server, client) = (context(Family::Client, Side::Server, &values), context(Family::Client, Side::Client, &values));
+        let values = [
+            ("ssl.keyStore.location", store),
+            ("ssl.keyStore.password", "changeit"),
+            ("ssl.trustStore.location", &trust),
+        ];
+        let (server, client) = (
+            context(Family::Client, Side::Server, &values),
+            context(Family::Client, Side::Client, &values),
+        );
         assert!(server.remarks()[0].contains(remark), "{:?}", server.remarks());
-        let (mut accepted, mut dialled) = (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
+        let (mut accepted, mut dialled) =
+            (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
         talk(&mut accepted, &mut dialled, 4096).unwrap();
-        assert_eq!((dialled.peer().unwrap().subject(), accepted.peer().unwrap().subject()), (of_server.to_owned(), of_client.to_owned()));
+        assert_eq!(
+            (dialled.peer().unwrap().subject(), accepted.peer().unwrap().subject()),
+            (of_server.to_owned(), of_client.to_owned())
+        );
     }
 }

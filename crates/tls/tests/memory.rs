@@ -14,14 +14,23 @@ fn an_idle_session_is_small() {
     const SESSIONS: usize = 50;
     let stores = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "ca.pem")];
     let server = context(Family::Client, Side::Server, &stores);
-    let client = context(Family::Client, Side::Client, &[("ssl.keyStore.location", "client.pem"), stores[1]]);
+    let client = context(
+        Family::Client,
+        Side::Client,
+        &[("ssl.keyStore.location", "client.pem"), stores[1]],
+    );
     let open = || {
-        let (mut accepted, mut dialled) = (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
+        let (mut accepted, mut dialled) =
+            (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
         let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
         dialled.receive(&mut [], &mut plain, &mut to_server).unwrap();
         while !to_server.is_empty() {
-            accepted.receive(&mut std::mem::take(&mut to_server), &mut plain, &mut to_client).unwrap();
-            dialled.receive(&mut std::mem::take(&mut to_client), &mut plain, &mut to_server).unwrap();
+            accepted
+                .receive(&mut std::mem::take(&mut to_server), &mut plain, &mut to_client)
+                .unwrap();
+            dialled
+                .receive(&mut std::mem::take(&mut to_client), &mut plain, &mut to_server)
+                .unwrap();
         }
         assert_eq!(accepted.phase(), Phase::Open);
         accepted

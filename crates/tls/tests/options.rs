@@ -9,7 +9,8 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 fn open(values: &[(&str, &str)], side: Side) -> Result<Context, String> {
-    let options = options(Family::Client, true, &stores(values)).map_err(|error| error.to_string())?;
+    let options =
+        options(Family::Client, true, &stores(values)).map_err(|error| error.to_string())?;
     Context::open(options, side).map_err(|error| error.to_string())
 }
 
@@ -23,30 +24,68 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
         (&[key], "ssl.trustStore.location: the option is not set"),
         (&[key, ("ssl.clientAuth", "need")], "ssl.trustStore.location: the option is not set"),
         (&[key, ("ssl.clientAuth", "want")], "ssl.trustStore.location: the option is not set"),
-        (&[key, trust, ("ssl.crl", "true")], "ssl.crl: revocation lists are not supported; remove the option"),
-        (&[key, trust, ("ssl.ocsp", "TRUE")], "ssl.ocsp: OCSP is not supported; remove the option"),
-        (&[key, trust, ("ssl.context.supplier.class", "a.B")], "ssl.context.supplier.class: Java classes cannot be loaded"),
-        (&[key, trust, ("ssl.keyStore.type", "bcfks")], "ssl.keyStore.type: BCFKS stores are not supported; convert"),
-        (&[key, trust, ("ssl.keyStore.type", "x")], "ssl.keyStore.type: the value is not valid; use JKS, PKCS12 or PEM"),
-        (&[key, trust, ("ssl.clientAuth", "maybe")], "ssl.clientAuth: the value is not valid; use none, want or need"),
-        (&[key, trust, ("ssl.crl", "yes")], "ssl.crl: the value is not valid; use true or false"),
-        (&[key, trust, ("ssl.hostnameVerification", "on")], "ssl.hostnameVerification: the value is not valid; use true or false"),
         (
-            &[key, trust, ("ssl.hostnameVerification", " false "), ("ssl.clientHostnameVerification", "1")],
+            &[key, trust, ("ssl.crl", "true")],
+            "ssl.crl: revocation lists are not supported; remove the option",
+        ),
+        (&[key, trust, ("ssl.ocsp", "TRUE")], "ssl.ocsp: OCSP is not supported; remove the option"),
+        (
+            &[key, trust, ("ssl.context.supplier.class", "a.B")],
+            "ssl.context.supplier.class: Java classes cannot be loaded",
+        ),
+        (
+            &[key, trust, ("ssl.keyStore.type", "bcfks")],
+            "ssl.keyStore.type: BCFKS stores are not supported; convert",
+        ),
+        (
+            &[key, trust, ("ssl.keyStore.type", "x")],
+            "ssl.keyStore.type: the value is not valid; use JKS, PKCS12 or PEM",
+        ),
+        (
+            &[key, trust, ("ssl.clientAuth", "maybe")],
+            "ssl.clientAuth: the value is not valid; use none, want or need",
+        ),
+        (&[key, trust, ("ssl.crl", "yes")], "ssl.crl: the value is not valid; use true or false"),
+        (
+            &[key, trust, ("ssl.hostnameVerification", "on")],
+            "ssl.hostnameVerification: the value is not valid; use true or false",
+        ),
+        (
+            &[
+                key,
+                trust,
+                ("ssl.hostnameVerification", " false "),
+                ("ssl.clientHostnameVerification", "1"),
+            ],
             "ssl.clientHostnameVerification: the value is not valid; use true or false",
         ),
-        (&[key, trust, ("ssl.enabledProtocols", "TLSv1.1")], "ssl.enabledProtocols: the value is not valid; use TLSv1.3 or TLSv1.2"),
+        (
+            &[key, trust, ("ssl.enabledProtocols", "TLSv1.1")],
+            "ssl.enabledProtocols: the value is not valid; use TLSv1.3 or TLSv1.2",
+        ),
         (
             &[key, trust, ("ssl.ciphersuites", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256")],
             "ssl.ciphersuites: none of these suites is supported",
         ),
         (
-            &[key, trust, ("ssl.protocol", "TLSv1.3"), ("ssl.ciphersuites", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")],
+            &[
+                key,
+                trust,
+                ("ssl.protocol", "TLSv1.3"),
+                ("ssl.ciphersuites", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+            ],
             "ssl.ciphersuites: none of these suites is supported with the enabled protocols",
         ),
         (
-            &[rsa[0], rsa[1], trust, ("ssl.protocol", "TLSv1.2"), ("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")],
-            "ssl.ciphersuites: all suites are for keys of ECDSA, and the key store has one of RSA; add TLS_ECDHE_RSA_WITH",
+            &[
+                rsa[0],
+                rsa[1],
+                trust,
+                ("ssl.protocol", "TLSv1.2"),
+                ("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
+            ],
+            "ssl.ciphersuites: all suites are for keys of ECDSA, and the key store has one of \
+             RSA; add TLS_ECDHE_RSA_WITH",
         ),
         (
             // A suite for TLS 1.3 does not help if only TLS 1.2 is enabled.
@@ -54,33 +93,60 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 key,
                 trust,
                 ("ssl.protocol", "TLSv1.2"),
-                ("ssl.ciphersuites", "TLS_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+                (
+                    "ssl.ciphersuites",
+                    "TLS_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+                ),
             ],
-            "ssl.ciphersuites: all suites are for keys of RSA, and the key store has one of an elliptic curve; add TLS_ECDHE_ECDSA_WITH",
+            "ssl.ciphersuites: all suites are for keys of RSA, and the key store has one of an \
+             elliptic curve; add TLS_ECDHE_ECDSA_WITH",
         ),
-        (&[("ssl.keyStore.location", "nowhere.p12"), trust], "nowhere.p12: there is no such file; correct the path"),
-        (&[key, trust, ("ssl.keyStore.passwordPath", "/nowhere")], "ssl.keyStore.passwordPath=/nowhere: there is no such file"),
         (
-            &[("ssl.keyStore.location", "keytool17.p12"), ("ssl.keyStore.password", "hunter2"), trust],
+            &[("ssl.keyStore.location", "nowhere.p12"), trust],
+            "nowhere.p12: there is no such file; correct the path",
+        ),
+        (
+            &[key, trust, ("ssl.keyStore.passwordPath", "/nowhere")],
+            "ssl.keyStore.passwordPath=/nowhere: there is no such file",
+        ),
+        (
+            &[
+                ("ssl.keyStore.location", "keytool17.p12"),
+                ("ssl.keyStore.password", "hunter2"),
+                trust,
+            ],
             "keytool17.p12: the password does not open",
         ),
-        (&[("ssl.keyStore.location", "ca.pem"), trust], "ca.pem: the store has no private key with a certificate"),
         (
-            &[key, ("ssl.trustStore.location", "openssl-nokeys.p12"), ("ssl.trustStore.password", "changeit")],
+            &[("ssl.keyStore.location", "ca.pem"), trust],
+            "ca.pem: the store has no private key with a certificate",
+        ),
+        (
+            &[
+                key,
+                ("ssl.trustStore.location", "openssl-nokeys.p12"),
+                ("ssl.trustStore.password", "changeit"),
+            ],
             "openssl-nokeys.p12: the store has no trusted certificate",
         ),
     ] {
         let error = open(values, Side::Server).err().unwrap_or_else(|| panic!("{expected}"));
-        assert!(error.contains(expected) && !error.contains("hunter2") && !error.contains('\n'), "{error}");
+        assert!(
+            error.contains(expected) && !error.contains("hunter2") && !error.contains('\n'),
+            "{error}"
+        );
     }
 }
 
-/// `metricsProvider.ssl.want.client.auth` is true by default, and most of these ports have no trust store.
+/// `metricsProvider.ssl.want.client.auth` is true by default, and most of these ports have no trust
+/// store.
 #[test]
 fn the_port_for_metrics_needs_no_trust_store_by_default() {
     let key = stores(&[("metricsProvider.ssl.keyStore.location", "server.pem")]);
     let options = options(Family::Metrics, true, &key).unwrap();
-    assert!(Context::open(options.clone().with_client_auth(ClientAuth::Want), Side::Server).is_ok());
+    assert!(
+        Context::open(options.clone().with_client_auth(ClientAuth::Want), Side::Server).is_ok()
+    );
     assert!(Context::open(options.with_client_auth(ClientAuth::Need), Side::Server).is_err());
 }
 
@@ -95,7 +161,11 @@ fn certificates_and_keys_are_checked_at_the_start() {
         ("future.p12", "days; check the clock, or renew it"),
         (mixed.to_str().unwrap(), "the private key does not belong to the first certificate"),
     ] {
-        let values = [("ssl.keyStore.location", store), ("ssl.keyStore.password", "changeit"), ("ssl.clientAuth", "none")];
+        let values = [
+            ("ssl.keyStore.location", store),
+            ("ssl.keyStore.password", "changeit"),
+            ("ssl.clientAuth", "none"),
+        ];
         let error = open(&values, Side::Server).err().unwrap();
         assert!(error.contains(expected), "{error}");
     }
@@ -127,7 +197,8 @@ fn what_is_left_out_is_reported() {
 
 #[test]
 fn no_password_is_shown() {
-    let values = stores(&[("ssl.keyStore.location", "server.pem"), ("ssl.keyStore.password", "hunter2")]);
+    let values =
+        stores(&[("ssl.keyStore.location", "server.pem"), ("ssl.keyStore.password", "hunter2")]);
     let shown = format!("{:?}", options(Family::Client, true, &values).unwrap());
     assert!(shown.contains("server.pem") && !shown.contains("hunter2"), "{shown}");
 }
@@ -153,13 +224,18 @@ fn changed_files_are_read_again_and_bad_ones_are_not_used() {
     };
     publish("1", "server.pem");
     let path = root.join("data/tls.pem").display().to_string();
-    let context = open(&[("ssl.keyStore.location", &path), ("ssl.clientAuth", "none")], Side::Server).unwrap();
+    let context =
+        open(&[("ssl.keyStore.location", &path), ("ssl.clientAuth", "none")], Side::Server)
+            .unwrap();
     let served = || {
         let trust = [("ssl.trustStore.location", "ca.pem"), ("ssl.hostnameVerification", "false")];
         let mut client = common::context(Family::Client, Side::Client, &trust).dial(&["localhost"]);
         let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
         client.receive(&mut [], &mut plain, &mut to_server).unwrap();
-        context.accept(oxkeeper_tls::PortMode::Tls, &[]).receive(&mut to_server, &mut plain, &mut to_client).unwrap();
+        context
+            .accept(oxkeeper_tls::PortMode::Tls, &[])
+            .receive(&mut to_server, &mut plain, &mut to_client)
+            .unwrap();
         client.receive(&mut to_client, &mut plain, &mut to_server).unwrap();
         client.peer().unwrap().subject()
     };
@@ -169,11 +245,15 @@ fn changed_files_are_read_again_and_bad_ones_are_not_used() {
     assert!(matches!(context.reload(), Reload::Done));
     assert_eq!(served(), "CN=client,O=Acme,C=DE");
     publish("3", "ca.pem");
-    assert!(matches!(context.reload(), Reload::Failed(error) if error.to_string().contains("no private key")));
+    assert!(
+        matches!(context.reload(), Reload::Failed(error) if error.to_string().contains("no private key"))
+    );
     assert!(matches!(context.reload(), Reload::Unchanged));
     assert_eq!(served(), "CN=client,O=Acme,C=DE");
     fs::remove_file(root.join("data")).unwrap();
-    assert!(matches!(context.reload(), Reload::Failed(error) if error.to_string().contains("no such file")));
+    assert!(
+        matches!(context.reload(), Reload::Failed(error) if error.to_string().contains("no such file"))
+    );
     publish("4", "server.pem");
     assert!(matches!(context.reload(), Reload::Done));
     assert_eq!(served(), "CN=server,O=Acme,C=DE");

@@ -16,8 +16,11 @@ fn say(from: &mut Session, to: &mut Session, data: &[u8]) {
 }
 
 fn server(more: &[(&str, &str)]) -> Context {
-    let stores =
-        [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", "trust.jks"), ("ssl.trustStore.password", "changeit")];
+    let stores = [
+        ("ssl.keyStore.location", "server.pem"),
+        ("ssl.trustStore.location", "trust.jks"),
+        ("ssl.trustStore.password", "changeit"),
+    ];
     context(Family::Client, Side::Server, &[&stores[..], more].concat())
 }
 
@@ -28,7 +31,9 @@ fn client(more: &[(&str, &str)]) -> Context {
 
 #[test]
 fn data_goes_both_ways_in_each_version_and_however_it_is_cut() {
-    for (protocol, piece) in [("TLSv1.3", 100_000), ("TLSv1.2", 100_000), ("TLSv1.3", 1), ("TLSv1.2", 7)] {
+    for (protocol, piece) in
+        [("TLSv1.3", 100_000), ("TLSv1.2", 100_000), ("TLSv1.3", 1), ("TLSv1.2", 7)]
+    {
         let mut accepted = server(&[]).accept(PortMode::Tls, &[]);
         let mut dialled = client(&[("ssl.enabledProtocols", protocol)]).dial(&["localhost"]);
         assert_eq!((accepted.phase(), dialled.phase()), (Phase::Detecting, Phase::Handshake));
@@ -59,21 +64,32 @@ fn every_store_of_keytool_and_openssl_serves() {
         ("plain.p12", ""),
         ("server.pem", ""),
     ] {
-        let key = [("ssl.keyStore.location", store), ("ssl.keyStore.password", password), ("ssl.clientAuth", "none")];
+        let key = [
+            ("ssl.keyStore.location", store),
+            ("ssl.keyStore.password", password),
+            ("ssl.clientAuth", "none"),
+        ];
         let mut accepted = context(Family::Client, Side::Server, &key).accept(PortMode::Tls, &[]);
-        // A certificate that is trusted itself needs no authority: the key store of the server serves as trust store.
+        // A certificate that is trusted itself needs no authority: the key store of the server
+        // serves as trust store.
         let own = common::as_trust_store(store, password);
-        let trust = [("ssl.trustStore.location", own.as_str()), ("ssl.hostnameVerification", "false")];
+        let trust =
+            [("ssl.trustStore.location", own.as_str()), ("ssl.hostnameVerification", "false")];
         let mut dialled = context(Family::Client, Side::Client, &trust).dial(&["zk1"]);
         talk(&mut accepted, &mut dialled, 4096).unwrap_or_else(|error| panic!("{store}: {error}"));
-        assert_eq!((accepted.phase(), accepted.peer(), dialled.phase()), (Phase::Open, None, Phase::Open), "{store}");
+        assert_eq!(
+            (accepted.phase(), accepted.peer(), dialled.phase()),
+            (Phase::Open, None, Phase::Open),
+            "{store}"
+        );
     }
 }
 
 #[test]
 fn a_client_shows_the_certificate_that_is_asked_for() {
     let nameless = [("ssl.keyStore.location", "")];
-    let stranger = [("ssl.keyStore.location", "keytool17.p12"), ("ssl.keyStore.password", "changeit")];
+    let stranger =
+        [("ssl.keyStore.location", "keytool17.p12"), ("ssl.keyStore.password", "changeit")];
     for (client_auth, key, expected) in [
         ("need", &nameless[..], Err("shown no certificate")),
         ("want", &nameless, Ok(false)),
@@ -115,29 +131,46 @@ fn host_names_are_checked_where_options_ask_for_it() {
         }
     }
     let checks = [("ssl.clientHostnameVerification", "true")];
-    for (more, accepted_from, expected) in
-        [(&[][..], "10.0.0.1", true), (&checks, "10.0.0.1", false), (&checks, "client.example.org", true)]
-    {
+    for (more, accepted_from, expected) in [
+        (&[][..], "10.0.0.1", true),
+        (&checks, "10.0.0.1", false),
+        (&checks, "client.example.org", true),
+    ] {
         let mut accepted = server(more).accept(PortMode::Tls, &[accepted_from]);
         let result = talk(&mut accepted, &mut client(&[]).dial(&["localhost"]), 4096);
         assert_eq!(result.is_ok(), expected, "{accepted_from}");
     }
 }
 
-/// The certificate names `localhost`, which is what reverse DNS says of the address (CVE-2026-24281).
+/// The certificate names `localhost`, which is what reverse DNS says of the address
+/// (CVE-2026-24281).
 #[test]
 fn a_name_from_reverse_dns_proves_nothing() {
     let key = ("ssl.keyStore.location", "localhost.pem");
     let more = [("ssl.allowReverseDnsLookup", "true"), ("ssl.clientHostnameVerification", "true")];
     for (name, expected) in [("localhost", true), ("127.0.0.1", false)] {
-        let result = talk(&mut server(&[key]).accept(PortMode::Tls, &[]), &mut client(&more).dial(&[name]), 4096);
-        assert_eq!(result.is_ok(), expected, "a server that was dialled as {name}: {:?}", result.err());
-        let result = talk(&mut server(&more).accept(PortMode::Tls, &[name]), &mut client(&[key]).dial(&["localhost"]), 4096);
+        let result = talk(
+            &mut server(&[key]).accept(PortMode::Tls, &[]),
+            &mut client(&more).dial(&[name]),
+            4096,
+        );
+        assert_eq!(
+            result.is_ok(),
+            expected,
+            "a server that was dialled as {name}: {:?}",
+            result.err()
+        );
+        let result = talk(
+            &mut server(&more).accept(PortMode::Tls, &[name]),
+            &mut client(&[key]).dial(&["localhost"]),
+            4096,
+        );
         assert_eq!(result.is_ok(), expected, "a client from {name}: {:?}", result.err());
     }
 }
 
-/// With `fips-mode`, which is the default, names between servers are checked only on request. Otherwise a wrong one is reported.
+/// With `fips-mode`, which is the default, names between servers are checked only on request.
+/// Otherwise a wrong one is reported.
 #[test]
 fn members_check_names_on_request_or_without_fips_mode() {
     for (fips_mode, option, host, is_taken, is_reported) in [
@@ -149,11 +182,24 @@ fn members_check_names_on_request_or_without_fips_mode() {
         (false, "", "10.0.0.1", false, false),
         (false, "", "127.0.0.1", true, false),
     ] {
-        let (key, trust) = (("ssl.quorum.keyStore.location", "server.pem"), ("ssl.quorum.trustStore.location", "ca.pem"));
+        let (key, trust) = (
+            ("ssl.quorum.keyStore.location", "server.pem"),
+            ("ssl.quorum.trustStore.location", "ca.pem"),
+        );
         let values = stores(&[key, trust, ("ssl.quorum.hostnameVerification", option)]);
-        let context = Context::open(options(Family::Quorum, fips_mode, &values).unwrap(), Side::Both).unwrap();
-        let result = talk(&mut context.accept(PortMode::Tls, &["localhost"]), &mut context.dial(&[host]), 4096);
-        assert_eq!((result.is_ok(), !context.misfits().is_empty()), (is_taken, is_reported), "{fips_mode} {option} {host}");
+        let context =
+            Context::open(options(Family::Quorum, fips_mode, &values).unwrap(), Side::Both)
+                .unwrap();
+        let result = talk(
+            &mut context.accept(PortMode::Tls, &["localhost"]),
+            &mut context.dial(&[host]),
+            4096,
+        );
+        assert_eq!(
+            (result.is_ok(), !context.misfits().is_empty()),
+            (is_taken, is_reported),
+            "{fips_mode} {option} {host}"
+        );
     }
 }
 
@@ -173,7 +219,10 @@ fn the_peer_is_told_why_it_is_refused() {
     let error = dialled.receive(&mut to_client, &mut plain, &mut to_server).unwrap_err();
     assert!(matches!(error, SessionError::Protocol(rustls::Error::AlertReceived(_))), "{error:?}");
     assert!(plain.is_empty(), "nothing counts that came with a refused handshake");
-    assert_eq!((accepted.phase(), dialled.phase(), dialled.peer()), (Phase::Failed, Phase::Failed, None));
+    assert_eq!(
+        (accepted.phase(), dialled.phase(), dialled.peer()),
+        (Phase::Failed, Phase::Failed, None)
+    );
 }
 
 /// Else the server would believe in a client that has found the wrong host.
@@ -185,7 +234,10 @@ fn a_handshake_with_the_wrong_host_is_not_completed() {
     dialled.receive(&mut [], &mut plain, &mut to_server).unwrap();
     accepted.receive(&mut to_server, &mut plain, &mut to_client).unwrap();
     to_server.clear();
-    assert!(matches!(dialled.receive(&mut to_client, &mut plain, &mut to_server), Err(SessionError::OtherHost { .. })));
+    assert!(matches!(
+        dialled.receive(&mut to_client, &mut plain, &mut to_server),
+        Err(SessionError::OtherHost { .. })
+    ));
     assert!(to_server.is_empty());
     assert_eq!((accepted.phase(), dialled.phase()), (Phase::Handshake, Phase::Failed));
 }
@@ -194,9 +246,15 @@ fn a_handshake_with_the_wrong_host_is_not_completed() {
 fn plain_connections_are_recognised_by_their_first_byte() {
     let context = server(&[]);
     let (mut plain, mut unsent) = (Vec::new(), Vec::new());
-    for first in
-        [&b"r"[..], b"ruok", &[0, 0, 0, 44, 0], &0x5f24_3501_3501_edcc_i64.to_be_bytes(), &[0xff; 8], &[0x16, 2], &[0x16, 3, 1, 0, 0, 0]]
-    {
+    for first in [
+        &b"r"[..],
+        b"ruok",
+        &[0, 0, 0, 44, 0],
+        &0x5f24_3501_3501_edcc_i64.to_be_bytes(),
+        &[0xff; 8],
+        &[0x16, 2],
+        &[0x16, 3, 1, 0, 0, 0],
+    ] {
         let mut session = context.accept(PortMode::Either, &[]);
         let is_tls = first == [0x16, 3, 1, 0, 0, 0];
         plain.clear();
@@ -204,14 +262,21 @@ fn plain_connections_are_recognised_by_their_first_byte() {
             Ok(phase) => assert_eq!((phase, &plain[..], is_tls), (Phase::Plain, first, false)),
             Err(error) => assert!(is_tls, "{error}"),
         }
-        let refused = context.accept(PortMode::Tls, &[]).receive(&mut first.to_vec(), &mut plain, &mut unsent);
+        let refused = context.accept(PortMode::Tls, &[]).receive(
+            &mut first.to_vec(),
+            &mut plain,
+            &mut unsent,
+        );
         assert!(is_tls || refused == Err(SessionError::NotTls));
     }
     // A silent peer, and one that has said too little.
     for first in [&[][..], &[0x16, 3]] {
         let mut session = context.accept(PortMode::Either, &[]);
         plain.clear();
-        assert_eq!(session.receive(&mut first.to_vec(), &mut plain, &mut unsent), Ok(Phase::Detecting));
+        assert_eq!(
+            session.receive(&mut first.to_vec(), &mut plain, &mut unsent),
+            Ok(Phase::Detecting)
+        );
         assert_eq!(session.end_detection(&mut plain), Ok(Phase::Plain));
         assert_eq!(session.receive(&mut [1, 2], &mut plain, &mut unsent), Ok(Phase::Plain));
         assert_eq!(plain, [first, &[1, 2]].concat());
@@ -227,7 +292,8 @@ fn a_resumed_session_still_shows_its_certificate() {
     let context = server(&[]);
     let config = common::resuming_client();
     for kind in [rustls::HandshakeKind::Full, rustls::HandshakeKind::Resumed] {
-        let mut client = rustls::ClientConnection::new(config.clone(), "localhost".try_into().unwrap()).unwrap();
+        let mut client =
+            rustls::ClientConnection::new(config.clone(), "localhost".try_into().unwrap()).unwrap();
         let mut accepted = context.accept(PortMode::Tls, &[]);
         for _ in 0..4 {
             let (mut to_server, mut to_client, mut plain) = (Vec::new(), Vec::new(), Vec::new());
@@ -246,12 +312,14 @@ fn a_resumed_session_still_shows_its_certificate() {
         // The server remembers no session, so it does not matter how many others come in between.
         let others = self::client(&[]);
         for _ in 0..300 {
-            talk(&mut context.accept(PortMode::Tls, &[]), &mut others.dial(&["localhost"]), 4096).unwrap();
+            talk(&mut context.accept(PortMode::Tls, &[]), &mut others.dial(&["localhost"]), 4096)
+                .unwrap();
         }
     }
 }
 
-/// Whatever a stranger sends, the session refuses it or waits, without panic, and keeps little of it.
+/// Whatever a stranger sends, the session refuses it or waits, without panic, and keeps little of
+/// it.
 #[test]
 fn strangers_cannot_break_a_session() {
     let context = server(&[]);
@@ -277,7 +345,9 @@ fn strangers_cannot_break_a_session() {
         let mut session = context.accept(PortMode::Tls, &[]);
         let mut unsent = Vec::new();
         let piece = 1 + chance.below(300);
-        let result = bytes.chunks_mut(piece).try_for_each(|piece| session.receive(piece, &mut plain, &mut unsent).map(drop));
+        let result = bytes
+            .chunks_mut(piece)
+            .try_for_each(|piece| session.receive(piece, &mut plain, &mut unsent).map(drop));
         if result.is_err() {
             refused += 1
         } else {
@@ -295,6 +365,8 @@ fn a_message_in_tiny_parts_is_refused() {
     let (mut plain, mut unsent) = (Vec::new(), Vec::new());
     let mut message = vec![1, 0, 0xff, 0xff];
     message.resize(60_000, 0);
-    let result = message.iter().try_for_each(|&byte| session.receive(&mut [0x16, 3, 1, 0, 1, byte], &mut plain, &mut unsent).map(drop));
+    let result = message.iter().try_for_each(|&byte| {
+        session.receive(&mut [0x16, 3, 1, 0, 1, byte], &mut plain, &mut unsent).map(drop)
+    });
     assert!(matches!(result, Err(SessionError::TooLong | SessionError::Protocol(_))), "{result:?}");
 }

@@ -2,8 +2,8 @@
 //!
 //!     cargo run --release -p oxkeeper-tree --example memory [nodes]
 //!
-//! The allocated bytes are exact. The resident ones also contain what the allocator and the kernel add; they need a million nodes
-//! to be right.
+//! The allocated bytes are exact. The resident ones also contain what the allocator and the kernel
+//! add; they need a million nodes to be right.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::disallowed_methods, reason = "a measurement reads a file")]
@@ -18,7 +18,8 @@ use shapes::{Filler, SHAPES, resident_bytes};
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
 fn main() {
-    let nodes = std::env::args().nth(1).map_or(100_000, |text| text.parse().expect("a number of nodes"));
+    let nodes =
+        std::env::args().nth(1).map_or(100_000, |text| text.parse().expect("a number of nodes"));
     // All trees stay, so that none uses the freed memory of another.
     let mut trees = Vec::new();
     for (name, shape) in SHAPES {
@@ -29,7 +30,8 @@ fn main() {
         let (created, contents) = (filler.nodes, filler.name_and_data_bytes);
         let beside = |bytes: usize| (bytes as f64 - contents as f64) / created as f64;
         println!(
-            "{name}: {created} nodes with {:.1} bytes of name and data; beside them {:.1} allocated, {:.1} resident",
+            "{name}: {created} nodes with {:.1} bytes of name and data; beside them {:.1} \
+             allocated, {:.1} resident",
             contents as f64 / created as f64,
             beside(ALLOCATOR.current_usage() - allocated),
             beside(resident_bytes() - resident),

@@ -1,7 +1,8 @@
-//! Measures the tree: `cargo run --release -p oxkeeper-tree --example million [nodes]` creates nodes of 100 bytes, writes the body of
-//! a snapshot and loads it.
+//! Measures the tree: `cargo run --release -p oxkeeper-tree --example million [nodes]` creates
+//! nodes of 100 bytes, writes the body of a snapshot and loads it.
 //!
-//! Works on Linux only. Times are CPU times of the thread, so that other processes affect them less.
+//! Works on Linux only. Times are CPU times of the thread, so that other processes affect them
+//! less.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::disallowed_methods, reason = "a measurement has a clock and a file")]
@@ -25,9 +26,15 @@ fn busy_ns() -> u64 {
 }
 
 fn create(tree: &mut Tree, path: &str, data: &[u8], zxid: i64) {
-    let header = TxnHeader { zxid, time: 1_700_000_000_000 + zxid, kind: 1, ..TxnHeader::default() };
-    let txn =
-        Txn::Create(CreateTxn { path: Some(path.into()), data: Some(data), acl: None, ephemeral: false, parent_c_version: zxid as i32 });
+    let header =
+        TxnHeader { zxid, time: 1_700_000_000_000 + zxid, kind: 1, ..TxnHeader::default() };
+    let txn = Txn::Create(CreateTxn {
+        path: Some(path.into()),
+        data: Some(data),
+        acl: None,
+        ephemeral: false,
+        parent_c_version: zxid as i32,
+    });
     tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
 }
 
@@ -46,7 +53,11 @@ fn main() {
     let seconds = (busy_ns() - start) as f64 / 1e9;
     println!("create: {:.0} nodes/s", nodes as f64 / seconds);
     let used = resident_bytes() - before;
-    println!("memory: {:.1} bytes/node, of them {:.1} beside name and data", per_node(used), per_node(used) - 108.0);
+    println!(
+        "memory: {:.1} bytes/node, of them {:.1} beside name and data",
+        per_node(used),
+        per_node(used) - 108.0
+    );
 
     let start = busy_ns();
     let mut found = 0;
@@ -68,7 +79,8 @@ fn main() {
     for n in 0..nodes {
         let header = TxnHeader { zxid: (nodes + n) as i64 + 2, kind: 5, ..TxnHeader::default() };
         let path = format!("/bench/n{:07}", n * 7919 % nodes);
-        let txn = Txn::SetData(SetDataTxn { path: Some(path.into()), data: Some(&data), version: 1 });
+        let txn =
+            Txn::SetData(SetDataTxn { path: Some(path.into()), data: Some(&data), version: 1 });
         tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
     }
     println!("setData: {:.0} /s", nodes as f64 / ((busy_ns() - start) as f64 / 1e9));
@@ -83,7 +95,11 @@ fn main() {
     drop(black_box(tree));
 
     let start = busy_ns();
-    let loaded = snapshot::load(&mut std::io::BufReader::with_capacity(1 << 18, &*body), TreeOptions::default()).expect("a valid body");
+    let loaded = snapshot::load(
+        &mut std::io::BufReader::with_capacity(1 << 18, &*body),
+        TreeOptions::default(),
+    )
+    .expect("a valid body");
     println!("load: {:.0} nodes/s", nodes as f64 / ((busy_ns() - start) as f64 / 1e9));
     assert_eq!((loaded.digest(), loaded.node_count()), (digest, nodes + 6));
     drop(loaded);
@@ -95,10 +111,16 @@ fn main() {
             watches.add(&format!("/service/{path}"), watcher, Mode::Standard, Table::Data);
         }
     }
-    println!("watches: {:.1} MB for {}", (resident_bytes().saturating_sub(before)) as f64 / 1e6, watches.watch_count());
+    println!(
+        "watches: {:.1} MB for {}",
+        (resident_bytes().saturating_sub(before)) as f64 / 1e6,
+        watches.watch_count()
+    );
     let acl = oxkeeper_proto::acl::open();
     let start = busy_ns();
     let mut heard = 0;
-    watches.fire(&Change::DataChanged { path: "/service/7", acl: &acl }, &mut |fired| heard += fired.watchers.len());
+    watches.fire(&Change::DataChanged { path: "/service/7", acl: &acl }, &mut |fired| {
+        heard += fired.watchers.len()
+    });
     println!("fire: {heard} watchers in {} us", (busy_ns() - start) / 1000);
 }

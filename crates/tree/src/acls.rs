@@ -14,7 +14,8 @@ const OPEN_ID: i64 = -1;
 pub(crate) struct Entry {
     pub id: i64,
     pub list: AclList,
-    /// False if a node in a snapshot refers to this id, but the snapshot's table does not contain it.
+    /// False if a node in a snapshot refers to this id, but the snapshot's table does not contain
+    /// it.
     pub is_known: bool,
     uses: u32,
 }
@@ -45,7 +46,15 @@ struct Frozen {
 impl Default for Acls {
     fn default() -> Self {
         let open = Entry { id: OPEN_ID, list: acl::open(), is_known: true, uses: 1 };
-        Self { entries: vec![Some(open)], free: Vec::new(), by_list: HashMap::default(), recent: OPEN, last_id: 0, known: 0, frozen: None }
+        Self {
+            entries: vec![Some(open)],
+            free: Vec::new(),
+            by_list: HashMap::default(),
+            recent: OPEN,
+            last_id: 0,
+            known: 0,
+            frozen: None,
+        }
     }
 }
 
@@ -81,7 +90,8 @@ impl Acls {
             return place;
         }
         self.last_id = self.last_id.wrapping_add(1);
-        let place = self.put(Entry { id: self.last_id, list: list.clone(), is_known: true, uses: 1 });
+        let place =
+            self.put(Entry { id: self.last_id, list: list.clone(), is_known: true, uses: 1 });
         self.by_list.insert(list, place);
         place
     }
@@ -141,7 +151,8 @@ impl Acls {
         self.known
     }
 
-    /// Keeps all present ACLs in their places until [`Acls::thaw`]. Returns the end of these places.
+    /// Keeps all present ACLs in their places until [`Acls::thaw`]. Returns the end of these
+    /// places.
     pub fn freeze(&mut self) -> u32 {
         let below = self.entries.len() as u32;
         self.frozen = Some(Frozen { below, unused: Vec::new() });
@@ -168,10 +179,11 @@ impl Acls {
         place
     }
 
-    /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing, except to a superuser. (Java fails
-    /// when a client accesses such a node.)
+    /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing,
+    /// except to a superuser. (Java fails when a client accesses such a node.)
     pub fn load_unknown(&mut self, id: i64) -> u32 {
-        let nothing: AclList = Arc::new([AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }]);
+        let nothing: AclList =
+            Arc::new([AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }]);
         self.put(Entry { id, list: nothing, is_known: false, uses: 0 })
     }
 

@@ -1,7 +1,8 @@
 //! Applies transactions to the tree, and reports the changes to watchers.
 //!
-//! Java's snapshots are fuzzy: they may already contain effects of the transactions that are replayed after them. So a create may
-//! find its node, and a delete may find none. Both are handled as in Java.
+//! Java's snapshots are fuzzy: they may already contain effects of the transactions that are
+//! replayed after them. So a create may find its node, and a delete may find none. Both are handled
+//! as in Java.
 
 use crate::contents::{Changed, NewContent};
 use crate::digest::NodeDigest;
@@ -56,7 +57,8 @@ pub trait ChangeSink {
         false
     }
 
-    /// Handles a part of a transaction that [`Tree::carry_out`] has applied. `stat` is that of a node which was created or set.
+    /// Handles a part of a transaction that [`Tree::carry_out`] has applied. `stat` is that of a
+    /// node which was created or set.
     fn part_applied(&mut self, _part: &Outline<'_>, _stat: Option<&Stat>) {}
 }
 
@@ -71,7 +73,8 @@ impl ChangeSink for NoopSink {
 /// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// OK, or the code of an error transaction. In a replay also the reason why the transaction had no effect.
+    /// OK, or the code of an error transaction. In a replay also the reason why the transaction had
+    /// no effect.
     pub err: ErrorCode,
     /// What the reply contains.
     pub result: OpResult,
@@ -151,7 +154,11 @@ impl<'a> NodePath<'a> {
 
     /// Returns the length as Java counts it.
     fn length(self) -> i64 {
-        if java_string::is_ascii(self.bytes) { self.bytes.len() as i64 } else { utf16_length(&self.text()) }
+        if java_string::is_ascii(self.bytes) {
+            self.bytes.len() as i64
+        } else {
+            utf16_length(&self.text())
+        }
     }
 }
 
@@ -203,7 +210,8 @@ impl Tree {
         let when = When { zxid: header.zxid, time: header.time };
         let (err, result) = match &txn.txn {
             Txn::Multi(txns) => {
-                let (err, results) = self.apply_multi(txns, SessionId(header.client_id), when, sink);
+                let (err, results) =
+                    self.apply_multi(txns, SessionId(header.client_id), when, sink);
                 (err, OpResult::Multi(results))
             }
             Txn::SetAcl(t) => match self.set_acl(text(&t.path), t.acl.as_deref(), t.version) {
@@ -216,7 +224,8 @@ impl Tree {
                 (ErrorCode::OK, OpResult::Nothing)
             }
             Txn::CloseSession(t) => {
-                let listed = t.as_ref().and_then(|t| t.paths2_delete.as_deref()).unwrap_or_default();
+                let listed =
+                    t.as_ref().and_then(|t| t.paths2_delete.as_deref()).unwrap_or_default();
                 self.close_session(SessionId(header.client_id), listed, header.zxid, sink);
                 (ErrorCode::OK, OpResult::Nothing)
             }
@@ -225,7 +234,10 @@ impl Tree {
                 (err, None) => (err, OpResult::Nothing),
             },
         };
-        let announced = txn.digest.filter(|digest| digest.version == DIGEST_VERSION).map(|digest| digest.tree_digest as u64);
+        let announced = txn
+            .digest
+            .filter(|digest| digest.version == DIGEST_VERSION)
+            .map(|digest| digest.tree_digest as u64);
         let digest_mismatch = self.finish(Zxid(header.zxid), announced);
         Applied { err, result, digest_mismatch }
     }
@@ -234,14 +246,20 @@ impl Tree {
     pub(crate) fn finish(&mut self, zxid: Zxid, announced: Option<u64>) -> Option<DigestMismatch> {
         self.last_zxid = self.last_zxid.max(zxid);
         let actual = self.digest;
-        let mismatch = |announced: u64| (announced != actual).then_some(DigestMismatch { zxid, announced, actual });
+        let mismatch = |announced: u64| {
+            (announced != actual).then_some(DigestMismatch { zxid, announced, actual })
+        };
         if let Some((target, expected)) = self.fuzzy_until {
             if zxid < target {
                 return None;
             }
             self.fuzzy_until = None;
             if zxid == target {
-                return if self.options.digest_enabled { expected.and_then(mismatch) } else { None };
+                return if self.options.digest_enabled {
+                    expected.and_then(mismatch)
+                } else {
+                    None
+                };
             }
         }
         if zxid.0 % 128 == 0 {
@@ -253,7 +271,13 @@ impl Tree {
         announced.filter(|_| self.options.digest_enabled).and_then(mismatch)
     }
 
-    fn apply_multi(&mut self, txns: &[Txn<'_>], session: SessionId, when: When, sink: &mut impl ChangeSink) -> (ErrorCode, Vec<SubResult>) {
+    fn apply_multi(
+        &mut self,
+        txns: &[Txn<'_>],
+        session: SessionId,
+        when: When,
+        sink: &mut impl ChangeSink,
+    ) -> (ErrorCode, Vec<SubResult>) {
         let has_failed = txns.iter().any(|t| matches!(t, Txn::Error(_)));
         let mut first_error = ErrorCode::OK;
         let mut is_past_error = false;
@@ -264,7 +288,11 @@ impl Tree {
                     SubResult { op: OpCode::ERROR, err: ErrorCode(error.err), stat: None }
                 }
                 _ if has_failed => {
-                    let err = if is_past_error { ErrorCode::RUNTIME_INCONSISTENCY } else { ErrorCode::OK };
+                    let err = if is_past_error {
+                        ErrorCode::RUNTIME_INCONSISTENCY
+                    } else {
+                        ErrorCode::OK
+                    };
                     SubResult { op: OpCode::ERROR, err, stat: None }
                 }
                 txn => {
@@ -282,12 +310,25 @@ impl Tree {
     }
 
     /// Applies a transaction that may also be a part of a multi.
-    fn apply_one(&mut self, txn: &Txn<'_>, session: SessionId, when: When, sink: &mut impl ChangeSink) -> (ErrorCode, Option<Stat>) {
-        let create = |path, data, acl, parent_cversion, owner| Create { path, data, acl, parent_cversion, owner };
+    fn apply_one(
+        &mut self,
+        txn: &Txn<'_>,
+        session: SessionId,
+        when: When,
+        sink: &mut impl ChangeSink,
+    ) -> (ErrorCode, Option<Stat>) {
+        let create = |path, data, acl, parent_cversion, owner| Create {
+            path,
+            data,
+            acl,
+            parent_cversion,
+            owner,
+        };
         let result = match txn {
             Txn::Create(t) | Txn::Create2(t) => {
                 let owner = if t.ephemeral { session.0 } else { 0 };
-                let new = create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
+                let new =
+                    create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
                 let result = self.create(&new, when, sink);
                 if matches!((txn, &result), (Txn::Create(_), Err(ErrorCode::NODE_EXISTS))) {
                     self.bump_parent(new.path, new.parent_cversion, when.zxid);
@@ -296,22 +337,35 @@ impl Tree {
             }
             Txn::CreateTtl(t) => match owners::ttl_owner(t.ttl) {
                 Some(owner) => {
-                    let new = create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
+                    let new =
+                        create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
                     self.create(&new, when, sink).map(Some)
                 }
                 // No server of ours writes such a transaction, and Java's end when they read it.
                 None => Err(ErrorCode::BAD_ARGUMENTS),
             },
             Txn::CreateContainer(t) => {
-                let new = create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owners::CONTAINER);
+                let new = create(
+                    text(&t.path),
+                    t.data,
+                    t.acl.as_deref(),
+                    t.parent_c_version,
+                    owners::CONTAINER,
+                );
                 self.create(&new, when, sink).map(Some)
             }
-            Txn::Delete(t) | Txn::DeleteContainer(t) => self.delete(text(&t.path), when.zxid, sink).map(|()| None),
-            Txn::SetData(t) | Txn::Reconfig(t) => self.set_data(text(&t.path), t.data, t.version, when, sink).map(Some),
+            Txn::Delete(t) | Txn::DeleteContainer(t) => {
+                self.delete(text(&t.path), when.zxid, sink).map(|()| None)
+            }
+            Txn::SetData(t) | Txn::Reconfig(t) => {
+                self.set_data(text(&t.path), t.data, t.version, when, sink).map(Some)
+            }
             Txn::Check(_) => Ok(None),
             Txn::Error(t) => Err(ErrorCode(t.err)),
             // These cannot be parts of a multi, and `apply` handles single ones.
-            Txn::SetAcl(_) | Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Multi(_) => Err(ErrorCode::UNIMPLEMENTED),
+            Txn::SetAcl(_) | Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Multi(_) => {
+                Err(ErrorCode::UNIMPLEMENTED)
+            }
         };
         match result {
             Ok(stat) => (ErrorCode::OK, stat),
@@ -319,10 +373,16 @@ impl Tree {
         }
     }
 
-    fn create(&mut self, new: &Create<'_>, when: When, sink: &mut impl ChangeSink) -> Result<Stat, ErrorCode> {
+    fn create(
+        &mut self,
+        new: &Create<'_>,
+        when: When,
+        sink: &mut impl ChangeSink,
+    ) -> Result<Stat, ErrorCode> {
         let path = new.path;
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        // Only a faulty leader creates nodes without a name. In a snapshot such a node would look like the end.
+        // Only a faulty leader creates nodes without a name. In a snapshot such a node would look
+        // like the end.
         if path.starts_with("//") || name.is_empty() && path.len() > 1 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
@@ -341,7 +401,12 @@ impl Tree {
         self.create_child(&child, when, sink)
     }
 
-    pub(crate) fn create_child(&mut self, new: &NewChild<'_>, when: When, sink: &mut impl ChangeSink) -> Result<Stat, ErrorCode> {
+    pub(crate) fn create_child(
+        &mut self,
+        new: &NewChild<'_>,
+        when: When,
+        sink: &mut impl ChangeSink,
+    ) -> Result<Stat, ErrorCode> {
         let NewChild { parent, path, data, .. } = *new;
         let ((parent_path, name), vacancy) = match new.key {
             Some(key) => (path.split_at(key.slash as usize), Ok(self.vacancy_for_new(key.hash))),
@@ -400,7 +465,11 @@ impl Tree {
         let cversion = if cversion == -1 { extra.cversion.wrapping_add(1) } else { cversion };
         if cversion > extra.cversion {
             let change = |extra: &mut Extra| (extra.cversion, extra.pzxid) = (cversion, zxid);
-            if counts_digest { self.change_stat(parent, parent_path, change) } else { change(extra) }
+            if counts_digest {
+                self.change_stat(parent, parent_path, change)
+            } else {
+                change(extra)
+            }
         }
     }
 
@@ -412,10 +481,16 @@ impl Tree {
         self.count_creation(parent, parent_path.as_bytes(), cversion, zxid);
     }
 
-    fn delete(&mut self, path: &str, zxid: i64, sink: &mut impl ChangeSink) -> Result<(), ErrorCode> {
+    fn delete(
+        &mut self,
+        path: &str,
+        zxid: i64,
+        sink: &mut impl ChangeSink,
+    ) -> Result<(), ErrorCode> {
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent = self.locate_parent(parent_path).ok_or(ErrorCode::NO_NODE)?;
-        // Also if the node is gone: a fuzzy snapshot may contain its deletion without the effect on the parent.
+        // Also if the node is gone: a fuzzy snapshot may contain its deletion without the effect on
+        // the parent.
         self.count_deletion(parent, parent_path.as_bytes(), zxid);
         let slot = self.find_child(parent, name.as_bytes()).ok_or(ErrorCode::NO_NODE)?;
         self.delete_child(slot, NodePath::of(path), zxid, sink);
@@ -423,7 +498,8 @@ impl Tree {
     }
 
     fn count_deletion(&mut self, parent: u32, parent_path: &[u8], zxid: i64) {
-        let pzxid = self.slots.extra(parent).map_or(self.slots.get(parent).czxid, |extra| extra.pzxid);
+        let pzxid =
+            self.slots.extra(parent).map_or(self.slots.get(parent).czxid, |extra| extra.pzxid);
         if zxid > pzxid {
             self.preserve(parent);
             self.change_stat(parent, parent_path, |extra| extra.pzxid = zxid);
@@ -431,12 +507,24 @@ impl Tree {
     }
 
     /// Deletes a node and counts that in its parent.
-    pub(crate) fn delete_counted(&mut self, slot: u32, path: NodePath<'_>, zxid: i64, sink: &mut impl ChangeSink) {
+    pub(crate) fn delete_counted(
+        &mut self,
+        slot: u32,
+        path: NodePath<'_>,
+        zxid: i64,
+        sink: &mut impl ChangeSink,
+    ) {
         self.count_deletion(self.slots.get(slot).parent, path.split().0, zxid);
         self.delete_child(slot, path, zxid, sink);
     }
 
-    fn delete_child(&mut self, slot: u32, path: NodePath<'_>, zxid: i64, sink: &mut impl ChangeSink) {
+    fn delete_child(
+        &mut self,
+        slot: u32,
+        path: NodePath<'_>,
+        zxid: i64,
+        sink: &mut impl ChangeSink,
+    ) {
         let parent = self.slots.get(slot).parent;
         self.preserve(parent);
         if self.node(slot).child_count() != 0 {
@@ -451,7 +539,14 @@ impl Tree {
             self.quota_changed(&text, -data_length, -1);
         }
         if let Some(acl) = acl {
-            sink.change(Zxid(zxid), &Change::Deleted { path: &path.text(), acl: &acl, parent_acl: self.node(parent).acl() });
+            sink.change(
+                Zxid(zxid),
+                &Change::Deleted {
+                    path: &path.text(),
+                    acl: &acl,
+                    parent_acl: self.node(parent).acl(),
+                },
+            );
         }
     }
 
@@ -462,8 +557,9 @@ impl Tree {
         data_length
     }
 
-    /// Deletes the descendants of a node. Only a replay over a fuzzy snapshot deletes a node with children: they belong to a later
-    /// node at the same path, whose transactions follow and create them again. (Java keeps them without a parent.)
+    /// Deletes the descendants of a node. Only a replay over a fuzzy snapshot deletes a node with
+    /// children: they belong to a later node at the same path, whose transactions follow and create
+    /// them again. (Java keeps them without a parent.)
     fn delete_below(&mut self, slot: u32) {
         let mut below = Vec::new();
         self.walk(slot, |child| below.push(child));
@@ -478,26 +574,40 @@ impl Tree {
         }
     }
 
-    /// Writes the configuration into `/zookeeper/config` without a transaction, as Java's members do at their start. The text may
-    /// differ between servers, and digests do not cover this node.
+    /// Writes the configuration into `/zookeeper/config` without a transaction, as Java's members
+    /// do at their start. The text may differ between servers, and digests do not cover this node.
     pub fn show_config(&mut self, config: &str, version: Zxid, time_ms: i64) {
         self.write_config(config, version, time_ms, &mut NoopSink);
     }
 
-    /// Works like [`Tree::show_config`], but notifies watchers, and does nothing if the node shows this configuration or a
-    /// later one.
-    pub fn show_newer_config(&mut self, config: &str, version: Zxid, time_ms: i64, sink: &mut impl ChangeSink) {
-        let is_shown =
-            self.get(path::CONFIG).is_some_and(|node| node.data().is_some_and(|data| !data.is_empty()) && node.stat().mzxid >= version.0);
+    /// Works like [`Tree::show_config`], but notifies watchers, and does nothing if the node shows
+    /// this configuration or a later one.
+    pub fn show_newer_config(
+        &mut self,
+        config: &str,
+        version: Zxid,
+        time_ms: i64,
+        sink: &mut impl ChangeSink,
+    ) {
+        let is_shown = self.get(path::CONFIG).is_some_and(|node| {
+            node.data().is_some_and(|data| !data.is_empty()) && node.stat().mzxid >= version.0
+        });
         if !is_shown {
             self.write_config(config, version, time_ms, sink);
         }
     }
 
-    fn write_config(&mut self, config: &str, version: Zxid, time_ms: i64, sink: &mut impl ChangeSink) {
+    fn write_config(
+        &mut self,
+        config: &str,
+        version: Zxid,
+        time_ms: i64,
+        sink: &mut impl ChangeSink,
+    ) {
         self.ensure_config_node();
         let when = When { zxid: version.0, time: time_ms };
-        // This fails if the tree of another server lacks /zookeeper, and then shows no configuration.
+        // This fails if the tree of another server lacks /zookeeper, and then shows no
+        // configuration.
         let _ = self.set_data(path::CONFIG, Some(config.as_bytes()), -1, when, sink);
     }
 
@@ -516,29 +626,48 @@ impl Tree {
 
     // A Stat that is returned through memory stalls the processor when the caller copies it.
     #[inline(always)]
-    pub(crate) fn set_data_at(&mut self, slot: u32, new: &NewData<'_>, when: When, sink: &mut impl ChangeSink) -> Stat {
+    pub(crate) fn set_data_at(
+        &mut self,
+        slot: u32,
+        new: &NewData<'_>,
+        when: When,
+        sink: &mut impl ChangeSink,
+    ) -> Stat {
         let NewData { path, data, .. } = *new;
         self.preserve(slot);
         let node = self.node(slot);
         let (old_length, owner) = (node.content().data_length(), node.content().owner());
         let changed = Changed { mzxid: when.zxid, mtime: when.time, version: new.version };
         let after = node.persisted_after(changed);
-        let stat = stat_of(&after, data.map_or(0, <[u8]>::len), node.child_count(), node.owner_kind());
+        let stat =
+            stat_of(&after, data.map_or(0, <[u8]>::len), node.child_count(), node.owner_kind());
         let digest = new.digest.unwrap_or_else(|| self.digest_of(&path.text(), data, &after));
         let difference = data.map_or(0, <[u8]>::len) as i64 - old_length as i64;
-        let before = self.slots.set_content(slot, &NewContent { data, changed: Some(changed), owner }, digest);
+        let before = self.slots.set_content(
+            slot,
+            &NewContent { data, changed: Some(changed), owner },
+            digest,
+        );
         self.count_digest(before, digest);
         self.data_size += difference;
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), difference, 0);
         }
         if !sink.is_idle() {
-            sink.change(Zxid(when.zxid), &Change::DataChanged { path: &path.text(), acl: self.node(slot).acl() });
+            sink.change(
+                Zxid(when.zxid),
+                &Change::DataChanged { path: &path.text(), acl: self.node(slot).acl() },
+            );
         }
         stat
     }
 
-    fn set_acl(&mut self, path: &str, acl: Option<&[Acl<'_>]>, version: i32) -> Result<Stat, ErrorCode> {
+    fn set_acl(
+        &mut self,
+        path: &str,
+        acl: Option<&[Acl<'_>]>,
+        version: i32,
+    ) -> Result<Stat, ErrorCode> {
         let slot = self.locate(path).ok_or(ErrorCode::NO_NODE)?;
         self.preserve(slot);
         let acl = self.acls.acquire(acl);
@@ -551,7 +680,13 @@ impl Tree {
     }
 
     /// Removes a session. Deletes the listed nodes of any owner, and then all others that it owns.
-    fn close_session(&mut self, session: SessionId, listed: &[Option<Cow<'_, str>>], zxid: i64, sink: &mut impl ChangeSink) {
+    fn close_session(
+        &mut self,
+        session: SessionId,
+        listed: &[Option<Cow<'_, str>>],
+        zxid: i64,
+        sink: &mut impl ChangeSink,
+    ) {
         self.preserve_session(session.0);
         self.sessions.remove(&session.0);
         for path in listed {
@@ -563,8 +698,8 @@ impl Tree {
         }
     }
 
-    /// Removes a session and its ephemeral nodes without a transaction, as a server does after loading for sessions that do not
-    /// exist. `zxid` becomes the parents' `pzxid`.
+    /// Removes a session and its ephemeral nodes without a transaction, as a server does after
+    /// loading for sessions that do not exist. `zxid` becomes the parents' `pzxid`.
     pub fn kill_session(&mut self, session: SessionId, zxid: Zxid, sink: &mut impl ChangeSink) {
         self.close_session(session, &[], zxid.0, sink);
     }
@@ -580,7 +715,8 @@ impl Tree {
     }
 }
 
-/// Returns the path of a transaction. Leaders write no null paths, so these become one that no node has.
+/// Returns the path of a transaction. Leaders write no null paths, so these become one that no node
+/// has.
 fn text<'a>(path: &'a Option<Cow<'a, str>>) -> &'a str {
     path.as_deref().unwrap_or("\0")
 }

@@ -1,5 +1,6 @@
-//! Memory for the pages of a tree that is being loaded. It comes in large blocks: they cost fewer system calls than a page at a time,
-//! the system may use huge pages for them, and another thread can have it do so before the memory is used ([`Ahead`]).
+//! Memory for the pages of a tree that is being loaded. It comes in large blocks: they cost fewer
+//! system calls than a page at a time, the system may use huge pages for them, and another thread
+//! can have it do so before the memory is used ([`Ahead`]).
 
 use bytes::BytesMut;
 use std::ops::Range;
@@ -35,7 +36,8 @@ struct Block {
 }
 
 impl Blocks {
-    /// Takes a page, and returns it with the number of its block. `None` if there is none, and no further block is allowed.
+    /// Takes a page, and returns it with the number of its block. `None` if there is none, and no
+    /// further block is allowed.
     pub fn take(&mut self, page_bytes: usize) -> Option<(BytesMut, u16)> {
         let number = match self.blocks.iter().rposition(|block| !block.free.is_empty()) {
             Some(number) => number,
@@ -47,7 +49,10 @@ impl Blocks {
         if self.may_grow && block.used.is_multiple_of(ANNOUNCED) {
             let at = |page: usize| block.start + page.min(PAGES) * page_bytes;
             let first = if block.used == 0 { 0 } else { block.used + ANNOUNCED };
-            self.ahead.push(Ahead { next: at(first)..at(block.used + 2 * ANNOUNCED), block: at(0)..at(PAGES) });
+            self.ahead.push(Ahead {
+                next: at(first)..at(block.used + 2 * ANNOUNCED),
+                block: at(0)..at(PAGES),
+            });
         }
         block.used += 1;
         Some((page, number as u16))
@@ -87,17 +92,28 @@ mod tests {
             let (page, block) = blocks.take(PAGE_BYTES).expect("it may grow");
             assert_eq!((page.capacity(), usize::from(block)), (PAGE_BYTES, taken / PAGES));
             let start = page.as_ptr().addr();
-            let mine = blocks.ahead.iter().filter(|ahead| ahead.next.contains(&start)).collect::<Vec<_>>();
-            assert!(matches!(mine[..], [Ahead { block, .. }] if block.contains(&start) && block.len() == PAGES * PAGE_BYTES), "{taken}");
+            let mine =
+                blocks.ahead.iter().filter(|ahead| ahead.next.contains(&start)).collect::<Vec<_>>();
+            assert!(
+                matches!(mine[..], [Ahead { block, .. }] if block.contains(&start) && block.len() == PAGES * PAGE_BYTES),
+                "{taken}"
+            );
             pages.push((page, block));
         }
-        assert_eq!(blocks.ahead.iter().map(|ahead| ahead.next.len()).sum::<usize>(), 2 * PAGES * PAGE_BYTES);
+        assert_eq!(
+            blocks.ahead.iter().map(|ahead| ahead.next.len()).sum::<usize>(),
+            2 * PAGES * PAGE_BYTES
+        );
 
         blocks.may_grow = false;
         assert!(blocks.take(PAGE_BYTES).is_none());
         let (page, block) = pages.swap_remove(PAGES / 2);
         blocks.give_back(page, block);
-        assert_eq!(blocks.take(PAGE_BYTES).map(|(page, from)| (page.len(), from)), Some((0, block)), "a page is used again");
+        assert_eq!(
+            blocks.take(PAGE_BYTES).map(|(page, from)| (page.len(), from)),
+            Some((0, block)),
+            "a page is used again"
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Finds the end of a snapshot's body while it arrives, since leaders send it without its length. [`crate::snapshot`] reads the
-//! content.
+//! Finds the end of a snapshot's body while it arrives, since leaders send it without its length.
+//! [`crate::snapshot`] reads the content.
 
 use std::fmt;
 

@@ -1,12 +1,13 @@
-//! The names of a node's children, stored as the bytes of the reply that lists them: chunks of names with their lengths. To list
-//! them copies the chunks.
+//! The names of a node's children, stored as the bytes of the reply that lists them: chunks of
+//! names with their lengths. To list them copies the chunks.
 //!
-//! This is the only place of a name. A child knows its position, which stays the same until its chunk is compacted: a removed name
-//! is only marked at first.
+//! This is the only place of a name. A child knows its position, which stays the same until its
+//! chunk is compacted: a removed name is only marked at first.
 //!
-//! ZooKeeper lists children in the order of a Java `HashSet`: a table of 2^n buckets that doubles when it is three quarters full
-//! and never shrinks, listed by bucket, and within a bucket by age. Up to [`MOST_SORTED`] names are sorted into that order when
-//! they are listed. To sort more would cost more than to send them.
+//! ZooKeeper lists children in the order of a Java `HashSet`: a table of 2^n buckets that doubles
+//! when it is three quarters full and never shrinks, listed by bucket, and within a bucket by age.
+//! Up to [`MOST_SORTED`] names are sorted into that order when they are listed. To sort more would
+//! cost more than to send them.
 
 use oxkeeper_proto::{Write as _, java_string};
 
@@ -14,7 +15,8 @@ use oxkeeper_proto::{Write as _, java_string};
 const CHUNK_BITS: u32 = 13;
 /// The most bytes of a chunk. A longer name has a chunk of its own.
 const CHUNK_BYTES: usize = 1 << CHUNK_BITS;
-/// Number of chunks that positions can express. Further names, behind 2 GiB of others, have an allocation each.
+/// Number of chunks that positions can express. Further names, behind 2 GiB of others, have an
+/// allocation each.
 const MOST_CHUNKS: usize = if cfg!(test) { 4 } else { 1 << (31 - CHUNK_BITS) };
 /// Bit of the position of such a name.
 const IS_SINGLE: u32 = 1 << 31;
@@ -37,7 +39,8 @@ pub(crate) struct ChildNames {
     count: u32,
     /// Size of Java's table, as a power of two.
     bits: u8,
-    /// Whether there was a name with characters beyond U+FFFF since the list was last empty. Replies encode these differently.
+    /// Whether there was a name with characters beyond U+FFFF since the list was last empty.
+    /// Replies encode these differently.
     has_wide: bool,
     names: Names,
 }
@@ -167,7 +170,13 @@ impl ChildNames {
             Names::One(chunk) if chunk.has_room(name) => chunk.append(name),
             Names::One(chunk) => {
                 let chunks = vec![std::mem::take(chunk)];
-                let mut many = Many { chunks, open: 0, spare: Vec::new(), singles: Vec::new(), free_singles: Vec::new() };
+                let mut many = Many {
+                    chunks,
+                    open: 0,
+                    spare: Vec::new(),
+                    singles: Vec::new(),
+                    free_singles: Vec::new(),
+                };
                 let at = many.insert(name);
                 self.names = Names::Many(Box::new(many));
                 at
@@ -216,7 +225,8 @@ impl ChildNames {
         chunk.entries().map(|entry| &entry[4..])
     }
 
-    /// Drops the removed names of a chunk. Returns the new positions of the others, in the order of [`ChildNames::in_chunk`].
+    /// Drops the removed names of a chunk. Returns the new positions of the others, in the order of
+    /// [`ChildNames::in_chunk`].
     pub fn compact(&mut self, number: u32) -> Vec<u32> {
         match &mut self.names {
             Names::One(chunk) => chunk.compact(),
@@ -276,9 +286,11 @@ impl ChildNames {
 }
 
 impl ChildNames {
-    /// Returns the names in a part of the list, in any order: some hundred. `None` behind the last part.
+    /// Returns the names in a part of the list, in any order: some hundred. `None` behind the last
+    /// part.
     ///
-    /// A name never changes its part, so that each that stays is found once, while others come and go between two calls.
+    /// A name never changes its part, so that each that stays is found once, while others come and
+    /// go between two calls.
     pub fn part(&self, number: usize) -> Option<impl Iterator<Item = &str>> {
         let (chunks, singles) = (self.chunks(), self.singles());
         // There are single names only when no more chunks are made.
@@ -287,7 +299,11 @@ impl ChildNames {
         if chunk.is_none() && first >= singles.len() {
             return None;
         }
-        let singles = if chunk.is_some() { &[] } else { &singles[first..singles.len().min(first + SINGLES_IN_PART)] };
+        let singles = if chunk.is_some() {
+            &[]
+        } else {
+            &singles[first..singles.len().min(first + SINGLES_IN_PART)]
+        };
         let singles = singles.iter().filter(|entry| !entry.is_empty()).map(|entry| &**entry);
         Some(chunk.into_iter().flat_map(Chunk::entries).chain(singles).map(text))
     }
@@ -307,10 +323,12 @@ fn text(entry: &[u8]) -> &str {
     std::str::from_utf8(&entry[4..]).expect("names are UTF-8")
 }
 
-/// Sorts the names from `start` on, at most `MOST`, into the order of a table with 2^`bits` buckets.
+/// Sorts the names from `start` on, at most `MOST`, into the order of a table with 2^`bits`
+/// buckets.
 fn sort<const MOST: usize>(out: &mut Vec<u8>, start: usize, bits: u8) {
     let end = out.len();
-    // A key is the bucket, and then the position of the name, which keeps names of a bucket in order.
+    // A key is the bucket, and then the position of the name, which keeps names of a bucket in
+    // order.
     let mut keys = [0u64; MOST];
     let (mut count, mut at) = (0, 0);
     for entry in entries(&out[start..]) {
@@ -338,12 +356,16 @@ fn java_hash(name: &[u8]) -> u32 {
         let (fours, rest) = name.as_chunks::<4>();
         let by_four = |hash: u32, four: &[u8; 4]| {
             let [a, b, c, d] = four.map(u32::from);
-            hash.wrapping_mul(31 * 31 * 31 * 31).wrapping_add(a * (31 * 31 * 31) + b * (31 * 31) + c * 31 + d)
+            hash.wrapping_mul(31 * 31 * 31 * 31)
+                .wrapping_add(a * (31 * 31 * 31) + b * (31 * 31) + c * 31 + d)
         };
-        rest.iter().fold(fours.iter().fold(0, by_four), |hash: u32, byte| hash.wrapping_mul(31).wrapping_add(u32::from(*byte)))
+        rest.iter().fold(fours.iter().fold(0, by_four), |hash: u32, byte| {
+            hash.wrapping_mul(31).wrapping_add(u32::from(*byte))
+        })
     } else {
         let name = std::str::from_utf8(name).expect("names are UTF-8");
-        name.encode_utf16().fold(0, |hash: u32, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)))
+        name.encode_utf16()
+            .fold(0, |hash: u32, unit| hash.wrapping_mul(31).wrapping_add(u32::from(unit)))
     };
     hash ^ hash >> 16
 }
@@ -367,7 +389,10 @@ impl Many {
                 }
                 None if self.chunks.len() < MOST_CHUNKS => {
                     self.open = self.chunks.len() as u32;
-                    self.chunks.push(Chunk { bytes: Vec::with_capacity(CHUNK_BYTES / 8), ..Chunk::default() });
+                    self.chunks.push(Chunk {
+                        bytes: Vec::with_capacity(CHUNK_BYTES / 8),
+                        ..Chunk::default()
+                    });
                 }
                 None => return self.insert_single(name),
             }
@@ -394,7 +419,8 @@ mod tests {
 
     /// `String.hashCode`.
     fn hash_code(text: &str) -> i32 {
-        text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+        text.encode_utf16()
+            .fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
     }
 
     /// A Java `HashSet`, as plainly as it can be written.
@@ -436,7 +462,8 @@ mod tests {
         }
     }
 
-    /// Returns one of the 2^pairs names that have the same hash, because these two pairs of letters do.
+    /// Returns one of the 2^pairs names that have the same hash, because these two pairs of letters
+    /// do.
     fn same_hash(number: u32, pairs: u32) -> String {
         (0..pairs).map(|bit| if number >> bit & 1 == 0 { "Aa" } else { "BB" }).collect()
     }
@@ -449,7 +476,10 @@ mod tests {
     fn listed(names: &ChildNames) -> Vec<String> {
         let mut out = vec![9];
         names.write(&mut out);
-        let read = Reader::new(&out[1..]).vector(|r| r.ustring().map(|name| name.unwrap().into_owned())).unwrap().unwrap();
+        let read = Reader::new(&out[1..])
+            .vector(|r| r.ustring().map(|name| name.unwrap().into_owned()))
+            .unwrap()
+            .unwrap();
         assert_eq!(read.len(), names.count() as usize);
         read
     }
@@ -464,12 +494,40 @@ mod tests {
 
     #[test]
     fn the_order_is_that_of_a_java_hash_set() {
-        // Printed by OpenJDK 17 for `new ArrayList<>(set)` of a `new HashSet<>(8)` with the names added in this order.
-        let words = ["one", "two", "ärger", "Aa", "BB", "中文", "😀 wide", "x", "config", "brokers", "controller_epoch", "n0"];
-        let order = ["Aa", "BB", "controller_epoch", "n0", "中文", "brokers", "ärger", "one", "x", "two", "config", "😀 wide"];
+        // Printed by OpenJDK 17 for `new ArrayList<>(set)` of a `new HashSet<>(8)` with the names
+        // added in this order.
+        let words = [
+            "one",
+            "two",
+            "ärger",
+            "Aa",
+            "BB",
+            "中文",
+            "😀 wide",
+            "x",
+            "config",
+            "brokers",
+            "controller_epoch",
+            "n0",
+        ];
+        let order = [
+            "Aa",
+            "BB",
+            "controller_epoch",
+            "n0",
+            "中文",
+            "brokers",
+            "ärger",
+            "one",
+            "x",
+            "two",
+            "config",
+            "😀 wide",
+        ];
         assert_eq!(listed(&set_of(words)), order.map(read_back));
         assert_eq!(listed(&set_of(["one", "two"])), ["two", "one"]);
-        // The same for `lock-0`, `lock-7919` ...: how many, and the hash of all names joined with commas.
+        // The same for `lock-0`, `lock-7919` ...: how many, and the hash of all names joined with
+        // commas.
         for (count, hash) in [
             (3, -1576023691),
             (7, 1084967610),
@@ -480,8 +538,13 @@ mod tests {
             (200, -1972928568),
             (1000, -1570043052),
         ] {
-            let names: Vec<String> = (0..count).map(|number| format!("lock-{}", number * 7919)).collect();
-            assert_eq!(hash_code(&listed(&set_of(names.iter().map(String::as_str))).join(",")), hash, "{count} names");
+            let names: Vec<String> =
+                (0..count).map(|number| format!("lock-{}", number * 7919)).collect();
+            assert_eq!(
+                hash_code(&listed(&set_of(names.iter().map(String::as_str))).join(",")),
+                hash,
+                "{count} names"
+            );
         }
     }
 
@@ -490,7 +553,8 @@ mod tests {
         let at = places.remove(name).expect("a child");
         assert_eq!(set.name(at), name.as_bytes());
         if let Some(chunk) = set.remove(at) {
-            let names: Vec<String> = set.in_chunk(chunk).map(|name| String::from_utf8(name.to_vec()).unwrap()).collect();
+            let names: Vec<String> =
+                set.in_chunk(chunk).map(|name| String::from_utf8(name.to_vec()).unwrap()).collect();
             let moved = set.compact(chunk);
             assert_eq!(names.len(), moved.len());
             places.extend(names.into_iter().zip(moved));
@@ -503,7 +567,9 @@ mod tests {
         let mut places = BTreeMap::new();
         let mut state = 7u64;
         for round in 0..20_000u32 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             let number = (state >> 33) as u32 % 200;
             let name = match number {
                 0 => "wide \u{1F600}".to_owned(),
@@ -542,7 +608,9 @@ mod tests {
             insert(&mut set, &mut places, format!("goes-{number}"));
         }
         let (mut found, mut part) = (Vec::new(), 0);
-        while let Some(names) = set.part(part).map(|names| names.map(str::to_owned).collect::<Vec<_>>()) {
+        while let Some(names) =
+            set.part(part).map(|names| names.map(str::to_owned).collect::<Vec<_>>())
+        {
             found.extend(names.into_iter().filter(|name| name.starts_with("stays")));
             for number in part * 200..(part * 200 + 200).min(4000) {
                 remove(&mut set, &mut places, &format!("goes-{number}"));
@@ -552,7 +620,11 @@ mod tests {
         }
         assert!(part > MOST_CHUNKS + 5, "{part} parts");
         found.sort_unstable();
-        assert!(found.iter().eq(places.keys().filter(|name| name.starts_with("stays"))), "{} names", found.len());
+        assert!(
+            found.iter().eq(places.keys().filter(|name| name.starts_with("stays"))),
+            "{} names",
+            found.len()
+        );
         assert_eq!(ChildNames::default().part(0).map(Iterator::count), Some(0));
     }
 
@@ -563,7 +635,9 @@ mod tests {
         let mut singles = 0;
         let mut state = 7u64;
         for round in 0..30_000u32 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             let number = (state >> 33) % 3000;
             let name = match number {
                 0 => "x".repeat(10_000),
@@ -576,7 +650,9 @@ mod tests {
                     let place = names.insert(name.as_bytes());
                     model.insert(name, place);
                 }
-                Some(_) if !growing || number.is_multiple_of(2) => remove(&mut names, &mut model, &name),
+                Some(_) if !growing || number.is_multiple_of(2) => {
+                    remove(&mut names, &mut model, &name)
+                }
                 _ => {}
             }
             assert_eq!(names.count() as usize, model.len());
@@ -588,10 +664,16 @@ mod tests {
                 assert!(model.iter().all(|(name, at)| names.name(*at) == name.as_bytes()));
                 let mut out = vec![9];
                 names.write(&mut out);
-                let read = Reader::new(&out[1..]).vector(|r| r.buffer().map(|b| b.unwrap().to_vec())).unwrap().unwrap();
+                let read = Reader::new(&out[1..])
+                    .vector(|r| r.buffer().map(|b| b.unwrap().to_vec()))
+                    .unwrap()
+                    .unwrap();
                 let mut read: Vec<Vec<u8>> = read;
                 read.sort_unstable();
-                let mut expected: Vec<Vec<u8>> = model.keys().map(|n| oxkeeper_proto::java_string::encode(n).into_owned()).collect();
+                let mut expected: Vec<Vec<u8>> = model
+                    .keys()
+                    .map(|n| oxkeeper_proto::java_string::encode(n).into_owned())
+                    .collect();
                 expected.sort_unstable();
                 assert_eq!(read, expected);
             }

@@ -1,7 +1,8 @@
 //! What nodes have in different lengths: their data, and fields that few nodes need.
 //!
-//! A content is a cell in a page of cells of equal size. A node refers to it by 4 bytes, and it has neither the header nor the
-//! rounding of an allocation. Memory is taken a page at a time, so no step costs more in a larger tree.
+//! A content is a cell in a page of cells of equal size. A node refers to it by 4 bytes, and it has
+//! neither the header nor the rounding of an allocation. Memory is taken a page at a time, so no
+//! step costs more in a larger tree.
 
 use crate::blocks::{Ahead, Blocks};
 use crate::owners;
@@ -25,7 +26,8 @@ const SIZES: usize = 64;
 const EMPTY: u32 = 0;
 /// The same with null data.
 const NULL: u32 = 1;
-/// From here on, an address is the number of an allocation. That leaves 28 GiB to the cells; what does not fit is allocated.
+/// From here on, an address is the number of an allocation. That leaves 28 GiB to the cells; what
+/// does not fit is allocated.
 const ALLOCATED: u32 = 7 << 29;
 /// Address without a content.
 pub(crate) const NOWHERE: u32 = u32::MAX;
@@ -129,11 +131,13 @@ struct Page {
     size: u8,
     /// Whether the page is in the list of its size.
     is_open: bool,
-    /// Whether it is the first one of its size, which grows by doubling, so that a small tree stays small.
+    /// Whether it is the first one of its size, which grows by doubling, so that a small tree stays
+    /// small.
     is_first: bool,
     /// Number of used cells.
     used: u16,
-    /// Unit behind the beginning of the first free cell, which contains the next such number. 0 at the end.
+    /// Unit behind the beginning of the first free cell, which contains the next such number. 0 at
+    /// the end.
     free: u16,
     /// Block of the page's memory, or [`ALONE`].
     block: u16,
@@ -167,7 +171,14 @@ impl Default for Contents {
         first[NULL as usize * UNIT] = IS_NULL;
         Self {
             bytes: vec![first],
-            pages: vec![Page { size: 0, is_open: false, is_first: false, used: 2, free: 0, block: ALONE }],
+            pages: vec![Page {
+                size: 0,
+                is_open: false,
+                is_first: false,
+                used: 2,
+                free: 0,
+                block: ALONE,
+            }],
             blocks: Blocks::default(),
             sizes: vec![Size::default(); SIZES],
             allocated: Slab::default(),
@@ -176,8 +187,8 @@ impl Default for Contents {
     }
 }
 
-/// Returns the number of the smallest size that has this length. Sizes are multiples of 8 up to 256 bytes, and then eight for each
-/// doubling.
+/// Returns the number of the smallest size that has this length. Sizes are multiples of 8 up to 256
+/// bytes, and then eight for each doubling.
 #[inline]
 fn size_for(length: usize) -> usize {
     if length <= 256 {
@@ -342,14 +353,20 @@ impl Contents {
             let (page, bytes) = (&mut self.pages[number], &mut self.bytes[number]);
             let start = if page.free != 0 {
                 let start = usize::from(page.free - 1) * UNIT;
-                page.free = u16::from_le_bytes(bytes[start..start + 2].try_into().expect("two bytes"));
+                page.free =
+                    u16::from_le_bytes(bytes[start..start + 2].try_into().expect("two bytes"));
                 start
             } else if bytes.len() + cell_bytes <= PAGE_BYTES {
                 let (start, end) = (bytes.len(), bytes.len() + cell_bytes);
                 if end > bytes.capacity() {
-                    let capacity = if page.is_first { (2 * bytes.capacity()).clamp(end, PAGE_BYTES) } else { PAGE_BYTES };
+                    let capacity = if page.is_first {
+                        (2 * bytes.capacity()).clamp(end, PAGE_BYTES)
+                    } else {
+                        PAGE_BYTES
+                    };
                     let larger = if page.is_first { None } else { self.blocks.take(PAGE_BYTES) };
-                    let (mut larger, block) = larger.unwrap_or_else(|| (BytesMut::with_capacity(capacity), ALONE));
+                    let (mut larger, block) =
+                        larger.unwrap_or_else(|| (BytesMut::with_capacity(capacity), ALONE));
                     larger.extend_from_slice(bytes);
                     (*bytes, page.block) = (larger, block);
                 }
@@ -365,7 +382,8 @@ impl Contents {
         }
     }
 
-    /// Takes memory in blocks from now on, if there is much, or no longer. Returns the memory that will be used soon.
+    /// Takes memory in blocks from now on, if there is much, or no longer. Returns the memory that
+    /// will be used soon.
     pub fn take_blocks(&mut self, is_loading: bool) -> impl Iterator<Item = Ahead> {
         self.blocks.may_grow = is_loading && self.pages.len() >= MANY_PAGES;
         self.blocks.ahead.drain(..)
@@ -377,7 +395,14 @@ impl Contents {
             return None;
         }
         let is_first = !std::mem::replace(&mut self.sizes[size].has_pages, true);
-        self.pages.push(Page { size: size as u8, is_open: true, is_first, used: 0, free: 0, block: ALONE });
+        self.pages.push(Page {
+            size: size as u8,
+            is_open: true,
+            is_first,
+            used: 0,
+            free: 0,
+            block: ALONE,
+        });
         self.bytes.push(BytesMut::new());
         self.sizes[size].open.push(number);
         Some(())
@@ -392,7 +417,10 @@ mod tests {
     fn sizes_are_the_smallest_that_have_room() {
         for length in 1..=LONGEST_CELL {
             let size = size_for(length);
-            assert!(size < SIZES && size_bytes(size) >= length && size_bytes(size).is_multiple_of(UNIT), "{length}");
+            assert!(
+                size < SIZES && size_bytes(size) >= length && size_bytes(size).is_multiple_of(UNIT),
+                "{length}"
+            );
             assert!(size == 0 || size_bytes(size - 1) < length, "{length}");
         }
     }
@@ -410,15 +438,23 @@ mod tests {
         let mut stored: Vec<(u32, Expected)> = Vec::new();
         let mut state = 7u64;
         let mut below = |n: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % n
         };
         for round in 0..60_000_u64 {
-            let length = [0, below(4), below(300), below(300), below(6000)][below(5) as usize] as usize;
+            let length =
+                [0, below(4), below(300), below(300), below(6000)][below(5) as usize] as usize;
             let data: Vec<u8> = (0..length).map(|at| (at as u64 + round) as u8).collect();
-            let changed = (below(3) == 0).then(|| Changed { mzxid: -(round as i64), mtime: round as i64 * 3, version: round as i32 - 9 });
+            let changed = (below(3) == 0).then(|| Changed {
+                mzxid: -(round as i64),
+                mtime: round as i64 * 3,
+                version: round as i32 - 9,
+            });
             let owner = below(3) as u32 % 2 * (round as u32 + 1);
-            let expected = Expected { data: (length > 0 || below(2) == 0).then_some(data), changed, owner };
+            let expected =
+                Expected { data: (length > 0 || below(2) == 0).then_some(data), changed, owner };
             let new = NewContent { data: expected.data.as_deref(), changed, owner };
             let is_growing = round / 20_000 % 2 == 0;
             match below(4) {
@@ -443,7 +479,10 @@ mod tests {
             if round % 5000 == 0 {
                 for (at, Expected { data, changed, owner }) in &stored {
                     let content = contents.get(*at);
-                    assert_eq!((content.data(), content.changed(), content.owner()), (data.as_deref(), *changed, *owner));
+                    assert_eq!(
+                        (content.data(), content.changed(), content.owner()),
+                        (data.as_deref(), *changed, *owner)
+                    );
                     assert_eq!(content.data_length(), data.as_ref().map_or(0, Vec::len));
                 }
             }
@@ -452,7 +491,11 @@ mod tests {
             contents.free(at);
         }
         let left = contents.bytes.iter().skip(1).filter(|bytes| bytes.capacity() > 0).count();
-        assert!(left <= SIZES, "{left} of {} pages have memory, and one for each size may", contents.pages.len());
+        assert!(
+            left <= SIZES,
+            "{left} of {} pages have memory, and one for each size may",
+            contents.pages.len()
+        );
         assert!(contents.pages.iter().skip(1).all(|page| page.used == 0));
     }
 }

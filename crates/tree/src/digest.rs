@@ -1,12 +1,14 @@
-//! ZooKeeper's digest of a tree, version 2: the sum, modulo 2^64, of a CRC-32 for each node over its path, data and Stat.
+//! ZooKeeper's digest of a tree, version 2: the sum, modulo 2^64, of a CRC-32 for each node over
+//! its path, data and Stat.
 //!
-//! Each node stores its CRC. A change of the Stat alone does not read the data again: CRCs are linear, so that of the difference is
-//! the difference of the CRCs.
+//! Each node stores its CRC. A change of the Stat alone does not read the data again: CRCs are
+//! linear, so that of the difference is the difference of the CRCs.
 
 use oxkeeper_proto::records::StatPersisted;
 use std::sync::LazyLock;
 
-/// Share of a node in the digest of its tree: the CRC-32 of its path, data and Stat, or 0 if the node does not belong to the digest.
+/// Share of a node in the digest of its tree: the CRC-32 of its path, data and Stat, or 0 if the
+/// node does not belong to the digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeDigest(pub u32);
 
@@ -27,7 +29,8 @@ impl NodeDigest {
     }
 }
 
-/// An empty hasher to copy. A new one would ask the processor for its features, several times for each write.
+/// An empty hasher to copy. A new one would ask the processor for its features, several times for
+/// each write.
 static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
 const STAT_BYTES: usize = 60;
@@ -74,7 +77,8 @@ fn difference(a: &StatPersisted, b: &StatPersisted) -> StatPersisted {
     }
 }
 
-/// Returns whether a node does not belong to the digest. Below `/zookeeper`, servers may differ for a while.
+/// Returns whether a node does not belong to the digest. Below `/zookeeper`, servers may differ for
+/// a while.
 #[inline]
 fn is_excluded(path: &[u8]) -> bool {
     path.starts_with(b"/zookeeper/")
@@ -102,13 +106,39 @@ mod tests {
 
     #[test]
     fn a_change_of_the_stat_needs_no_data() {
-        let stat =
-            StatPersisted { czxid: 7, mzxid: 8, ctime: 1_700_000_000_000, mtime: 9, version: 3, pzxid: 7, ..StatPersisted::default() };
-        let changed = StatPersisted { cversion: 4, pzxid: 99, aversion: -2, ephemeral_owner: i64::MIN, ..stat };
-        for (path, length) in [("", 0), ("/", 3), ("/a", 0), ("/a", 1), ("/a/b", 192), ("/a/b", 193), ("/a/b", 5000), ("/zookeeper/a", 5)] {
+        let stat = StatPersisted {
+            czxid: 7,
+            mzxid: 8,
+            ctime: 1_700_000_000_000,
+            mtime: 9,
+            version: 3,
+            pzxid: 7,
+            ..StatPersisted::default()
+        };
+        let changed = StatPersisted {
+            cversion: 4,
+            pzxid: 99,
+            aversion: -2,
+            ephemeral_owner: i64::MIN,
+            ..stat
+        };
+        for (path, length) in [
+            ("", 0),
+            ("/", 3),
+            ("/a", 0),
+            ("/a", 1),
+            ("/a/b", 192),
+            ("/a/b", 193),
+            ("/a/b", 5000),
+            ("/zookeeper/a", 5),
+        ] {
             let data = vec![b'x'; length];
             let before = node_digest(path, Some(&data), &stat);
-            assert_eq!(before.after(path.as_bytes(), &stat, &changed), node_digest(path, Some(&data), &changed), "{path:?} {length}");
+            assert_eq!(
+                before.after(path.as_bytes(), &stat, &changed),
+                node_digest(path, Some(&data), &changed),
+                "{path:?} {length}"
+            );
             assert_eq!(before.after(path.as_bytes(), &stat, &stat), before);
         }
     }

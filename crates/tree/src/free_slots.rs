@@ -1,7 +1,7 @@
 //! The set of free slots, which returns the smallest one behind a given slot.
 //!
-//! A child's slot must be behind its parent's, since snapshots scan the slots in order. Three levels of bitmaps find such a slot
-//! in a few steps.
+//! A child's slot must be behind its parent's, since snapshots scan the slots in order. Three
+//! levels of bitmaps find such a slot in a few steps.
 
 const LEVELS: usize = 3;
 
@@ -48,8 +48,11 @@ impl FreeSlots {
         if first != 0 {
             return Some(word * 64 + first.trailing_zeros() as usize);
         }
-        let next =
-            if level + 1 == LEVELS { word + 1 + words[word + 1..].iter().position(|w| *w != 0)? } else { self.find(level + 1, word + 1)? };
+        let next = if level + 1 == LEVELS {
+            word + 1 + words[word + 1..].iter().position(|w| *w != 0)?
+        } else {
+            self.find(level + 1, word + 1)?
+        };
         Some(next * 64 + words[next].trailing_zeros() as usize)
     }
 }

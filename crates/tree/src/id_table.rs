@@ -1,8 +1,9 @@
 //! A hash table of 4-byte ids. The keys are stored elsewhere, and found by id.
 //!
-//! The table grows by splitting one segment at a time (extendible hashing), so that the cost of an insert does not depend on its
-//! size. A bucket of ten ids is one cache line. It has 16 bits of each hash as a tag, so that a search seldom reads the key of a
-//! wrong id, and a split hardly any key.
+//! The table grows by splitting one segment at a time (extendible hashing), so that the cost of an
+//! insert does not depend on its size. A bucket of ten ids is one cache line. It has 16 bits of
+//! each hash as a tag, so that a search seldom reads the key of a wrong id, and a split hardly any
+//! key.
 //!
 //! A table of which all ids are known is built by an [`Unplaced`], which waits less for memory.
 
@@ -12,12 +13,14 @@ const BUCKETS: usize = 64;
 const PLACES: usize = 10;
 /// Number of ids from which a segment is split. Most ids are then in their own bucket.
 const MOST_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
-/// The most ids that the segments of a new table have on average. Few of them then get more than [`MOST_LIVE`].
+/// The most ids that the segments of a new table have on average. Few of them then get more than
+/// [`MOST_LIVE`].
 const MOST_USUAL: usize = 500;
 
 /// Tag of an empty place.
 const EMPTY: u16 = 0;
-/// The most splits for which the bits of the tags are enough. The next one computes the hashes again, and new tags.
+/// The most splits for which the bits of the tags are enough. The next one computes the hashes
+/// again, and new tags.
 const SPLITS_PER_TAG: u8 = 8;
 
 #[derive(Clone, Copy)]
@@ -31,7 +34,8 @@ struct Bucket {
     ids: [u32; PLACES],
 }
 
-const EMPTY_BUCKET: Bucket = Bucket { tags: [EMPTY; PLACES], passed: 0, displaced: 0, ids: [0; PLACES] };
+const EMPTY_BUCKET: Bucket =
+    Bucket { tags: [EMPTY; PLACES], passed: 0, displaced: 0, ids: [0; PLACES] };
 
 impl Bucket {
     /// Finds the id with this tag that `is_it` accepts.
@@ -49,8 +53,8 @@ impl Bucket {
     }
 }
 
-/// A part of the table that is split as a whole. Its metadata is stored apart from the buckets, so that it stays in the cache and a
-/// search waits for memory only once.
+/// A part of the table that is split as a whole. Its metadata is stored apart from the buckets, so
+/// that it stays in the cache and a search waits for memory only once.
 #[derive(Clone)]
 struct Segment {
     buckets: Box<[Bucket; BUCKETS]>,
@@ -72,8 +76,8 @@ impl Segment {
         (hash << self.tags_from >> 48) as u16 | 1
     }
 
-    /// Finds the id with this hash that `is_it` accepts, as an error, or else the first bucket with room for a new one. The segment
-    /// must have room.
+    /// Finds the id with this hash that `is_it` accepts, as an error, or else the first bucket with
+    /// room for a new one. The segment must have room.
     #[inline]
     fn vacancy(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Result<usize, u32> {
         let tag = self.tag(hash);
@@ -180,10 +184,15 @@ impl IdTable {
         }
     }
 
-    /// Finds the id with this hash that `is_it` accepts, as an error, or else a place for a new one. `hash_of` computes the hash of
-    /// any id in the table.
+    /// Finds the id with this hash that `is_it` accepts, as an error, or else a place for a new
+    /// one. `hash_of` computes the hash of any id in the table.
     #[inline]
-    pub fn vacancy(&mut self, hash: u64, is_it: impl FnMut(u32) -> bool, hash_of: impl Fn(u32) -> u64) -> Result<Vacancy, u32> {
+    pub fn vacancy(
+        &mut self,
+        hash: u64,
+        is_it: impl FnMut(u32) -> bool,
+        hash_of: impl Fn(u32) -> u64,
+    ) -> Result<Vacancy, u32> {
         let number = self.segment_with_room(hash, hash_of);
         let bucket = self.segments[number].vacancy(hash, is_it)?;
         Ok(Vacancy { hash, segment: number as u32, bucket: bucket as u32 })
@@ -193,7 +202,11 @@ impl IdTable {
     #[inline]
     pub fn vacancy_for_new(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> Vacancy {
         // The first bucket may be full: `Segment::place` passes over it.
-        Vacancy { hash, segment: self.segment_with_room(hash, hash_of) as u32, bucket: home(hash) as u32 }
+        Vacancy {
+            hash,
+            segment: self.segment_with_room(hash, hash_of) as u32,
+            bucket: home(hash) as u32,
+        }
     }
 
     /// Returns the number of the segment for a hash, which is split before if it is full.
@@ -222,7 +235,8 @@ impl IdTable {
         let mut at = home(hash);
         for _ in 0..BUCKETS {
             let bucket = &mut segment.buckets[at];
-            let place = (0..PLACES).find(|place| bucket.tags[*place] != EMPTY && bucket.ids[*place] == id);
+            let place =
+                (0..PLACES).find(|place| bucket.tags[*place] != EMPTY && bucket.ids[*place] == id);
             if let Some(place) = place {
                 bucket.tags[place] = EMPTY;
                 bucket.displaced &= !(1 << place);
@@ -244,7 +258,8 @@ impl IdTable {
             self.depth += 1;
         }
         let old_from = self.segments[number].tags_from;
-        // All segments are full at nearly the same size of the table, and new tags are most of a split's cost. So some get them earlier.
+        // All segments are full at nearly the same size of the table, and new tags are most of a
+        // split's cost. So some get them earlier.
         let has_bits = depth - old_from < SPLITS_PER_TAG - (number % 4) as u8;
         let tags_from = if has_bits { old_from } else { depth };
         let old = &self.segments[number];
@@ -287,8 +302,8 @@ impl IdTable {
 /// Number of leading bits of the hash by which an [`Unplaced`] groups its ids.
 const GROUP_BITS: u32 = 6;
 
-/// Ids for a new table. They are grouped by their segments, so that the part of the table that is filled stays in the processor's
-/// cache.
+/// Ids for a new table. They are grouped by their segments, so that the part of the table that is
+/// filled stays in the processor's cache.
 #[derive(Debug)]
 pub(crate) struct Unplaced {
     groups: Vec<Vec<Entry>>,
@@ -320,18 +335,21 @@ impl Unplaced {
     #[inline]
     pub fn push(&mut self, hash: u64, id: u32) {
         self.count += 1;
-        self.groups[(hash >> (64 - GROUP_BITS)) as usize].push(Entry { hash: [(hash >> 32) as u32, hash as u32], id });
+        self.groups[(hash >> (64 - GROUP_BITS)) as usize]
+            .push(Entry { hash: [(hash >> 32) as u32, hash as u32], id });
     }
 
-    /// Builds the table. The error is an id that is the same as an earlier one. `hash_of` computes the hash of any id. A large table is
-    /// built in parts by `share`, which calls its argument once or, on several threads, at the same time.
+    /// Builds the table. The error is an id that is the same as an earlier one. `hash_of` computes
+    /// the hash of any id. A large table is built in parts by `share`, which calls its argument
+    /// once or, on several threads, at the same time.
     pub fn build(
         mut self,
         is_same: impl Fn(u32, u32) -> bool + Sync,
         hash_of: impl Fn(u32) -> u64,
         share: impl FnOnce(&(dyn Fn() + Sync)),
     ) -> Result<IdTable, u32> {
-        let depth = (0..32).find(|depth| self.count >> depth <= MOST_USUAL).expect("ids have 32 bits");
+        let depth =
+            (0..32).find(|depth| self.count >> depth <= MOST_USUAL).expect("ids have 32 bits");
         let parts = if u32::from(depth) < GROUP_BITS { 1 } else { self.groups.len() };
         let groups_in_part = self.groups.len() / parts;
         let built: Vec<OnceLock<Result<Part, u32>>> = (0..parts).map(|_| OnceLock::new()).collect();
@@ -348,7 +366,11 @@ impl Unplaced {
         } else {
             share(&work)
         }
-        let mut table = IdTable { directory: (0..1 << depth).collect(), depth, segments: Vec::with_capacity(1 << depth) };
+        let mut table = IdTable {
+            directory: (0..1 << depth).collect(),
+            depth,
+            segments: Vec::with_capacity(1 << depth),
+        };
         let mut late = Vec::new();
         for part in built {
             let part = part.into_inner().expect("the work is done")?;
@@ -356,7 +378,9 @@ impl Unplaced {
             late.extend(part.late);
         }
         for entry in late {
-            let vacancy = table.vacancy(entry.hash(), |other| is_same(other, entry.id), &hash_of).map_err(|_| entry.id)?;
+            let vacancy = table
+                .vacancy(entry.hash(), |other| is_same(other, entry.id), &hash_of)
+                .map_err(|_| entry.id)?;
             table.fill(vacancy, entry.id);
         }
         Ok(table)
@@ -371,11 +395,20 @@ struct Part {
 }
 
 impl Part {
-    fn build(groups: &mut [Vec<Entry>], depth: u8, segments: usize, is_same: impl Fn(u32, u32) -> bool) -> Result<Self, u32> {
-        let mut part = Self { segments: (0..segments).map(|_| Segment::new(depth, depth)).collect(), late: Vec::new() };
+    fn build(
+        groups: &mut [Vec<Entry>],
+        depth: u8,
+        segments: usize,
+        is_same: impl Fn(u32, u32) -> bool,
+    ) -> Result<Self, u32> {
+        let mut part = Self {
+            segments: (0..segments).map(|_| Segment::new(depth, depth)).collect(),
+            late: Vec::new(),
+        };
         for entry in groups.iter_mut().flat_map(std::mem::take) {
             let (hash, id) = (entry.hash(), entry.id);
-            // Two shifts, since a single one by 64 (at depth 0) would overflow. A part has the segments of its groups, in order.
+            // Two shifts, since a single one by 64 (at depth 0) would overflow. A part has the
+            // segments of its groups, in order.
             let segment = &mut part.segments[((hash >> 1) >> (63 - depth)) as usize % segments];
             if segment.live == MOST_LIVE {
                 part.late.push(entry);
@@ -402,19 +435,25 @@ mod tests {
         for count in [0, 1, 500, 501, 70_000, 512_000] {
             let mut unplaced = Unplaced::default();
             (0..count).for_each(|id| unplaced.push(hash_of(id), id));
-            let mut table = unplaced.build(|a, b| a == b, hash_of, |work| work()).expect("all differ");
+            let mut table =
+                unplaced.build(|a, b| a == b, hash_of, |work| work()).expect("all differ");
             // Some segments got more than they take, and were split.
             assert!(count < 512_000 || table.segments.len() > 1024);
             for id in 0..count {
                 assert_eq!(table.find(hash_of(id), |found| found == id), Some(id));
             }
             for id in count..2 * count {
-                let vacancy = table.vacancy(hash_of(id), |found| found == id, hash_of).expect("it is not there");
+                let vacancy = table
+                    .vacancy(hash_of(id), |found| found == id, hash_of)
+                    .expect("it is not there");
                 table.fill(vacancy, id);
             }
             (0..count).for_each(|id| table.remove(hash_of(id), id));
             for id in 0..2 * count {
-                assert_eq!(table.find(hash_of(id), |found| found == id), (id >= count).then_some(id));
+                assert_eq!(
+                    table.find(hash_of(id), |found| found == id),
+                    (id >= count).then_some(id)
+                );
             }
         }
     }
@@ -423,7 +462,12 @@ mod tests {
     fn a_table_is_not_built_of_equal_ids() {
         let mut unplaced = Unplaced::default();
         (0..3000).for_each(|id| unplaced.push(hash_of(id % 2999), id));
-        assert_eq!(unplaced.build(|a, b| a % 2999 == b % 2999, |id| hash_of(id % 2999), |work| work()).err(), Some(2999));
+        assert_eq!(
+            unplaced
+                .build(|a, b| a % 2999 == b % 2999, |id| hash_of(id % 2999), |work| work())
+                .err(),
+            Some(2999)
+        );
     }
 
     #[test]
@@ -432,7 +476,9 @@ mod tests {
         let insert = |table: &mut IdTable, id| {
             let vacancy = match id % 2 {
                 0 => table.vacancy_for_new(hash_of(id), hash_of),
-                _ => table.vacancy(hash_of(id), |found| found == id, hash_of).expect("it is not there"),
+                _ => table
+                    .vacancy(hash_of(id), |found| found == id, hash_of)
+                    .expect("it is not there"),
             };
             table.fill(vacancy, id);
             assert_eq!(table.vacancy(hash_of(id), |found| found == id, hash_of).unwrap_err(), id);
@@ -446,7 +492,11 @@ mod tests {
             }
             for id in 0..300_000 {
                 let expected = (id % 4 != round).then_some(id);
-                assert_eq!(table.find(hash_of(id), |found| found == id), expected, "id {id} in round {round}");
+                assert_eq!(
+                    table.find(hash_of(id), |found| found == id),
+                    expected,
+                    "id {id} in round {round}"
+                );
             }
             for id in (0..300_000).filter(|id| id % 4 == round) {
                 insert(&mut table, id);

@@ -1,8 +1,9 @@
 //! The replicated state: znodes, ACLs, sessions and quotas.
 //!
-//! [`Tree`] is what all servers of an ensemble have in common. It applies transactions, answers reads, keeps the digest, and
-//! reads and writes the bodies of snapshots. [`watches::Watches`] belong to one server only. `replica` makes the transactions
-//! and checks permissions, and `store` has the files.
+//! [`Tree`] is what all servers of an ensemble have in common. It applies transactions, answers
+//! reads, keeps the digest, and reads and writes the bodies of snapshots. [`watches::Watches`]
+//! belong to one server only. `replica` makes the transactions and checks permissions, and `store`
+//! has the files.
 
 #![forbid(unsafe_code)]
 

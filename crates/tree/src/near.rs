@@ -1,5 +1,5 @@
-//! Remembers the parent of the node that was found last. Most requests of a client concern children of one node, and a search that
-//! begins there skips the path's other names.
+//! Remembers the parent of the node that was found last. Most requests of a client concern children
+//! of one node, and a search that begins there skips the path's other names.
 
 use crate::plan::NodeId;
 use crate::slots::NONE;
@@ -17,7 +17,8 @@ pub struct Near {
     era: u64,
 }
 
-/// Returns a new number for a tree: at its creation, and when a node goes that may be a remembered parent.
+/// Returns a new number for a tree: at its creation, and when a node goes that may be a remembered
+/// parent.
 pub(crate) fn next_era() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
@@ -31,7 +32,8 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 impl Tree {
-    /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the same parent.
+    /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the
+    /// same parent.
     #[inline]
     pub fn get_near(&self, path: &str, near: &mut Near) -> Option<Node<'_>> {
         self.find_near(path, near).map(|slot| self.node(slot))
@@ -125,11 +127,21 @@ mod tests {
 
     fn apply(tree: &mut Tree, txn: Txn<'_>) {
         let header = TxnHeader { zxid: tree.last_zxid().0 + 1, ..TxnHeader::default() };
-        assert_eq!(tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err, oxkeeper_proto::ErrorCode::OK);
+        assert_eq!(
+            tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err,
+            oxkeeper_proto::ErrorCode::OK
+        );
     }
 
     fn create(tree: &mut Tree, path: &str) {
-        apply(tree, Txn::Create(CreateTxn { path: Some(path.into()), parent_c_version: -1, ..CreateTxn::default() }));
+        apply(
+            tree,
+            Txn::Create(CreateTxn {
+                path: Some(path.into()),
+                parent_c_version: -1,
+                ..CreateTxn::default()
+            }),
+        );
     }
 
     #[test]
@@ -139,7 +151,10 @@ mod tests {
         for path in ["/a", "/a/b", "/a/b/c"] {
             create(&mut tree, path);
         }
-        assert!(tree.get_near("/a/b/c", &mut near).is_some() && tree.get_near("/a/b/d", &mut near).is_none());
+        assert!(
+            tree.get_near("/a/b/c", &mut near).is_some()
+                && tree.get_near("/a/b/d", &mut near).is_none()
+        );
         for path in ["/a/b/c", "/a/b"] {
             apply(&mut tree, Txn::Delete(DeleteTxn { path: Some(path.into()) }));
         }
@@ -157,12 +172,33 @@ mod tests {
         let mut tree = Tree::new(TreeOptions::default());
         create(&mut tree, "/a");
         create(&mut tree, "/a/b");
-        let paths = ["", "/", "//", "///", "a", "a/b", "/a", "/a/", "//a", "/a/b", "/a//b", "/a/b/", "/b", "/zookeeper/quota", "\0", "/\0"];
+        let paths = [
+            "",
+            "/",
+            "//",
+            "///",
+            "a",
+            "a/b",
+            "/a",
+            "/a/",
+            "//a",
+            "/a/b",
+            "/a//b",
+            "/a/b/",
+            "/b",
+            "/zookeeper/quota",
+            "\0",
+            "/\0",
+        ];
         for before in paths {
             for path in paths {
                 let mut near = Near::default();
                 let _ = tree.get_near(before, &mut near);
-                assert_eq!(tree.find_near(path, &mut near), tree.find(path), "{path:?} after {before:?}");
+                assert_eq!(
+                    tree.find_near(path, &mut near),
+                    tree.find(path),
+                    "{path:?} after {before:?}"
+                );
             }
         }
     }

@@ -12,7 +12,8 @@ pub enum OwnerKind {
     Void,
     /// A container, deleted when it has no children any more.
     Container,
-    /// A node with a time to live in milliseconds, deleted when it has no children and was not set for that long.
+    /// A node with a time to live in milliseconds, deleted when it has no children and was not set
+    /// for that long.
     Ttl(i64),
     /// A node that is deleted with its session.
     Ephemeral(SessionId),
@@ -47,11 +48,14 @@ impl OwnerKind {
         })
     }
 
-    /// Returns whether a node without children is due for deletion: a container that has had children, or was not set for
-    /// `max_never_used_ms` (0 for ever); a TTL node that was not set for its time to live.
+    /// Returns whether a node without children is due for deletion: a container that has had
+    /// children, or was not set for `max_never_used_ms` (0 for ever); a TTL node that was not set
+    /// for its time to live.
     pub fn is_over(self, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
         match self {
-            OwnerKind::Container => cversion > 0 || (max_never_used_ms != 0 && idle_ms > max_never_used_ms),
+            OwnerKind::Container => {
+                cversion > 0 || (max_never_used_ms != 0 && idle_ms > max_never_used_ms)
+            }
             OwnerKind::Ttl(ttl_ms) => ttl_ms != 0 && idle_ms > ttl_ms,
             OwnerKind::Void | OwnerKind::Ephemeral(_) => false,
         }

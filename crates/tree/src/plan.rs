@@ -1,8 +1,9 @@
 //! Applies transactions with what their leader has found out when it has checked them.
 //!
-//! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to the tree, so that
-//! [`Tree::carry_out`] does neither again. Learners, replay and one of [`FULL_ONE_OF`] transactions take [`Tree::apply`], which
-//! trusts nobody and computes the digest from the tree.
+//! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to
+//! the tree, so that [`Tree::carry_out`] does neither again. Learners, replay and one of
+//! [`FULL_ONE_OF`] transactions take [`Tree::apply`], which trusts nobody and computes the digest
+//! from the tree.
 
 use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, When};
 use crate::digest::NodeDigest;
@@ -16,12 +17,14 @@ use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
 use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One of this many transactions is applied without its plan, so that the announced digest remains a check of the tree.
+/// One of this many transactions is applied without its plan, so that the announced digest remains
+/// a check of the tree.
 const FULL_ONE_OF: i64 = 1024;
 
 static COMPARES: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 
-/// Compares each plan with the tree from now on, as builds with debug assertions always do. A difference panics.
+/// Compares each plan with the tree from now on, as builds with debug assertions always do. A
+/// difference panics.
 pub fn compare_plans() {
     COMPARES.store(true, Ordering::Relaxed);
 }
@@ -31,7 +34,8 @@ pub fn compare_plans() {
 pub struct NodeId(pub(crate) u32);
 
 impl NodeId {
-    /// Returns the number of the slot. Nodes that are created one after the other usually get consecutive ones.
+    /// Returns the number of the slot. Nodes that are created one after the other usually get
+    /// consecutive ones.
     #[inline]
     pub fn number(self) -> u32 {
         self.0
@@ -54,7 +58,8 @@ pub struct Known {
     /// Hash and slash of a [`ChildKey`], for a create whose parent is in `slot`.
     hash: u64,
     slash: u32,
-    /// Slot of the node, or of the parent for a create. `NONE` if that is to be found by its path, since it did not exist yet.
+    /// Slot of the node, or of the parent for a create. `NONE` if that is to be found by its path,
+    /// since it did not exist yet.
     slot: u32,
     /// Digest of the node after this part.
     digest: NodeDigest,
@@ -66,13 +71,21 @@ impl Known {
     /// Creates an entry for a node that is set.
     #[inline]
     pub fn set(node: Option<NodeId>, digest: NodeDigest) -> Self {
-        Self { hash: 0, slash: 0, slot: node.map_or(NONE, |node| node.0), digest, parent_digest: NodeDigest::default() }
+        Self {
+            hash: 0,
+            slash: 0,
+            slot: node.map_or(NONE, |node| node.0),
+            digest,
+            parent_digest: NodeDigest::default(),
+        }
     }
 
-    /// Creates an entry for a node that is created. `key` is `None` if the creation of its parent is pending.
+    /// Creates an entry for a node that is created. `key` is `None` if the creation of its parent
+    /// is pending.
     #[inline]
     pub fn create(key: Option<ChildKey>, digest: NodeDigest, parent_digest: NodeDigest) -> Self {
-        let ChildKey { hash, parent, slash } = key.unwrap_or(ChildKey { hash: 0, parent: NONE, slash: 0 });
+        let ChildKey { hash, parent, slash } =
+            key.unwrap_or(ChildKey { hash: 0, parent: NONE, slash: 0 });
         Self { hash, slash, slot: parent, digest, parent_digest }
     }
 
@@ -117,10 +130,15 @@ impl Plan {
 }
 
 impl Tree {
-    /// Returns the key of a child by the path of the child. `slash` is the position of the last slash in it.
+    /// Returns the key of a child by the path of the child. `slash` is the position of the last
+    /// slash in it.
     #[inline]
     pub fn child_key(&self, parent: NodeId, path: &str, slash: usize) -> ChildKey {
-        ChildKey { hash: self.hash(parent.0, &path.as_bytes()[slash + 1..]), parent: parent.0, slash: slash as u32 }
+        ChildKey {
+            hash: self.hash(parent.0, &path.as_bytes()[slash + 1..]),
+            parent: parent.0,
+            slash: slash as u32,
+        }
     }
 
     /// Returns whether the tree has the child with this key and path.
@@ -129,14 +147,15 @@ impl Tree {
         self.has_child_at(key.hash, key.parent, &path.as_bytes()[key.slash as usize + 1..])
     }
 
-    /// Returns whether a transaction can be carried out as planned. [`Tree::apply`] has to do it for a plan of another tree, and now and
-    /// then for a check of the digest.
+    /// Returns whether a transaction can be carried out as planned. [`Tree::apply`] has to do it
+    /// for a plan of another tree, and now and then for a check of the digest.
     #[inline]
     pub fn accepts(&self, plan: &Plan, zxid: Zxid) -> bool {
         plan.tree == self.number && zxid.0 % FULL_ONE_OF != 0
     }
 
-    /// Applies a transaction as planned, and passes each change and each part to `sink`. `payload` has this header and these parts.
+    /// Applies a transaction as planned, and passes each change and each part to `sink`. `payload`
+    /// has this header and these parts.
     ///
     /// # Panics
     /// The tree is not the one of the plan.
@@ -161,7 +180,9 @@ impl Tree {
                 self.compare_place(known, part);
             }
             let stat = self.carry_out_part(known, part, (header.client_id, when), sink);
-            let stat = stat.as_ref().unwrap_or_else(|err| panic!("{} is planned and fails: {err:?}", Zxid(header.zxid)));
+            let stat = stat.as_ref().unwrap_or_else(|err| {
+                panic!("{} is planned and fails: {err:?}", Zxid(header.zxid))
+            });
             if compares {
                 self.compare_digests(part);
             }
@@ -170,9 +191,15 @@ impl Tree {
         self.counts_digest = self.options.digest_enabled;
         let mut announced = None;
         if self.options.digest_enabled {
-            assert!(!compares || self.digest == planned, "the digest of {} was planned wrongly", Zxid(header.zxid));
+            assert!(
+                !compares || self.digest == planned,
+                "the digest of {} was planned wrongly",
+                Zxid(header.zxid)
+            );
             self.digest = planned;
-            let digest = payload.last_chunk::<DIGEST_LENGTH>().and_then(|bytes| TxnDigest::read(&mut Reader::new(bytes)).ok());
+            let digest = payload
+                .last_chunk::<DIGEST_LENGTH>()
+                .and_then(|bytes| TxnDigest::read(&mut Reader::new(bytes)).ok());
             announced = digest.map(|digest| digest.tree_digest as u64);
         }
         self.finish(Zxid(header.zxid), announced)
@@ -191,10 +218,16 @@ impl Tree {
             Effect::SetData => {
                 let slot = self.slot_of(slot, path)?;
                 let version = part.version().map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
-                Ok(Some(self.set_data_at(slot, &NewData { path, data, digest: Some(digest), version }, when, sink)))
+                Ok(Some(self.set_data_at(
+                    slot,
+                    &NewData { path, data, digest: Some(digest), version },
+                    when,
+                    sink,
+                )))
             }
             Effect::Create => {
-                let Creation { acl, ephemeral, parent_c_version, ttl } = part.creation().map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
+                let Creation { acl, ephemeral, parent_c_version, ttl } =
+                    part.creation().map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
                 let owner = match part.op {
                     OpCode::CREATE_CONTAINER => CONTAINER,
                     OpCode::CREATE_TTL => ttl_owner(ttl).ok_or(ErrorCode::BAD_ARGUMENTS)?,
@@ -205,10 +238,21 @@ impl Tree {
                     NONE => (self.find_parent_of(path)?, None),
                     parent => (parent, Some(ChildKey { hash, parent, slash })),
                 };
-                let owner_kind = OwnerKind::of(owner, self.options).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+                let owner_kind =
+                    OwnerKind::of(owner, self.options).ok_or(ErrorCode::BAD_ARGUMENTS)?;
                 let acl = self.acls.acquire(acl.as_deref());
                 let digest = Some(digest);
-                let new = NewChild { parent, path, key, data, digest, acl, owner, owner_kind, parent_cversion: parent_c_version };
+                let new = NewChild {
+                    parent,
+                    path,
+                    key,
+                    data,
+                    digest,
+                    acl,
+                    owner,
+                    owner_kind,
+                    parent_cversion: parent_c_version,
+                };
                 let stat = self.create_child(&new, when, sink)?;
                 self.set_digest(parent, parent_digest);
                 Ok(Some(stat))
@@ -243,11 +287,16 @@ impl Tree {
             Effect::Create => near::split(&text).expect("a valid path").0,
             _ => &text,
         };
-        let is_found = part.effect == Effect::Other || known.slot == NONE || self.find(path) == Some(known.slot);
+        let is_found = part.effect == Effect::Other
+            || known.slot == NONE
+            || self.find(path) == Some(known.slot);
         assert!(is_found, "the plan has another place: {known:?} for {part:?}");
         if part.effect == Effect::Create && known.slot != NONE {
             let key = self.child_key(NodeId(known.slot), &text, path.len());
-            assert!(key.hash == known.hash && key.slash == known.slash, "the plan has another key: {known:?} for {part:?}");
+            assert!(
+                key.hash == known.hash && key.slash == known.slash,
+                "the plan has another key: {known:?} for {part:?}"
+            );
             assert!(self.find(&text).is_none(), "the plan creates a node that exists: {part:?}");
         }
     }
@@ -259,7 +308,11 @@ impl Tree {
         for path in parent.into_iter().chain([&*text]) {
             let Some(node) = self.get(path) else { continue };
             let expected = self.digest_of(path, node.data(), &node.persisted());
-            assert_eq!(node.digest(), expected, "the digest of {path:?} was planned wrongly for {part:?}");
+            assert_eq!(
+                node.digest(),
+                expected,
+                "the digest of {path:?} was planned wrongly for {part:?}"
+            );
         }
     }
 }

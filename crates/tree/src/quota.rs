@@ -1,7 +1,7 @@
 //! Quotas: the subtrees that have one, and their usage.
 //!
-//! `/zookeeper/quota/a/zookeeper_limits` contains the limits for `/a`, and `zookeeper_stats` beside it the usage, which each
-//! server updates by itself. `replica` checks writes against the limits.
+//! `/zookeeper/quota/a/zookeeper_limits` contains the limits for `/a`, and `zookeeper_stats` beside
+//! it the usage, which each server updates by itself. `replica` checks writes against the limits.
 
 use crate::tree::{Node, Tree};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +36,9 @@ pub struct StatsTrack {
 }
 
 impl StatsTrack {
-    /// Parses a text such as `count=2,bytes=5=;byteHardLimit=7` as Java does. Runs of `,` and `;` separate its parts, of which the
-    /// first two pieces between `=` count. The last of equal keys wins.
+    /// Parses a text such as `count=2,bytes=5=;byteHardLimit=7` as Java does. Runs of `,` and `;`
+    /// separate its parts, of which the first two pieces between `=` count. The last of equal keys
+    /// wins.
     ///
     /// # Errors
     /// A part has no value, or one that is no 64-bit number.
@@ -57,7 +58,8 @@ impl StatsTrack {
             let mut pieces = part.split('=');
             let key = pieces.next().unwrap_or_default();
             let value = pieces.next().ok_or(StatsTrackError)?;
-            let value = if value.is_empty() { -1 } else { java_long(value).ok_or(StatsTrackError)? };
+            let value =
+                if value.is_empty() { -1 } else { java_long(value).ok_or(StatsTrackError)? };
             values.insert(key.to_string(), value);
         }
         Ok(Self { values })
@@ -114,7 +116,8 @@ fn java_long(text: &str) -> Option<i64> {
 impl fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
-        let mut others = self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
+        let mut others =
+            self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
         if others.peek().is_some() {
             // Older releases, which know only the first two keys, can then still read these.
             f.write_str("=")?;
@@ -201,11 +204,16 @@ impl Tree {
         self.quotas.of(path)
     }
 
-    /// Returns the quota that applies to a path. `None` if there is none, or if one of its nodes is missing or unreadable.
+    /// Returns the quota that applies to a path. `None` if there is none, or if one of its nodes is
+    /// missing or unreadable.
     pub fn quota(&self, path: &str) -> Option<QuotaStatus> {
         let root = self.quotas.of(path)?;
         let read = |path: String| StatsTrack::of_data(self.get(&path)?.data()).ok();
-        Some(QuotaStatus { root: root.to_string(), limit: read(limits_path(root))?, usage: read(stats_path(root))? })
+        Some(QuotaStatus {
+            root: root.to_string(),
+            limit: read(limits_path(root))?,
+            usage: read(stats_path(root))?,
+        })
     }
 
     /// Returns all quotas, for metrics.

@@ -1,7 +1,8 @@
 //! The nodes in their slots.
 //!
-//! A node has 40 bytes here, its data in [`Contents`], and its name only in the list of its parent's children. Fields that most
-//! nodes do not need (children, a changed ACL, a `pzxid` of its own) are in a second table.
+//! A node has 40 bytes here, its data in [`Contents`], and its name only in the list of its
+//! parent's children. Fields that most nodes do not need (children, a changed ACL, a `pzxid` of its
+//! own) are in a second table.
 
 use crate::children::ChildNames;
 use crate::contents::{Changed, Content, Contents, NOWHERE, NewContent};
@@ -105,7 +106,12 @@ impl Slots {
 
     fn add_extra(&mut self, slot: u32) -> u32 {
         let record = self.records.get_mut(slot);
-        let new = Extra { pzxid: record.czxid, cversion: 0, aversion: 0, children: ChildNames::default() };
+        let new = Extra {
+            pzxid: record.czxid,
+            cversion: 0,
+            aversion: 0,
+            children: ChildNames::default(),
+        };
         record.extra = match self.free_extras.pop() {
             Some(number) => {
                 *self.extras.get_mut(number) = new;
@@ -116,7 +122,8 @@ impl Slots {
         record.extra
     }
 
-    /// Returns whether a node is the child with this name. `names` are those of the parent's children.
+    /// Returns whether a node is the child with this name. `names` are those of the parent's
+    /// children.
     #[inline(always)]
     pub fn is_child(&self, slot: u32, parent: u32, names: &ChildNames, name: &[u8]) -> bool {
         let record = self.get(slot);
@@ -159,7 +166,12 @@ impl Slots {
 
     /// Replaces the content of a node and its share in the digest. Returns the old share.
     #[inline]
-    pub fn set_content(&mut self, slot: u32, new: &NewContent<'_>, digest: NodeDigest) -> NodeDigest {
+    pub fn set_content(
+        &mut self,
+        slot: u32,
+        new: &NewContent<'_>,
+        digest: NodeDigest,
+    ) -> NodeDigest {
         let record = self.records.get_mut(slot);
         record.content = self.contents.put(record.content, new);
         std::mem::replace(&mut record.digest, digest)

@@ -1,8 +1,9 @@
-//! Reads the body of a snapshot: sessions, ACLs, nodes and a terminator. `view` writes it; `store` handles the header before it and
-//! the checksums after it.
+//! Reads the body of a snapshot: sessions, ACLs, nodes and a terminator. `view` writes it; `store`
+//! handles the header before it and the checksums after it.
 //!
-//! A [`Decoder`] does what needs no tree: it decodes, checks and sums up, and stores the contents. A [`Builder`] puts the nodes into the
-//! tree. They may run on two threads. [`load`] runs them in turns.
+//! A [`Decoder`] does what needs no tree: it decodes, checks and sums up, and stores the contents.
+//! A [`Builder`] puts the nodes into the tree. They may run on two threads. [`load`] runs them in
+//! turns.
 
 use crate::acls;
 use crate::blocks::Ahead;
@@ -42,9 +43,15 @@ impl fmt::Display for LoadError {
             LoadError::Io(error) => error.fmt(f),
             LoadError::Length(what, length) => write!(f, "a {what} of {length}"),
             LoadError::NoRoot => write!(f, "the first node is not the root"),
-            LoadError::BadPath(path) => write!(f, "a second node, or none at all, can have the path {path:?}"),
-            LoadError::NoParent(path) => write!(f, "Invalid Datatree, unable to find parent of path {path}"),
-            LoadError::UnknownOwner(path, owner) => write!(f, "Invalid ephemeralOwner. [{owner:x}] of {path}"),
+            LoadError::BadPath(path) => {
+                write!(f, "a second node, or none at all, can have the path {path:?}")
+            }
+            LoadError::NoParent(path) => {
+                write!(f, "Invalid Datatree, unable to find parent of path {path}")
+            }
+            LoadError::UnknownOwner(path, owner) => {
+                write!(f, "Invalid ephemeralOwner. [{owner:x}] of {path}")
+            }
         }
     }
 }
@@ -57,8 +64,9 @@ impl From<io::Error> for LoadError {
     }
 }
 
-/// Reads a body including its terminator. The zxid of the state is not in it: see [`Tree::set_last_zxid`]. Lengths in the body are
-/// not trusted with memory before the bytes are there. A reader with a buffer of a few hundred KiB is fastest.
+/// Reads a body including its terminator. The zxid of the state is not in it: see
+/// [`Tree::set_last_zxid`]. Lengths in the body are not trusted with memory before the bytes are
+/// there. A reader with a buffer of a few hundred KiB is fastest.
 ///
 /// # Errors
 /// The source fails, or the body is damaged.
@@ -81,7 +89,8 @@ pub struct Piece {
     acls: Vec<(i64, AclList)>,
     nodes: Vec<Decoded>,
     further: Vec<Further>,
-    /// Names of the nodes, one behind the other. Before the name is the path of the parent, unless the parent is known.
+    /// Names of the nodes, one behind the other. Before the name is the path of the parent, unless
+    /// the parent is known.
     names: String,
     /// The contents of all nodes, in the last piece.
     contents: Option<Contents>,
@@ -104,7 +113,8 @@ impl Piece {
     }
 }
 
-/// A node in a [`Piece`]. It is small, since each of its cache lines has to move to the processor that builds the tree.
+/// A node in a [`Piece`]. It is small, since each of its cache lines has to move to the processor
+/// that builds the tree.
 #[derive(Debug)]
 struct Decoded {
     czxid: i64,
@@ -128,7 +138,8 @@ struct Further {
     owner_kind: OwnerKind,
 }
 
-/// What a decoder knows of a node's parent. Nodes are numbered from the root on, and these numbers become their slots.
+/// What a decoder knows of a node's parent. Nodes are numbered from the root on, and these numbers
+/// become their slots.
 #[derive(Clone, Copy, Debug)]
 enum Parent {
     /// The node is the root.
@@ -152,7 +163,8 @@ pub struct Decoder<A> {
     announce: A,
     /// Path of the last node.
     last_path: String,
-    /// Length of the path of the last node and its ancestors, among which the parent of the next node usually is.
+    /// Length of the path of the last node and its ancestors, among which the parent of the next
+    /// node usually is.
     branch: Vec<(usize, Parent)>,
 }
 
@@ -161,14 +173,29 @@ impl<A: FnMut(Ahead)> Decoder<A> {
     pub fn new(options: TreeOptions, announce: A) -> Self {
         let (last_path, branch) = (String::new(), Vec::new());
         let contents = Contents::default();
-        Self { options, has_begun: false, has_ended: false, failure: None, nodes: 0, contents, announce, last_path, branch }
+        Self {
+            options,
+            has_begun: false,
+            has_ended: false,
+            failure: None,
+            nodes: 0,
+            contents,
+            announce,
+            last_path,
+            branch,
+        }
     }
 
-    /// Replaces a piece by the next one. Returns false after the last one, when the terminator has been read.
+    /// Replaces a piece by the next one. Returns false after the last one, when the terminator has
+    /// been read.
     ///
     /// # Errors
     /// As [`load`].
-    pub fn next_piece(&mut self, reader: &mut impl io::BufRead, piece: &mut Piece) -> Result<bool, LoadError> {
+    pub fn next_piece(
+        &mut self,
+        reader: &mut impl io::BufRead,
+        piece: &mut Piece,
+    ) -> Result<bool, LoadError> {
         if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
@@ -192,7 +219,11 @@ impl<A: FnMut(Ahead)> Decoder<A> {
         Ok(true)
     }
 
-    fn nodes(&mut self, source: &mut Source<'_, impl io::BufRead>, piece: &mut Piece) -> Result<(), LoadError> {
+    fn nodes(
+        &mut self,
+        source: &mut Source<'_, impl io::BufRead>,
+        piece: &mut Piece,
+    ) -> Result<(), LoadError> {
         let mut bytes = 0;
         while bytes < PIECE_BYTES {
             // Most records are complete in the reader's buffer, and are read from there.
@@ -234,7 +265,9 @@ impl<A: FnMut(Ahead)> Decoder<A> {
     fn node(&mut self, node: &NodeBytes<'_>, piece: &mut Piece) -> Result<(), LoadError> {
         let path = java_string::decode(node.path);
         let mut r = Reader::new(node.tail);
-        let (Ok(acl), Ok(stat)) = (r.long(), StatPersisted::read(&mut r)) else { unreachable!("the tail has the length of both") };
+        let (Ok(acl), Ok(stat)) = (r.long(), StatPersisted::read(&mut r)) else {
+            unreachable!("the tail has the length of both")
+        };
         let Some(owner_kind) = OwnerKind::of(stat.ephemeral_owner, self.options) else {
             return Err(LoadError::UnknownOwner(path.into_owned(), stat.ephemeral_owner));
         };
@@ -245,19 +278,38 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             (_, Some(parts)) => parts,
         };
         let parent = if self.nodes == 0 { Parent::Nothing } else { self.parent(above) };
-        let digest = if self.options.digest_enabled { digest::node_digest(&path, node.data, &stat) } else { NodeDigest::default() };
+        let digest = if self.options.digest_enabled {
+            digest::node_digest(&path, node.data, &stat)
+        } else {
+            NodeDigest::default()
+        };
         piece.digest = piece.digest.wrapping_add(u64::from(digest.0));
         let data_length = node.data.map_or(0, <[u8]>::len) as i64;
         // Java counts the root under both of its names.
-        piece.data_size += utf16_length(&path) + data_length + if path.is_empty() { 1 + data_length } else { 0 };
-        let StatPersisted { czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, .. } = stat;
-        let content = self.contents.put(NOWHERE, &NewContent::of(node.data, &stat, if owner == 0 { NOBODY } else { UNNUMBERED }));
+        piece.data_size +=
+            utf16_length(&path) + data_length + if path.is_empty() { 1 + data_length } else { 0 };
+        let StatPersisted {
+            czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..
+        } = stat;
+        let content = self.contents.put(
+            NOWHERE,
+            &NewContent::of(node.data, &stat, if owner == 0 { NOBODY } else { UNNUMBERED }),
+        );
         let has_further = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
         if has_further {
             piece.further.push(Further { pzxid, cversion, aversion, owner, owner_kind });
         }
         piece.names.push_str(if matches!(parent, Parent::Unknown(_)) { &path } else { name });
-        piece.nodes.push(Decoded { czxid, ctime, acl, parent, name_length: name.len() as u32, content, digest, has_further });
+        piece.nodes.push(Decoded {
+            czxid,
+            ctime,
+            acl,
+            parent,
+            name_length: name.len() as u32,
+            content,
+            digest,
+            has_further,
+        });
         self.last_path.truncate(above.len());
         self.last_path.push_str(&path[above.len()..]);
         self.branch.push((path.len(), Parent::Node(self.nodes)));
@@ -302,7 +354,8 @@ pub struct Builder {
     last_acl: (i64, u32),
     /// Paths and slots of parents, by a hash of the path.
     parents: Vec<(String, u32)>,
-    /// The nodes for the tree's table, which is built at the end. Until then it has only the nodes that seem to have children.
+    /// The nodes for the tree's table, which is built at the end. Until then it has only the nodes
+    /// that seem to have children.
     unplaced: Unplaced,
     /// All nodes before this slot are in the table.
     placed_until: u32,
@@ -310,8 +363,9 @@ pub struct Builder {
     owned: Vec<(u32, u32)>,
 }
 
-/// Returns whether a node may have children. They change its Stat, but a node as old as the tree may have got some without, and a
-/// fuzzy snapshot may contain a child that is younger than the Stat.
+/// Returns whether a node may have children. They change its Stat, but a node as old as the tree
+/// may have got some without, and a fuzzy snapshot may contain a child that is younger than the
+/// Stat.
 fn seems_a_parent(stat: &StatPersisted) -> bool {
     stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
 }
@@ -320,8 +374,17 @@ impl Builder {
     /// Begins a tree.
     pub fn new(options: TreeOptions) -> Self {
         let parents = vec![(String::new(), ROOT); PARENTS];
-        let (tree, acls, unplaced) = (Tree::empty(options), HashMap::default(), Unplaced::default());
-        Self { tree, acls, last_acl: (-1, acls::OPEN), parents, unplaced, placed_until: 1, owned: Vec::new() }
+        let (tree, acls, unplaced) =
+            (Tree::empty(options), HashMap::default(), Unplaced::default());
+        Self {
+            tree,
+            acls,
+            last_acl: (-1, acls::OPEN),
+            parents,
+            unplaced,
+            placed_until: 1,
+            owned: Vec::new(),
+        }
     }
 
     /// Adds the next piece.
@@ -344,7 +407,8 @@ impl Builder {
                 Parent::Unknown(length) => {
                     let path = &names[..length as usize + 1 + node.name_length as usize];
                     names = &names[length as usize + 1..];
-                    self.parent(&path[..length as usize])?.ok_or_else(|| LoadError::NoParent(path.to_owned()))?
+                    self.parent(&path[..length as usize])?
+                        .ok_or_else(|| LoadError::NoParent(path.to_owned()))?
                 }
             };
             let name;
@@ -359,7 +423,8 @@ impl Builder {
         Ok(())
     }
 
-    /// Returns the tree. If it is large, `share` is called with work to do once or, on several threads, at the same time.
+    /// Returns the tree. If it is large, `share` is called with work to do once or, on several
+    /// threads, at the same time.
     ///
     /// # Errors
     /// There is no node, or a path occurs twice.
@@ -368,8 +433,13 @@ impl Builder {
             return Err(LoadError::NoRoot);
         }
         let (tree, slots) = (&self.tree, &self.tree.slots);
-        let is_same = |a, b| slots.get(a).parent == slots.get(b).parent && slots.name(a) == slots.name(b);
-        let table = self.unplaced.build(is_same, |slot| tree.hash(slots.get(slot).parent, slots.name(slot)), share);
+        let is_same =
+            |a, b| slots.get(a).parent == slots.get(b).parent && slots.name(a) == slots.name(b);
+        let table = self.unplaced.build(
+            is_same,
+            |slot| tree.hash(slots.get(slot).parent, slots.name(slot)),
+            share,
+        );
         self.tree.table = table.map_err(|slot| LoadError::BadPath(tree.path_of(slot)))?;
         self.tree.load_quotas();
         self.tree.acls.purge_unused();
@@ -390,7 +460,8 @@ impl Builder {
         }
         let tree = &mut self.tree;
         if self.last_acl.0 != id {
-            self.last_acl = (id, *self.acls.entry(id).or_insert_with(|| tree.acls.load_unknown(id)));
+            self.last_acl =
+                (id, *self.acls.entry(id).or_insert_with(|| tree.acls.load_unknown(id)));
         }
         tree.acls.add_use(self.last_acl.1);
         self.last_acl.1
@@ -416,7 +487,8 @@ impl Builder {
             return Ok(found);
         }
         for slot in self.placed_until..self.tree.slots.len() {
-            let (parent, name) = (self.tree.slots.get(slot).parent, self.tree.slots.name(slot).to_vec());
+            let (parent, name) =
+                (self.tree.slots.get(slot).parent, self.tree.slots.name(slot).to_vec());
             match self.tree.vacancy(parent, &name) {
                 Ok(vacancy) => self.tree.table.fill(vacancy, slot),
                 Err(earlier) if earlier == slot => {}
@@ -427,11 +499,31 @@ impl Builder {
         Ok(self.tree.find(path))
     }
 
-    fn insert(&mut self, node: &Decoded, further: Option<&Further>, name: &str, parent: u32) -> Result<(), LoadError> {
+    fn insert(
+        &mut self,
+        node: &Decoded,
+        further: Option<&Further>,
+        name: &str,
+        parent: u32,
+    ) -> Result<(), LoadError> {
         let &Decoded { czxid, ctime, content, digest, .. } = node;
-        let none = Further { pzxid: czxid, cversion: 0, aversion: 0, owner: 0, owner_kind: OwnerKind::Void };
+        let none = Further {
+            pzxid: czxid,
+            cversion: 0,
+            aversion: 0,
+            owner: 0,
+            owner_kind: OwnerKind::Void,
+        };
         let &Further { pzxid, cversion, aversion, owner, owner_kind } = further.unwrap_or(&none);
-        let stat = StatPersisted { czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..StatPersisted::default() };
+        let stat = StatPersisted {
+            czxid,
+            ctime,
+            pzxid,
+            cversion,
+            aversion,
+            ephemeral_owner: owner,
+            ..StatPersisted::default()
+        };
         let vacancy = if parent != NONE && seems_a_parent(&stat) {
             let vacancy = self.tree.vacancy(parent, name.as_bytes());
             Some(vacancy.map_err(|_| LoadError::BadPath(self.tree.path_of(parent) + "/" + name))?)
@@ -443,7 +535,16 @@ impl Builder {
         if owner != 0 {
             self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot)));
         }
-        let new = NewNode { parent, vacancy, name: name.as_bytes(), data: None, digest, acl, owner_kind, stat };
+        let new = NewNode {
+            parent,
+            vacancy,
+            name: name.as_bytes(),
+            data: None,
+            digest,
+            acl,
+            owner_kind,
+            stat,
+        };
         self.tree.place_at(slot, &new, content);
         if parent != NONE {
             self.unplaced.push(self.tree.hash(parent, name.as_bytes()), slot);
@@ -463,11 +564,12 @@ struct NodeBytes<'a> {
 }
 
 impl<'a> NodeBytes<'a> {
-    /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete, the terminator, or damaged: the
-    /// slow path handles these.
+    /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete,
+    /// the terminator, or damaged: the slow path handles these.
     fn whole(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (length, rest) = bytes.split_first_chunk::<4>()?;
-        let (path, rest) = rest.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
+        let (path, rest) =
+            rest.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
         let (length, rest) = rest.split_first_chunk::<4>()?;
         let (data, rest) = match i32::from_be_bytes(*length) {
             -1 => (None, rest),
@@ -503,7 +605,9 @@ impl<R: io::BufRead> Source<'_, R> {
     fn length(&mut self, what: &'static str) -> Result<Option<usize>, LoadError> {
         match i32::from_be_bytes(self.array()?) {
             -1 => Ok(None),
-            length => usize::try_from(length).map(Some).map_err(|_| LoadError::Length(what, length)),
+            length => {
+                usize::try_from(length).map(Some).map_err(|_| LoadError::Length(what, length))
+            }
         }
     }
 
@@ -526,7 +630,9 @@ impl<R: io::BufRead> Source<'_, R> {
 
     fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
         for _ in 0..self.count("number of sessions")? {
-            piece.sessions.push((i64::from_be_bytes(self.array()?), i32::from_be_bytes(self.array()?)));
+            piece
+                .sessions
+                .push((i64::from_be_bytes(self.array()?), i32::from_be_bytes(self.array()?)));
         }
         for _ in 0..self.count("number of ACLs")? {
             piece.acls.push((i64::from_be_bytes(self.array()?), self.acl()?));
@@ -566,7 +672,8 @@ mod tests {
             body.buffer(Some(b"data"));
             body.long(-1);
             let zxid = number as i64 + 1;
-            StatPersisted { czxid: zxid, mzxid: zxid, pzxid: zxid, ..StatPersisted::default() }.write(&mut body);
+            StatPersisted { czxid: zxid, mzxid: zxid, pzxid: zxid, ..StatPersisted::default() }
+                .write(&mut body);
         }
         body.ustring(Some("/"));
         body
@@ -577,7 +684,11 @@ mod tests {
         let paths = ["", "/a", "/b", "/b/c", "/a/d", "/b/c/e", "/a/d/f"];
         let tree = load(&mut &*body(&paths), TreeOptions::default()).expect("each parent is there");
         for path in paths {
-            assert_eq!(tree.get(path).map(|node| node.data()), Some(Some(&b"data"[..])), "{path:?}");
+            assert_eq!(
+                tree.get(path).map(|node| node.data()),
+                Some(Some(&b"data"[..])),
+                "{path:?}"
+            );
         }
         assert!(
             matches!(load(&mut &*body(&["", "/a", "/b", "/c/d"]), TreeOptions::default()), Err(LoadError::NoParent(path)) if path == "/c/d")
@@ -586,9 +697,16 @@ mod tests {
 
     #[test]
     fn no_path_occurs_twice() {
-        for paths in [&["", "/a", "/a"][..], &["", "/a", "/b", "/a", "/b/c"], &["", "/a", "/b", "/a/c", "/b/c", "/a/c"]] {
+        for paths in [
+            &["", "/a", "/a"][..],
+            &["", "/a", "/b", "/a", "/b/c"],
+            &["", "/a", "/b", "/a/c", "/b/c", "/a/c"],
+        ] {
             let loaded = load(&mut &*body(paths), TreeOptions::default());
-            assert!(matches!(loaded, Err(LoadError::BadPath(path)) if path.starts_with("/a")), "{paths:?}");
+            assert!(
+                matches!(loaded, Err(LoadError::BadPath(path)) if path.starts_with("/a")),
+                "{paths:?}"
+            );
         }
     }
 }

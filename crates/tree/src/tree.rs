@@ -2,8 +2,8 @@
 //!
 //! Nodes are in slots (`slots`). A hash table finds a slot by the slot of the parent and the name.
 //!
-//! The slot of a child is always greater than that of its parent. A scan of the slots therefore reaches parents first, as the
-//! snapshot needs it (`view`). Transactions are applied in `apply`.
+//! The slot of a child is always greater than that of its parent. A scan of the slots therefore
+//! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
 
 use crate::acls::{self, Acls};
 use crate::contents::{Changed, Content, NewContent};
@@ -25,11 +25,14 @@ use std::hash::{BuildHasher, Hasher};
 /// Options of a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeOptions {
-    /// Whether an owner whose top byte is 0xff contains a time to live (`zookeeper.extendedTypesEnabled`).
+    /// Whether an owner whose top byte is 0xff contains a time to live
+    /// (`zookeeper.extendedTypesEnabled`).
     pub extended_types: bool,
-    /// Whether a negative owner contains a time to live, as in release 3.5.3 (`zookeeper.emulate353TTLNodes`).
+    /// Whether a negative owner contains a time to live, as in release 3.5.3
+    /// (`zookeeper.emulate353TTLNodes`).
     pub emulate_353_ttl: bool,
-    /// Whether to keep a digest, and to compare it with those of transactions (`zookeeper.digest.enabled`).
+    /// Whether to keep a digest, and to compare it with those of transactions
+    /// (`zookeeper.digest.enabled`).
     pub digest_enabled: bool,
 }
 
@@ -90,7 +93,10 @@ pub struct Tree {
 impl fmt::Debug for Tree {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut it = f.debug_struct("Tree");
-        it.field("last_zxid", &self.last_zxid).field("digest", &self.digest).field("nodes", &self.nodes).finish_non_exhaustive()
+        it.field("last_zxid", &self.last_zxid)
+            .field("digest", &self.digest)
+            .field("nodes", &self.nodes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -141,10 +147,20 @@ impl Tree {
         let vacancy = Some(self.vacancy(parent, name.as_bytes()).expect("the node is missing"));
         let (name, data, stat) = (name.as_bytes(), Some(&b""[..]), StatPersisted::default());
         let digest = self.digest_of(path, data, &stat);
-        self.insert(&NewNode { parent, vacancy, name, data, digest, acl: acls::OPEN, owner_kind: OwnerKind::Void, stat })
+        self.insert(&NewNode {
+            parent,
+            vacancy,
+            name,
+            data,
+            digest,
+            acl: acls::OPEN,
+            owner_kind: OwnerKind::Void,
+            stat,
+        })
     }
 
-    /// Adds `/zookeeper/config` if it is missing, as in snapshots of releases before 3.5. Everybody may read it.
+    /// Adds `/zookeeper/config` if it is missing, as in snapshots of releases before 3.5. Everybody
+    /// may read it.
     pub fn ensure_config_node(&mut self) {
         let Some(parent) = self.find("/zookeeper") else { return };
         if self.find("/zookeeper/config").is_some() {
@@ -157,12 +173,27 @@ impl Tree {
     }
 
     /// Adds the root, which must be the first node. The caller updates the digest and `data_size`.
-    pub(crate) fn add_root(&mut self, data: Option<&[u8]>, acl: u32, owner_kind: OwnerKind, stat: &StatPersisted) {
+    pub(crate) fn add_root(
+        &mut self,
+        data: Option<&[u8]>,
+        acl: u32,
+        owner_kind: OwnerKind,
+        stat: &StatPersisted,
+    ) {
         assert!(self.slots.len() == 0, "the root is the first node");
         // Java counts the root under both of its names.
         self.data_size += 1 + data.map_or(0, <[u8]>::len) as i64;
         let digest = self.digest_of("", data, stat);
-        self.place(&NewNode { parent: NONE, vacancy: None, name: b"", data, digest, acl, owner_kind, stat: *stat });
+        self.place(&NewNode {
+            parent: NONE,
+            vacancy: None,
+            name: b"",
+            data,
+            digest,
+            acl,
+            owner_kind,
+            stat: *stat,
+        });
     }
 }
 
@@ -193,8 +224,8 @@ impl Tree {
         self.history.iter().copied()
     }
 
-    /// Ignores the digests of transactions before `zxid`, since a fuzzy snapshot was loaded. At `zxid` the digest must be the
-    /// given one, if there is one.
+    /// Ignores the digests of transactions before `zxid`, since a fuzzy snapshot was loaded. At
+    /// `zxid` the digest must be the given one, if there is one.
     pub fn expect_digest_at(&mut self, zxid: Zxid, digest: Option<u64>) {
         self.fuzzy_until = (zxid > self.last_zxid).then_some((zxid, digest));
     }
@@ -231,18 +262,23 @@ impl Tree {
 
     /// Returns the paths of a session's ephemeral nodes, in any order.
     pub fn ephemerals(&self, session: SessionId) -> impl Iterator<Item = String> {
-        self.owners.of_session(session).into_iter().flat_map(|o| o.nodes.iter()).map(|slot| self.path_of(slot))
+        self.owners
+            .of_session(session)
+            .into_iter()
+            .flat_map(|o| o.nodes.iter())
+            .map(|slot| self.path_of(slot))
     }
 
-    /// Returns those of a session's ephemeral nodes whose path begins with `prefix`, which may end within a name. A blank prefix
-    /// or "/" selects all.
+    /// Returns those of a session's ephemeral nodes whose path begins with `prefix`, which may end
+    /// within a name. A blank prefix or "/" selects all.
     pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
         // Like Java's `trim`, which removes control characters, too.
         let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
         self.ephemerals(session).filter(|path| all || path.starts_with(prefix)).collect()
     }
 
-    /// Returns the owners of ephemeral nodes with their number of nodes. Some may be no known session.
+    /// Returns the owners of ephemeral nodes with their number of nodes. Some may be no known
+    /// session.
     pub fn ephemeral_owners(&self) -> impl Iterator<Item = (SessionId, usize)> {
         self.owners.iter().filter_map(|owner| match owner.kind {
             OwnerKind::Ephemeral(session) => Some((session, owner.nodes.len())),
@@ -250,9 +286,13 @@ impl Tree {
         })
     }
 
-    /// Returns the owners of ephemeral nodes that are no known session. A server deletes their nodes after loading.
+    /// Returns the owners of ephemeral nodes that are no known session. A server deletes their
+    /// nodes after loading.
     pub fn orphaned_owners(&self) -> Vec<SessionId> {
-        self.ephemeral_owners().map(|(session, _)| session).filter(|s| !self.sessions.contains_key(&s.0)).collect()
+        self.ephemeral_owners()
+            .map(|(session, _)| session)
+            .filter(|s| !self.sessions.contains_key(&s.0))
+            .collect()
     }
 
     /// Returns the containers and TTL nodes that are due for deletion, see [`OwnerKind::is_over`].
@@ -260,10 +300,18 @@ impl Tree {
         let is_over = |slot: &u32| {
             let node = self.node(*slot);
             let idle_ms = now_ms.saturating_sub(node.changed().mtime);
-            node.child_count() == 0 && node.owner_kind().is_over(node.cversion(), idle_ms, max_never_used_ms)
+            node.child_count() == 0
+                && node.owner_kind().is_over(node.cversion(), idle_ms, max_never_used_ms)
         };
-        let owners = self.owners.iter().filter(|o| matches!(o.kind, OwnerKind::Container | OwnerKind::Ttl(_)));
-        owners.flat_map(|owner| owner.nodes.iter()).filter(is_over).map(|slot| self.path_of(slot)).collect()
+        let owners = self
+            .owners
+            .iter()
+            .filter(|o| matches!(o.kind, OwnerKind::Container | OwnerKind::Ttl(_)));
+        owners
+            .flat_map(|owner| owner.nodes.iter())
+            .filter(is_over)
+            .map(|slot| self.path_of(slot))
+            .collect()
     }
 
     /// Counts the descendants of a node. Visits each of them, except for the root.
@@ -287,7 +335,9 @@ impl Tree {
         while let Some(slot) = left.pop() {
             visit(slot);
             if let Some(extra) = self.slots.extra(slot) {
-                left.extend(extra.children.iter().filter_map(|name| self.find_child(slot, name.as_bytes())));
+                left.extend(
+                    extra.children.iter().filter_map(|name| self.find_child(slot, name.as_bytes())),
+                );
             }
         }
     }
@@ -307,7 +357,8 @@ impl Tree {
         self.acls.list(self.slots.get(node.0).acl)
     }
 
-    /// Returns whether the ACL of a node that was not deleted since is the usual one, which allows everything to everybody.
+    /// Returns whether the ACL of a node that was not deleted since is the usual one, which allows
+    /// everything to everybody.
     #[inline]
     pub fn is_open(&self, node: NodeId) -> bool {
         self.slots.get(node.0).acl == acls::OPEN
@@ -338,7 +389,8 @@ impl Tree {
 
     pub(crate) fn find_child(&self, parent: u32, name: &[u8]) -> Option<u32> {
         let names = &self.slots.extra(parent)?.children;
-        self.table.find(self.hash(parent, name), |slot| self.slots.is_child(slot, parent, names, name))
+        self.table
+            .find(self.hash(parent, name), |slot| self.slots.is_child(slot, parent, names, name))
     }
 
     /// Returns whether a node has a child with this name. `hash` is that of both.
@@ -413,7 +465,11 @@ impl Tree {
     /// Puts a node into an empty slot. Its owner and the content at this address are known already.
     pub(crate) fn place_at(&mut self, slot: u32, new: &NewNode<'_>, content: u32) {
         let stat = &new.stat;
-        let name = if new.parent == NONE { 0 } else { self.slots.extra_mut(new.parent).children.insert(new.name) };
+        let name = if new.parent == NONE {
+            0
+        } else {
+            self.slots.extra_mut(new.parent).children.insert(new.name)
+        };
         let record = Record {
             czxid: stat.czxid,
             ctime: stat.ctime,
@@ -427,7 +483,8 @@ impl Tree {
         self.slots.put(slot, record);
         if stat.pzxid != stat.czxid || stat.cversion != 0 || stat.aversion != 0 {
             let extra = self.slots.extra_mut(slot);
-            (extra.pzxid, extra.cversion, extra.aversion) = (stat.pzxid, stat.cversion, stat.aversion);
+            (extra.pzxid, extra.cversion, extra.aversion) =
+                (stat.pzxid, stat.cversion, stat.aversion);
         }
         if let Some(vacancy) = new.vacancy {
             self.table.fill(vacancy, slot);
@@ -457,7 +514,8 @@ impl Tree {
     /// Drops the removed names of a chunk, and gives the other children their new positions.
     fn compact_names(&mut self, parent: u32, chunk: u32) {
         let names = &self.slots.extra(parent).expect("a parent has a list of names").children;
-        let children: Vec<u32> = names.in_chunk(chunk).filter_map(|name| self.find_child(parent, name)).collect();
+        let children: Vec<u32> =
+            names.in_chunk(chunk).filter_map(|name| self.find_child(parent, name)).collect();
         let positions = self.slots.extra_mut(parent).children.compact(chunk);
         assert_eq!(children.len(), positions.len(), "each name in the list is that of a child");
         for (child, name) in children.into_iter().zip(positions) {
@@ -468,13 +526,27 @@ impl Tree {
     /// Computes the share of a node in the digest; 0 if there is none.
     #[inline]
     pub fn digest_of(&self, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> NodeDigest {
-        if self.options.digest_enabled { digest::node_digest(path, data, stat) } else { NodeDigest::default() }
+        if self.options.digest_enabled {
+            digest::node_digest(path, data, stat)
+        } else {
+            NodeDigest::default()
+        }
     }
 
     /// Computes the share of a node in the digest after a change of its Stat alone.
     #[inline]
-    pub fn digest_after(&self, path: &str, digest: NodeDigest, before: &StatPersisted, after: &StatPersisted) -> NodeDigest {
-        if self.options.digest_enabled { digest.after(path.as_bytes(), before, after) } else { digest }
+    pub fn digest_after(
+        &self,
+        path: &str,
+        digest: NodeDigest,
+        before: &StatPersisted,
+        after: &StatPersisted,
+    ) -> NodeDigest {
+        if self.options.digest_enabled {
+            digest.after(path.as_bytes(), before, after)
+        } else {
+            digest
+        }
     }
 
     /// Replaces the share of a node in the digest.
@@ -486,7 +558,8 @@ impl Tree {
     #[inline]
     pub(crate) fn count_digest(&mut self, before: NodeDigest, after: NodeDigest) {
         if self.counts_digest {
-            self.digest = self.digest.wrapping_sub(u64::from(before.0)).wrapping_add(u64::from(after.0));
+            self.digest =
+                self.digest.wrapping_sub(u64::from(before.0)).wrapping_add(u64::from(after.0));
         }
     }
 
@@ -520,7 +593,9 @@ fn hash(hasher: &Seeded, parent: u32, name: &[u8]) -> u64 {
         ([], ..) => {}
         (_, Some(last), ..) => state.write_u64(u64::from_le_bytes(*last)),
         (_, None, Some(first), Some(last)) => state.write_u64(word(first) | word(last) << 32),
-        ([first, .., last], ..) => state.write_u64(u64::from(*first) | u64::from(name[1]) << 8 | u64::from(*last) << 16),
+        ([first, .., last], ..) => {
+            state.write_u64(u64::from(*first) | u64::from(name[1]) << 8 | u64::from(*last) << 16)
+        }
         ([only], ..) => state.write_u64(u64::from(*only)),
     }
     state.finish()
@@ -528,7 +603,12 @@ fn hash(hasher: &Seeded, parent: u32, name: &[u8]) -> u64 {
 
 /// Returns the Stat that clients see of a node with these fields.
 #[inline(always)]
-pub(crate) fn stat_of(persisted: &StatPersisted, data_length: usize, child_count: usize, owner_kind: OwnerKind) -> Stat {
+pub(crate) fn stat_of(
+    persisted: &StatPersisted,
+    data_length: usize,
+    child_count: usize,
+    owner_kind: OwnerKind,
+) -> Stat {
     let num_children = child_count as i32;
     Stat {
         czxid: persisted.czxid,
@@ -562,7 +642,12 @@ impl<'a> Node<'a> {
     /// Returns the Stat that clients see.
     #[inline]
     pub fn stat(&self) -> Stat {
-        stat_of(&self.persisted(), self.content.data_length(), self.child_count(), self.owner_kind())
+        stat_of(
+            &self.persisted(),
+            self.content.data_length(),
+            self.child_count(),
+            self.owner_kind(),
+        )
     }
 
     /// Returns the Stat that snapshots and digests contain. Its `cversion` counts creates only.
@@ -573,7 +658,10 @@ impl<'a> Node<'a> {
 
     /// Returns what [`Node::persisted`] returns after a change of the data.
     #[inline]
-    pub(crate) fn persisted_after(&self, Changed { mzxid, mtime, version }: Changed) -> StatPersisted {
+    pub(crate) fn persisted_after(
+        &self,
+        Changed { mzxid, mtime, version }: Changed,
+    ) -> StatPersisted {
         let (pzxid, cversion, aversion) = match self.extra() {
             Some(extra) => (extra.pzxid, extra.cversion, extra.aversion),
             None => (self.record.czxid, 0, 0),
@@ -635,9 +723,12 @@ impl<'a> Node<'a> {
         self.extra().into_iter().flat_map(|extra| extra.children.iter())
     }
 
-    /// Returns the names of some hundred children; `None` behind the last part. A child never changes its part: one that stays is found
-    /// once, although the tree changes between two calls.
-    pub fn children_in_part(&self, number: usize) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
+    /// Returns the names of some hundred children; `None` behind the last part. A child never
+    /// changes its part: one that stays is found once, although the tree changes between two calls.
+    pub fn children_in_part(
+        &self,
+        number: usize,
+    ) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
         self.extra()?.children.part(number)
     }
 
@@ -661,7 +752,8 @@ impl<'a> Node<'a> {
         self.record.digest
     }
 
-    /// Returns the number of children created so far, which is the next number of a sequential child.
+    /// Returns the number of children created so far, which is the next number of a sequential
+    /// child.
     pub fn cversion(&self) -> i32 {
         self.extra().map_or(0, |extra| extra.cversion)
     }
@@ -675,7 +767,11 @@ impl<'a> Node<'a> {
 /// Returns the length of a string as Java counts it.
 #[inline]
 pub(crate) fn utf16_length(path: &str) -> i64 {
-    if java_string::is_ascii(path.as_bytes()) { path.len() as i64 } else { path.encode_utf16().count() as i64 }
+    if java_string::is_ascii(path.as_bytes()) {
+        path.len() as i64
+    } else {
+        path.encode_utf16().count() as i64
+    }
 }
 
 #[cfg(test)]
@@ -686,16 +782,26 @@ mod tests {
 
     fn hex(text: &str) -> Vec<u8> {
         let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-        digits.chunks(2).map(|p| u8::from_str_radix(std::str::from_utf8(p).unwrap(), 16).unwrap()).collect()
+        digits
+            .chunks(2)
+            .map(|p| u8::from_str_radix(std::str::from_utf8(p).unwrap(), 16).unwrap())
+            .collect()
     }
 
     #[test]
     fn a_fresh_tree_is_as_java_counts_it() {
         let tree = Tree::new(TreeOptions::default());
-        assert_eq!((tree.node_count(), tree.approximate_data_size(), tree.digest()), (5, 44, 1_371_985_504));
-        for (path, cversion, children, aversion) in
-            [("/", -1, 1, 0), ("", -1, 1, 0), ("/zookeeper", -2, 2, 0), ("/zookeeper/config", 0, 0, -1), ("/zookeeper/quota", 0, 0, 0)]
-        {
+        assert_eq!(
+            (tree.node_count(), tree.approximate_data_size(), tree.digest()),
+            (5, 44, 1_371_985_504)
+        );
+        for (path, cversion, children, aversion) in [
+            ("/", -1, 1, 0),
+            ("", -1, 1, 0),
+            ("/zookeeper", -2, 2, 0),
+            ("/zookeeper/config", 0, 0, -1),
+            ("/zookeeper/quota", 0, 0, 0),
+        ] {
             let stat = tree.get(path).unwrap().stat();
             let expected = Stat { cversion, num_children: children, aversion, ..Stat::default() };
             assert_eq!(stat, expected, "{path:?}");
@@ -704,22 +810,31 @@ mod tests {
         for none in ["/zookeeper/", "//", "zookeeper", "/zookeeper/con", "//zookeeper", "\0"] {
             assert!(tree.get(none).is_none(), "{none:?}");
         }
-        assert_eq!(**tree.get("/zookeeper/config").unwrap().acl(), *oxkeeper_proto::acl::read_only());
+        assert_eq!(
+            **tree.get("/zookeeper/config").unwrap().acl(),
+            *oxkeeper_proto::acl::read_only()
+        );
         assert_eq!(**tree.get("/").unwrap().acl(), *oxkeeper_proto::acl::open());
     }
 
-    /// Applies the first transactions of a log that Java has written. Each contains the digest after it.
+    /// Applies the first transactions of a log that Java has written. Each contains the digest
+    /// after it.
     #[test]
     fn digests_are_those_that_java_announced() {
         let mut tree = Tree::new(TreeOptions::default());
         for payload in [
-            "010000126cb80000 00000000 0000000000000001 000001a2015bf1c5 fffffff6 00002710 00000002 0000000051c6d660",
-            "010000126cb80000 00000001 0000000000000002 000001a2015bf1e5 00000001 00000002 2f61 00000005 68656c6c6f 00000001 0000001f \
-             00000005 776f726c64 00000006 616e796f6e65 00 00000001 00000002 00000000caa3a7a5",
+            "010000126cb80000 00000000 0000000000000001 000001a2015bf1c5 fffffff6 00002710 \
+             00000002 0000000051c6d660",
+            "010000126cb80000 00000001 0000000000000002 000001a2015bf1e5 00000001 00000002 2f61 \
+             00000005 68656c6c6f 00000001 0000001f 00000005 776f726c64 00000006 616e796f6e65 00 \
+             00000001 00000002 00000000caa3a7a5",
         ] {
             let payload = hex(payload);
             let applied = tree.apply(&LoggedTxn::read(&payload).unwrap(), &mut NoopSink);
-            assert_eq!((applied.err, applied.digest_mismatch), (oxkeeper_proto::ErrorCode::OK, None));
+            assert_eq!(
+                (applied.err, applied.digest_mismatch),
+                (oxkeeper_proto::ErrorCode::OK, None)
+            );
         }
         assert_eq!(tree.digest(), 0xcaa3_a7a5);
         assert_eq!(tree.session_timeout_ms(SessionId(0x0100_0012_6cb8_0000)), Some(10_000));

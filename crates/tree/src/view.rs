@@ -1,8 +1,8 @@
 //! Writes the state at one zxid as the body of a snapshot, while transactions go on.
 //!
-//! A view scans the slots of the tree, parents before their children. Before a transaction changes a slot that the scan has not
-//! reached, the old bytes are saved and written later (copy on write). No step under the tree's lock takes longer than to write
-//! or save these bytes.
+//! A view scans the slots of the tree, parents before their children. Before a transaction changes
+//! a slot that the scan has not reached, the old bytes are saved and written later (copy on write).
+//! No step under the tree's lock takes longer than to write or save these bytes.
 
 use crate::tree::{ROOT, Tree};
 use oxkeeper_proto::collections::HashMap;
@@ -43,7 +43,8 @@ pub(crate) struct ActiveView {
     acl_count: u32,
     acls_end: u32,
     slots_end: u32,
-    /// Timeouts of changed sessions at the beginning of the view; `None` for a session that did not exist.
+    /// Timeouts of changed sessions at the beginning of the view; `None` for a session that did not
+    /// exist.
     sessions_before: BTreeMap<i64, Option<i32>>,
     before: Before,
 }
@@ -53,8 +54,9 @@ const PART: u32 = 4096;
 /// Number of written records that are freed when another one is saved.
 const FREED_AT_ONCE: usize = 4;
 
-/// Records of changed slots at the beginning of the view; empty for a slot without a node. They are in a table for each part of the
-/// slots, since a single one would stand still to grow, the longer the more there are.
+/// Records of changed slots at the beginning of the view; empty for a slot without a node. They are
+/// in a table for each part of the slots, since a single one would stand still to grow, the longer
+/// the more there are.
 #[derive(Debug, Default)]
 struct Before {
     parts: Vec<HashMap<u32, Box<[u8]>>>,
@@ -91,7 +93,8 @@ impl Before {
     }
 }
 
-/// The bytes that a finished view had saved. Drop them without the tree's lock, since there may be many.
+/// The bytes that a finished view had saved. Drop them without the tree's lock, since there may be
+/// many.
 #[derive(Debug)]
 pub struct KeptAside {
     _view: Option<ActiveView>,
@@ -121,8 +124,8 @@ impl View {
         self.digest
     }
 
-    /// Appends the next bytes of the body to `out`: `max_bytes`, and the rest of the last record. Returns true at the end of the
-    /// body.
+    /// Appends the next bytes of the body to `out`: `max_bytes`, and the rest of the last record.
+    /// Returns true at the end of the body.
     ///
     /// `tree` must be the tree of this view. A read lock during each call is enough.
     pub fn next_chunk(&mut self, tree: &Tree, out: &mut Vec<u8>, max_bytes: usize) -> bool {
@@ -132,21 +135,31 @@ impl View {
             self.has_begun = true;
             out.int(active.session_count as i32);
         }
-        if active.section.load(Ordering::Relaxed) == SESSIONS && active.write_sessions(tree, out, end) {
+        if active.section.load(Ordering::Relaxed) == SESSIONS
+            && active.write_sessions(tree, out, end)
+        {
             out.int(active.acl_count as i32);
             active.section.store(ACLS, Ordering::Relaxed);
         }
         if active.section.load(Ordering::Relaxed) == ACLS && active.write_acls(tree, out, end) {
             active.section.store(NODES, Ordering::Relaxed);
         }
-        if active.section.load(Ordering::Relaxed) == NODES && self.write_nodes(active, tree, out, end) {
+        if active.section.load(Ordering::Relaxed) == NODES
+            && self.write_nodes(active, tree, out, end)
+        {
             out.ustring(Some("/"));
             active.section.store(DONE, Ordering::Relaxed);
         }
         active.section.load(Ordering::Relaxed) == DONE
     }
 
-    fn write_nodes(&mut self, active: &ActiveView, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
+    fn write_nodes(
+        &mut self,
+        active: &ActiveView,
+        tree: &Tree,
+        out: &mut Vec<u8>,
+        end: usize,
+    ) -> bool {
         let mut slot = active.slot.load(Ordering::Relaxed);
         while slot < active.slots_end && out.len() < end {
             match active.before.get(slot) {
@@ -206,7 +219,8 @@ impl ActiveView {
                 (Some((a, _)), Some((b, _))) => **a.min(b),
             };
             let current = now.next_if(|(i, _)| **i == id).map(|(_, timeout_ms)| *timeout_ms);
-            let timeout_ms = before.next_if(|(i, _)| **i == id).map_or(current, |(_, timeout_ms)| *timeout_ms);
+            let timeout_ms =
+                before.next_if(|(i, _)| **i == id).map_or(current, |(_, timeout_ms)| *timeout_ms);
             if let Some(timeout_ms) = timeout_ms {
                 out.long(id);
                 out.int(timeout_ms);
@@ -252,7 +266,12 @@ impl Tree {
             sessions_before: BTreeMap::new(),
             before: Before::default(),
         });
-        Ok(View { zxid: self.last_zxid, digest: self.digest, has_begun: false, paths: vec![(u32::MAX, String::new()); PATHS] })
+        Ok(View {
+            zxid: self.last_zxid,
+            digest: self.digest,
+            has_begun: false,
+            paths: vec![(u32::MAX, String::new()); PATHS],
+        })
     }
 
     /// Ends the view, complete or not, and returns the bytes that it has saved.

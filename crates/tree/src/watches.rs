@@ -1,7 +1,8 @@
 //! The watches of one front's connections.
 //!
-//! A watcher is the slot of a connection. Each watched path is stored once, with compact sets of its watchers. [`Watches::fire`]
-//! turns a [`Change`] into events. The front checks whether a watcher may read the node.
+//! A watcher is the slot of a connection. Each watched path is stored once, with compact sets of
+//! its watchers. [`Watches::fire`] turns a [`Change`] into events. The front checks whether a
+//! watcher may read the node.
 
 use crate::apply::Change;
 use crate::id_set::IdSet;
@@ -52,7 +53,9 @@ pub enum WatcherType {
 impl WatcherType {
     /// Returns the type with this number in the protocol.
     pub fn from_wire(number: i32) -> Option<Self> {
-        [Self::Children, Self::Data, Self::Any, Self::Persistent, Self::PersistentRecursive].into_iter().find(|t| *t as i32 == number)
+        [Self::Children, Self::Data, Self::Any, Self::Persistent, Self::PersistentRecursive]
+            .into_iter()
+            .find(|t| *t as i32 == number)
     }
 }
 
@@ -69,7 +72,8 @@ pub struct Fired<'a> {
     pub watchers: &'a [u32],
 }
 
-/// An event that a reconnected client has missed. It is sent before the reply, with zxid -1 and without a check of ACLs.
+/// An event that a reconnected client has missed. It is sent before the reply, with zxid -1 and
+/// without a check of ACLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatchUp<'a> {
     /// Kind of event.
@@ -124,7 +128,9 @@ impl Watched {
             (Mode::Standard, Table::Child) => &mut self.child,
             (Mode::Persistent, Table::Data) => &mut self.persistent.get_or_insert_default().data,
             (Mode::Persistent, Table::Child) => &mut self.persistent.get_or_insert_default().child,
-            (Mode::PersistentRecursive, _) => &mut self.persistent.get_or_insert_default().recursive,
+            (Mode::PersistentRecursive, _) => {
+                &mut self.persistent.get_or_insert_default().recursive
+            }
         }
     }
 
@@ -137,9 +143,15 @@ impl Watched {
         match table {
             Table::Data => {
                 self.data.contains(watcher)
-                    || self.persistent.as_ref().is_some_and(|p| p.data.contains(watcher) || p.recursive.contains(watcher))
+                    || self
+                        .persistent
+                        .as_ref()
+                        .is_some_and(|p| p.data.contains(watcher) || p.recursive.contains(watcher))
             }
-            Table::Child => self.child.contains(watcher) || self.persistent.as_ref().is_some_and(|p| p.child.contains(watcher)),
+            Table::Child => {
+                self.child.contains(watcher)
+                    || self.persistent.as_ref().is_some_and(|p| p.child.contains(watcher))
+            }
         }
     }
 
@@ -150,7 +162,10 @@ impl Watched {
     fn is_unwatched(&self) -> bool {
         self.data.is_empty()
             && self.child.is_empty()
-            && self.persistent.as_ref().is_none_or(|p| p.data.is_empty() && p.child.is_empty() && p.recursive.is_empty())
+            && self
+                .persistent
+                .as_ref()
+                .is_none_or(|p| p.data.is_empty() && p.child.is_empty() && p.recursive.is_empty())
     }
 
     /// Collects all watchers in a table, in ascending order and each once.
@@ -162,7 +177,9 @@ impl Watched {
         }
         if let Some(persistent) = &self.persistent {
             match table {
-                Table::Data => into.extend(persistent.data.iter().chain(persistent.recursive.iter())),
+                Table::Data => {
+                    into.extend(persistent.data.iter().chain(persistent.recursive.iter()))
+                }
                 Table::Child => into.extend(persistent.child.iter()),
             }
         }
@@ -266,7 +283,8 @@ impl Watches {
     /// Removes the paths whose watch has fired from the set of a watcher.
     fn sweep(&mut self, watcher: u32) {
         let own = &mut self.watchers[watcher as usize];
-        let fired: Vec<u32> = own.ids.iter().filter(|id| !self.paths.get(*id).is_watched_by(watcher)).collect();
+        let fired: Vec<u32> =
+            own.ids.iter().filter(|id| !self.paths.get(*id).is_watched_by(watcher)).collect();
         for id in fired {
             own.ids.remove(id);
         }
@@ -293,11 +311,19 @@ impl Watches {
     fn find_or_insert(&mut self, path: &str) -> u32 {
         let (paths, hasher) = (&self.paths, &self.hasher);
         let is_it = |id| &*paths.get(id).path == path;
-        let vacancy = match self.table.vacancy(hash(hasher, path), is_it, |id| hash(hasher, &paths.get(id).path)) {
+        let vacancy = match self
+            .table
+            .vacancy(hash(hasher, path), is_it, |id| hash(hasher, &paths.get(id).path))
+        {
             Ok(vacancy) => vacancy,
             Err(id) => return id,
         };
-        let new = Watched { path: path.into(), data: IdSet::default(), child: IdSet::default(), persistent: None };
+        let new = Watched {
+            path: path.into(),
+            data: IdSet::default(),
+            child: IdSet::default(),
+            persistent: None,
+        };
         let id = match self.free.pop() {
             Some(id) => {
                 *self.paths.get_mut(id) = new;
@@ -327,9 +353,13 @@ impl Watches {
         match kind {
             WatcherType::Children => watched.contains(Table::Child, Mode::Standard, watcher),
             WatcherType::Data => watched.contains(Table::Data, Mode::Standard, watcher),
-            WatcherType::Any => watched.is_in(Table::Child, watcher) || watched.is_in(Table::Data, watcher),
+            WatcherType::Any => {
+                watched.is_in(Table::Child, watcher) || watched.is_in(Table::Data, watcher)
+            }
             WatcherType::Persistent => watched.contains(Table::Data, Mode::Persistent, watcher),
-            WatcherType::PersistentRecursive => watched.contains(Table::Data, Mode::PersistentRecursive, watcher),
+            WatcherType::PersistentRecursive => {
+                watched.contains(Table::Data, Mode::PersistentRecursive, watcher)
+            }
         }
     }
 
@@ -339,7 +369,9 @@ impl Watches {
         let what: &[(Table, &[Mode])] = match kind {
             WatcherType::Children => &[(Table::Child, &[Mode::Standard])],
             WatcherType::Data => &[(Table::Data, &[Mode::Standard])],
-            WatcherType::Persistent => &[(Table::Child, &[Mode::Persistent]), (Table::Data, &[Mode::Persistent])],
+            WatcherType::Persistent => {
+                &[(Table::Child, &[Mode::Persistent]), (Table::Data, &[Mode::Persistent])]
+            }
             WatcherType::PersistentRecursive => &[(Table::Data, &[Mode::PersistentRecursive])],
             WatcherType::Any => &[(Table::Child, &ALL_MODES), (Table::Data, &ALL_MODES)],
         };
@@ -381,7 +413,8 @@ impl Watches {
         }
     }
 
-    /// Removes the watches of a connection that has ended. Its slot will be reused with a later generation.
+    /// Removes the watches of a connection that has ended. Its slot will be reused with a later
+    /// generation.
     pub fn close(&mut self, watcher: u32, generation: u32) {
         self.remove_watcher(watcher);
         if self.closed.len() <= watcher as usize {
@@ -390,7 +423,8 @@ impl Watches {
         self.closed[watcher as usize] = Some(generation);
     }
 
-    /// Returns whether this connection has ended. No watch may be set for it then, since its slot may have a new connection.
+    /// Returns whether this connection has ended. No watch may be set for it then, since its slot
+    /// may have a new connection.
     pub fn is_closed(&self, watcher: u32, generation: u32) -> bool {
         let closed = self.closed.get(watcher as usize).copied().flatten();
         closed.is_some_and(|closed| closed.wrapping_sub(generation) as i32 >= 0)
@@ -412,7 +446,8 @@ impl Watches {
         }
     }
 
-    /// Passes the events of a change to `fired`, in the order of the protocol, and removes standard watches.
+    /// Passes the events of a change to `fired`, in the order of the protocol, and removes standard
+    /// watches.
     pub fn fire(&mut self, change: &Change<'_>, fired: &mut dyn FnMut(Fired<'_>)) {
         if self.is_empty() {
             return;
@@ -420,7 +455,13 @@ impl Watches {
         match *change {
             Change::Created { path, acl, parent_acl } => {
                 self.fire_at(Table::Data, EventType::NodeCreated, path, acl, fired);
-                self.fire_at(Table::Child, EventType::NodeChildrenChanged, parent(path), parent_acl, fired);
+                self.fire_at(
+                    Table::Child,
+                    EventType::NodeChildrenChanged,
+                    parent(path),
+                    parent_acl,
+                    fired,
+                );
             }
             Change::Deleted { path, acl, parent_acl } => {
                 self.fire_at(Table::Data, EventType::NodeDeleted, path, acl, fired);
@@ -432,7 +473,13 @@ impl Watches {
                 if !self.fired.is_empty() {
                     fired(Fired { kind: EventType::NodeDeleted, path, acl, watchers: &self.fired });
                 }
-                self.fire_at(Table::Child, EventType::NodeChildrenChanged, parent(path), parent_acl, fired);
+                self.fire_at(
+                    Table::Child,
+                    EventType::NodeChildrenChanged,
+                    parent(path),
+                    parent_acl,
+                    fired,
+                );
             }
             Change::DataChanged { path, acl } => {
                 let path = if path.is_empty() { "/" } else { path };
@@ -441,7 +488,14 @@ impl Watches {
         }
     }
 
-    fn fire_at(&mut self, table: Table, kind: EventType, path: &str, acl: &AclList, fired: &mut dyn FnMut(Fired<'_>)) {
+    fn fire_at(
+        &mut self,
+        table: Table,
+        kind: EventType,
+        path: &str,
+        acl: &AclList,
+        fired: &mut dyn FnMut(Fired<'_>),
+    ) {
         self.consume(table, path);
         if !self.fired.is_empty() {
             fired(Fired { kind, path, acl, watchers: &self.fired });
@@ -457,11 +511,13 @@ impl Watches {
             let once = std::mem::take(watched.set_mut(table, Mode::Standard));
             if !once.is_empty() {
                 let watched = self.paths.get(id);
-                // The watchers' own sets still contain the path until they are swept. An event with ten thousand watchers would
-                // otherwise change as many sets.
+                // The watchers' own sets still contain the path until they are swept. An event with
+                // ten thousand watchers would otherwise change as many sets.
                 let removed = match &watched.persistent {
                     None => once.len(),
-                    Some(_) => once.iter().filter(|watcher| !watched.is_in(table, *watcher)).count(),
+                    Some(_) => {
+                        once.iter().filter(|watcher| !watched.is_in(table, *watcher)).count()
+                    }
                 };
                 *self.count_mut(table) -= removed;
                 self.drop_unwatched(id);
@@ -481,14 +537,22 @@ impl Watches {
         }
     }
 
-    /// Registers the watches of a reconnected client, and returns the events that it has missed since `relative_zxid`, the last zxid
-    /// that it has seen.
-    pub fn set_watches<'r>(&mut self, tree: &Tree, request: &'r SetWatches2<'_>, watcher: u32, relative_zxid: Zxid) -> Vec<CatchUp<'r>> {
+    /// Registers the watches of a reconnected client, and returns the events that it has missed
+    /// since `relative_zxid`, the last zxid that it has seen.
+    pub fn set_watches<'r>(
+        &mut self,
+        tree: &Tree,
+        request: &'r SetWatches2<'_>,
+        watcher: u32,
+        relative_zxid: Zxid,
+    ) -> Vec<CatchUp<'r>> {
         let mut missed = Vec::new();
         for path in list(&request.data_watches) {
             match tree.get(path) {
                 None => missed.push(CatchUp { kind: EventType::NodeDeleted, path }),
-                Some(node) if node.persisted().mzxid > relative_zxid.0 => missed.push(CatchUp { kind: EventType::NodeDataChanged, path }),
+                Some(node) if node.persisted().mzxid > relative_zxid.0 => {
+                    missed.push(CatchUp { kind: EventType::NodeDataChanged, path })
+                }
                 Some(_) => {
                     self.add(path, watcher, Mode::Standard, Table::Data);
                 }
@@ -528,14 +592,20 @@ impl Watches {
     /// Computes the counts of `wchs`. Visits every watched path.
     pub fn summary(&self) -> WatchSummary {
         let paths = self.paths.iter().filter(|watched| has_data_watcher(watched)).count();
-        let connections = self.watchers.iter().enumerate().filter(|(watcher, _)| self.paths_of(*watcher as u32).next().is_some());
+        let connections = self
+            .watchers
+            .iter()
+            .enumerate()
+            .filter(|(watcher, _)| self.paths_of(*watcher as u32).next().is_some());
         WatchSummary { connections: connections.count(), paths, watches: self.data_watches }
     }
 
     /// Returns the paths of a watcher in the data table (`wchc`).
     pub fn paths_of(&self, watcher: u32) -> impl Iterator<Item = &str> {
         let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
-        ids.map(|id| self.paths.get(id)).filter(move |w| w.is_in(Table::Data, watcher)).map(|w| &*w.path)
+        ids.map(|id| self.paths.get(id))
+            .filter(move |w| w.is_in(Table::Data, watcher))
+            .map(|w| &*w.path)
     }
 
     /// Returns all paths in the data table with their watchers (`wchp`).
@@ -549,7 +619,11 @@ impl Watches {
 }
 
 fn has_data_watcher(watched: &Watched) -> bool {
-    !watched.data.is_empty() || watched.persistent.as_ref().is_some_and(|p| !p.data.is_empty() || !p.recursive.is_empty())
+    !watched.data.is_empty()
+        || watched
+            .persistent
+            .as_ref()
+            .is_some_and(|p| !p.data.is_empty() || !p.recursive.is_empty())
 }
 
 /// Returns the path of the parent. That of "/" is "/".
@@ -567,6 +641,8 @@ fn hash(hasher: &Seeded, path: &str) -> u64 {
 }
 
 /// Returns the strings of a list, without null ones.
-fn list<'r>(list: &'r Option<Vec<Option<std::borrow::Cow<'_, str>>>>) -> impl Iterator<Item = &'r str> {
+fn list<'r>(
+    list: &'r Option<Vec<Option<std::borrow::Cow<'_, str>>>>,
+) -> impl Iterator<Item = &'r str> {
     list.iter().flatten().flatten().map(|path| &**path)
 }

@@ -1,22 +1,25 @@
-//! Compares the tree with a simple model, a sorted map of paths, after random transactions. The model computes counts, digests and
-//! children from scratch.
+//! Compares the tree with a simple model, a sorted map of paths, after random transactions. The
+//! model computes counts, digests and children from scratch.
 //!
 //! Snapshots are written during the transactions and must contain the state at their beginning.
 
 use oxkeeper_proto::records::{
-    Acl, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, DeleteTxn, ErrorTxn, Id, SetAclTxn, SetDataTxn,
-    Stat, StatPersisted, TxnHeader,
+    Acl, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, DeleteTxn,
+    ErrorTxn, Id, SetAclTxn, SetDataTxn, Stat, StatPersisted, TxnHeader,
 };
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Write as _, Zxid, acl};
-use oxkeeper_tree::{Change, ChangeSink, Near, NoopSink, Tree, TreeOptions, View, digest, snapshot};
+use oxkeeper_tree::{
+    Change, ChangeSink, Near, NoopSink, Tree, TreeOptions, View, digest, snapshot,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Random(u64);
 
 impl Random {
     fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 =
+            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % n
     }
 }
@@ -51,7 +54,11 @@ fn parent(path: &str) -> &str {
 
 impl Model {
     fn new() -> Self {
-        let node = |acl, aversion| Node { data: Some(vec![]), acl, stat: StatPersisted { aversion, ..StatPersisted::default() } };
+        let node = |acl, aversion| Node {
+            data: Some(vec![]),
+            acl,
+            stat: StatPersisted { aversion, ..StatPersisted::default() },
+        };
         let nodes = [
             (String::new(), node(acl::open(), 0)),
             ("/zookeeper".into(), node(acl::open(), 0)),
@@ -87,12 +94,16 @@ impl Model {
     }
 
     fn digest(&self) -> u64 {
-        let digest = |(path, node): (&String, &Node)| u64::from(digest::node_digest(path, node.data.as_deref(), &node.stat).0);
+        let digest = |(path, node): (&String, &Node)| {
+            u64::from(digest::node_digest(path, node.data.as_deref(), &node.stat).0)
+        };
         self.nodes.iter().map(digest).fold(0, u64::wrapping_add)
     }
 
     fn size(&self) -> i64 {
-        let size = |(path, node): (&String, &Node)| path.encode_utf16().count() + node.data.as_ref().map_or(0, Vec::len);
+        let size = |(path, node): (&String, &Node)| {
+            path.encode_utf16().count() + node.data.as_ref().map_or(0, Vec::len)
+        };
         1 + self.nodes.iter().map(size).sum::<usize>() as i64
     }
 
@@ -164,18 +175,38 @@ impl Model {
                 let owner = if t.ephemeral { h.client_id } else { 0 };
                 let bump = matches!(txn, Txn::Create(_));
                 let (path, acl) = (t.path.as_ref().unwrap(), t.acl.as_ref());
-                self.create(&NewNode { path, data: t.data, acl, cversion: t.parent_c_version, owner }, h, bump)
+                self.create(
+                    &NewNode { path, data: t.data, acl, cversion: t.parent_c_version, owner },
+                    h,
+                    bump,
+                )
             }
             Txn::CreateTtl(t) => {
                 let owner = (0xff << 56) | t.ttl;
                 let (path, acl) = (t.path.as_ref().unwrap(), t.acl.as_ref());
-                self.create(&NewNode { path, data: t.data, acl, cversion: t.parent_c_version, owner }, h, false)
+                self.create(
+                    &NewNode { path, data: t.data, acl, cversion: t.parent_c_version, owner },
+                    h,
+                    false,
+                )
             }
             Txn::CreateContainer(t) => {
                 let (path, acl) = (t.path.as_ref().unwrap(), t.acl.as_ref());
-                self.create(&NewNode { path, data: t.data, acl, cversion: t.parent_c_version, owner: i64::MIN }, h, false)
+                self.create(
+                    &NewNode {
+                        path,
+                        data: t.data,
+                        acl,
+                        cversion: t.parent_c_version,
+                        owner: i64::MIN,
+                    },
+                    h,
+                    false,
+                )
             }
-            Txn::Delete(t) | Txn::DeleteContainer(t) => self.delete(t.path.as_ref().unwrap(), h.zxid),
+            Txn::Delete(t) | Txn::DeleteContainer(t) => {
+                self.delete(t.path.as_ref().unwrap(), h.zxid)
+            }
             Txn::SetData(t) | Txn::Reconfig(t) => {
                 let path = t.path.as_ref().unwrap();
                 let key = if path == "/" { "" } else { path };
@@ -188,7 +219,9 @@ impl Model {
                 ErrorCode::OK
             }
             Txn::SetAcl(t) => {
-                let Some(node) = self.nodes.get_mut(&**t.path.as_ref().unwrap()) else { return ErrorCode::NO_NODE };
+                let Some(node) = self.nodes.get_mut(&**t.path.as_ref().unwrap()) else {
+                    return ErrorCode::NO_NODE;
+                };
                 node.acl = t.acl.as_ref().map_or_else(acl::open, |l| acl::from_records(l));
                 node.stat.aversion = t.version;
                 ErrorCode::OK
@@ -200,13 +233,19 @@ impl Model {
                     let Txn::Error(t) = &txns[at] else { unreachable!() };
                     return ErrorCode(t.err);
                 }
-                txns.iter().map(|t| self.apply(h, t)).fold(ErrorCode::OK, |first, err| if first == ErrorCode::OK { err } else { first })
+                txns.iter().map(|t| self.apply(h, t)).fold(ErrorCode::OK, |first, err| {
+                    if first == ErrorCode::OK { err } else { first }
+                })
             }
         }
     }
 
     fn owned(&self, owner: i64) -> Vec<String> {
-        self.nodes.iter().filter(|(_, n)| n.stat.ephemeral_owner == owner).map(|(p, _)| p.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, n)| n.stat.ephemeral_owner == owner)
+            .map(|(p, _)| p.clone())
+            .collect()
     }
 
     fn compare(&self, tree: &Tree) {
@@ -226,9 +265,17 @@ impl Model {
             assert_eq!(listed, self.children(path).into_iter().collect(), "{path}");
             let prefix = format!("{path}/");
             let below = self.nodes.keys().filter(|p| p.starts_with(&prefix)).count();
-            assert_eq!(tree.all_children_number(path), below + usize::from(path.is_empty()), "{path}");
+            assert_eq!(
+                tree.all_children_number(path),
+                below + usize::from(path.is_empty()),
+                "{path}"
+            );
         }
-        assert!(tree.sessions().map(|(id, timeout_ms)| (id.0, timeout_ms)).eq(self.sessions.iter().map(|(a, b)| (*a, *b))));
+        assert!(
+            tree.sessions()
+                .map(|(id, timeout_ms)| (id.0, timeout_ms))
+                .eq(self.sessions.iter().map(|(a, b)| (*a, *b)))
+        );
         let mut ephemerals = 0;
         for owner in 1..6 {
             let mut own: Vec<String> = tree.ephemerals(SessionId(owner)).collect();
@@ -249,12 +296,19 @@ impl Model {
             out.long(*id);
             out.int(*timeout_ms);
         }
-        let lists: Vec<AclList> =
-            self.nodes.values().map(|n| n.acl.clone()).collect::<oxkeeper_proto::collections::HashSet<_>>().into_iter().collect();
+        let lists: Vec<AclList> = self
+            .nodes
+            .values()
+            .map(|n| n.acl.clone())
+            .collect::<oxkeeper_proto::collections::HashSet<_>>()
+            .into_iter()
+            .collect();
         out.int(lists.len() as i32);
         for (id, list) in lists.iter().enumerate() {
             out.long(id as i64 * 3 + 1);
-            out.vector(Some(&acl::to_records(list)), |out, a| oxkeeper_proto::Record::write(a, out));
+            out.vector(Some(&acl::to_records(list)), |out, a| {
+                oxkeeper_proto::Record::write(a, out)
+            });
         }
         let mut left = vec![String::new()];
         while let Some(path) = left.pop() {
@@ -276,14 +330,19 @@ struct Changes(Vec<String>);
 impl ChangeSink for Changes {
     fn change(&mut self, zxid: Zxid, change: &Change<'_>) {
         self.0.push(match change {
-            Change::Created { path, acl, parent_acl } => format!("{} created {path} {acl:?} {parent_acl:?}", zxid.0),
-            Change::Deleted { path, acl, parent_acl } => format!("{} deleted {path} {acl:?} {parent_acl:?}", zxid.0),
+            Change::Created { path, acl, parent_acl } => {
+                format!("{} created {path} {acl:?} {parent_acl:?}", zxid.0)
+            }
+            Change::Deleted { path, acl, parent_acl } => {
+                format!("{} deleted {path} {acl:?} {parent_acl:?}", zxid.0)
+            }
             Change::DataChanged { path, acl } => format!("{} set {path} {acl:?}", zxid.0),
         });
     }
 }
 
-const OPTIONS: TreeOptions = TreeOptions { extended_types: true, emulate_353_ttl: false, digest_enabled: true };
+const OPTIONS: TreeOptions =
+    TreeOptions { extended_types: true, emulate_353_ttl: false, digest_enabled: true };
 
 fn some_path(r: &mut Random) -> String {
     // Few names, so that transactions affect the same nodes. One parent has many children.
@@ -293,7 +352,8 @@ fn some_path(r: &mut Random) -> String {
     let depth = 1 + r.below(4);
     let mut path = String::new();
     for _ in 0..depth {
-        path += ["/a", "/b", "/big", "/\u{fc}nicode", "/\u{20ac}uro", "/zookeeper"][r.below(6) as usize];
+        path += ["/a", "/b", "/big", "/\u{fc}nicode", "/\u{20ac}uro", "/zookeeper"]
+            [r.below(6) as usize];
     }
     path
 }
@@ -309,11 +369,18 @@ fn some_data(r: &mut Random) -> Option<&'static [u8]> {
 }
 
 fn some_acl(r: &mut Random) -> Option<Vec<Acl<'static>>> {
-    let entry = |perms, id: String| Acl { perms, id: Id { scheme: Some("digest".into()), id: Some(id.into()) } };
+    let entry = |perms, id: String| Acl {
+        perms,
+        id: Id { scheme: Some("digest".into()), id: Some(id.into()) },
+    };
     match r.below(4) {
         0 => None,
         1 => Some(vec![]),
-        _ => Some((0..r.below(3)).map(|_| entry(r.below(32) as i32, format!("user{}", r.below(5)))).collect()),
+        _ => Some(
+            (0..r.below(3))
+                .map(|_| entry(r.below(32) as i32, format!("user{}", r.below(5))))
+                .collect(),
+        ),
     }
 }
 
@@ -332,7 +399,13 @@ fn some_txn(r: &mut Random, model: &Model, in_multi: bool) -> Txn<'static> {
         0..=3 => Txn::Create(CreateTxn { path, data, acl, ephemeral, parent_c_version }),
         4 => Txn::Create2(CreateTxn { path, data, acl, ephemeral, parent_c_version }),
         5 => Txn::CreateContainer(CreateContainerTxn { path, data, acl, parent_c_version }),
-        6 => Txn::CreateTtl(CreateTtlTxn { path, data, acl, parent_c_version, ttl: 1 + r.below(3) as i64 }),
+        6 => Txn::CreateTtl(CreateTtlTxn {
+            path,
+            data,
+            acl,
+            parent_c_version,
+            ttl: 1 + r.below(3) as i64,
+        }),
         7..=8 => Txn::Delete(DeleteTxn { path }),
         9..=10 => Txn::SetData(SetDataTxn { path, data, version: r.below(9) as i32 }),
         11 if in_multi && r.below(8) == 0 => Txn::Error(ErrorTxn { err: -101 }),
@@ -341,23 +414,32 @@ fn some_txn(r: &mut Random, model: &Model, in_multi: bool) -> Txn<'static> {
         13 => Txn::CreateSession(CreateSessionTxn { time_out: 1000 + r.below(5) as i32 }),
         14 => {
             let listed = (0..r.below(3)).map(|_| Some(some_path(r).into())).collect();
-            Txn::CloseSession((r.below(2) == 0).then_some(CloseSessionTxn { paths2_delete: Some(listed) }))
+            Txn::CloseSession(
+                (r.below(2) == 0).then_some(CloseSessionTxn { paths2_delete: Some(listed) }),
+            )
         }
         15 => Txn::Error(ErrorTxn { err: -110 }),
         _ => Txn::Multi((0..r.below(5)).map(|_| some_txn(r, model, true)).collect()),
     }
 }
 
-/// Returns a transaction for one of many children of a parent, which are created and deleted in waves.
+/// Returns a transaction for one of many children of a parent, which are created and deleted in
+/// waves.
 fn some_wave(r: &mut Random, model: &Model, _: bool) -> Txn<'static> {
-    let path = Some(format!("/big/child-{}-{}", r.below(1200), "x".repeat(r.below(2) as usize * 20)).into());
+    let path = Some(
+        format!("/big/child-{}-{}", r.below(1200), "x".repeat(r.below(2) as usize * 20)).into(),
+    );
     let is_growing = model.nodes["/big"].stat.pzxid / 1500 % 2 == 0;
     let data = some_data(r);
     match r.below(8) {
         0 => Txn::SetData(SetDataTxn { path, data, version: r.below(9) as i32 }),
-        kind if is_growing == (kind != 1) => {
-            Txn::Create2(CreateTxn { path, data, acl: None, ephemeral: r.below(9) == 0, parent_c_version: -1 })
-        }
+        kind if is_growing == (kind != 1) => Txn::Create2(CreateTxn {
+            path,
+            data,
+            acl: None,
+            ephemeral: r.below(9) == 0,
+            parent_c_version: -1,
+        }),
         _ => Txn::Delete(DeleteTxn { path }),
     }
 }
@@ -370,7 +452,10 @@ fn finish(mut view: View, tree: &mut Tree, mut body: Vec<u8>, at: &(Model, i64))
     let loaded = snapshot::load(&mut rest, OPTIONS).unwrap();
     assert!(rest.is_empty());
     at.0.compare(&loaded);
-    assert_eq!(loaded.approximate_data_size(), at.0.size() + at.0.nodes[""].data.as_ref().map_or(0, Vec::len) as i64);
+    assert_eq!(
+        loaded.approximate_data_size(),
+        at.0.size() + at.0.nodes[""].data.as_ref().map_or(0, Vec::len) as i64
+    );
 }
 
 fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'static>) {
@@ -380,10 +465,18 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
     let mut view: Option<(View, Vec<u8>, (Model, i64))> = None;
     let mut views = 0;
     for step in 1..=steps {
-        let header =
-            TxnHeader { client_id: 1 + r.below(5) as i64, zxid: i64::from(step), time: 7_000 + i64::from(step), ..TxnHeader::default() };
+        let header = TxnHeader {
+            client_id: 1 + r.below(5) as i64,
+            zxid: i64::from(step),
+            time: 7_000 + i64::from(step),
+            ..TxnHeader::default()
+        };
         let txn = if step == 1 {
-            Txn::Create(CreateTxn { path: Some("/big".into()), parent_c_version: 1, ..CreateTxn::default() })
+            Txn::Create(CreateTxn {
+                path: Some("/big".into()),
+                parent_c_version: 1,
+                ..CreateTxn::default()
+            })
         } else {
             some_txn(&mut r, &model, false)
         };
@@ -408,12 +501,17 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
         }
         match &mut view {
             None if r.below(20) == 0 => {
-                view = Some((tree.begin_view().unwrap(), Vec::new(), (model.clone(), i64::from(step))));
+                view = Some((
+                    tree.begin_view().unwrap(),
+                    Vec::new(),
+                    (model.clone(), i64::from(step)),
+                ));
                 assert!(tree.begin_view().is_err());
             }
             None => {}
             Some((it, body, _)) => {
-                let is_done = r.below(2) == 0 && it.next_chunk(&tree, body, 1 + r.below(1000) as usize);
+                let is_done =
+                    r.below(2) == 0 && it.next_chunk(&tree, body, 1 + r.below(1000) as usize);
                 if is_done || r.below(200) == 0 {
                     let (it, body, at) = view.take().unwrap();
                     finish(it, &mut tree, body, &at);
@@ -432,10 +530,17 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
     // A loaded tree accepts every transaction.
     let mut loaded = loaded;
     for step in steps + 1..steps + 300 {
-        let header = TxnHeader { client_id: 1 + r.below(5) as i64, zxid: i64::from(step), ..TxnHeader::default() };
+        let header = TxnHeader {
+            client_id: 1 + r.below(5) as i64,
+            zxid: i64::from(step),
+            ..TxnHeader::default()
+        };
         let txn = some_txn(&mut r, &model, false);
         let expected = model.apply(&header, &txn);
-        assert_eq!(loaded.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err, expected);
+        assert_eq!(
+            loaded.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err,
+            expected
+        );
     }
     model.compare(&loaded);
 }
@@ -459,7 +564,8 @@ fn damaged_bodies_cause_no_panic() {
     let mut r = Random(99);
     let mut model = Model::new();
     for step in 1..400 {
-        let header = TxnHeader { client_id: 1 + r.below(5) as i64, zxid: step, ..TxnHeader::default() };
+        let header =
+            TxnHeader { client_id: 1 + r.below(5) as i64, zxid: step, ..TxnHeader::default() };
         let txn = some_txn(&mut r, &model, false);
         model.apply(&header, &txn);
     }
@@ -477,13 +583,20 @@ fn damaged_bodies_cause_no_panic() {
                 _ => r.below(256) as u8,
             };
         }
-        if let Ok(tree) = snapshot::load(&mut std::io::BufReader::with_capacity(300, &*damaged), OPTIONS) {
+        if let Ok(tree) =
+            snapshot::load(&mut std::io::BufReader::with_capacity(300, &*damaged), OPTIONS)
+        {
             // A body that loads gives a consistent tree.
             let mut left = vec![String::new()];
             let mut seen = 0;
             while let Some(path) = left.pop() {
                 seen += 1;
-                left.extend(tree.get(&path).expect("listed").children().map(|name| format!("{path}/{name}")));
+                left.extend(
+                    tree.get(&path)
+                        .expect("listed")
+                        .children()
+                        .map(|name| format!("{path}/{name}")),
+                );
             }
             assert_eq!(seen + 1, tree.node_count());
         }

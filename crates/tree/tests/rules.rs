@@ -1,8 +1,8 @@
 //! Tables of rules with the results that Java gives.
 
 use oxkeeper_proto::records::{
-    Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, DeleteTxn, ErrorTxn, Id,
-    SetAclTxn, SetDataTxn, StatPersisted, TxnDigest, TxnHeader,
+    Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,
+    CreateTxn, DeleteTxn, ErrorTxn, Id, SetAclTxn, SetDataTxn, StatPersisted, TxnDigest, TxnHeader,
 };
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId, Write as _, Zxid, acl};
@@ -23,7 +23,13 @@ fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) -> ErrorCode {
 }
 
 fn new<'a>(path: &'a str, data: &'a [u8], parent_c_version: i32) -> CreateTxn<'a> {
-    CreateTxn { path: Some(path.into()), data: Some(data), acl: None, ephemeral: false, parent_c_version }
+    CreateTxn {
+        path: Some(path.into()),
+        data: Some(data),
+        acl: None,
+        ephemeral: false,
+        parent_c_version,
+    }
 }
 
 fn create<'a>(path: &'a str, data: &'a [u8]) -> Txn<'a> {
@@ -55,7 +61,9 @@ fn load(mut bytes: &[u8]) -> Result<Tree, LoadError> {
 }
 
 fn adler32(bytes: &[u8]) -> u32 {
-    let (a, b) = bytes.iter().fold((1u32, 0u32), |(a, b), byte| ((a + u32::from(*byte)) % 65521, (b + a + u32::from(*byte)) % 65521));
+    let (a, b) = bytes.iter().fold((1u32, 0u32), |(a, b), byte| {
+        ((a + u32::from(*byte)) % 65521, (b + a + u32::from(*byte)) % 65521)
+    });
     b << 16 | a
 }
 
@@ -74,7 +82,10 @@ fn the_first_snapshot_equals_javas_except_for_the_order_of_siblings() {
     java.extend_from_slice(&body[end..]);
     assert_eq!(adler32(&java), 0xb8a2_3b49);
     let loaded = load(&java[16..]).unwrap();
-    assert_eq!((loaded.node_count(), loaded.approximate_data_size(), loaded.digest()), (5, 44, 1_371_985_504));
+    assert_eq!(
+        (loaded.node_count(), loaded.approximate_data_size(), loaded.digest()),
+        (5, 44, 1_371_985_504)
+    );
 }
 
 #[test]
@@ -82,16 +93,40 @@ fn digests_equal_those_in_javas_transactions() {
     // The vector lacks the times, but each is a few ms after the previous one.
     let base = 0x1a2_015b_f1e5;
     let session = 0x0100_0012_6cb8_0000;
-    let open = || Some(acl::to_records(&acl::open()).into_iter().map(|a| Acl { perms: a.perms, id: id_of(&a) }).collect());
+    let open = || {
+        Some(
+            acl::to_records(&acl::open())
+                .into_iter()
+                .map(|a| Acl { perms: a.perms, id: id_of(&a) })
+                .collect(),
+        )
+    };
     fn id_of(a: &Acl<'_>) -> Id<'static> {
         let own = |t: &Option<std::borrow::Cow<'_, str>>| t.as_ref().map(|t| t.to_string().into());
         Id { scheme: own(&a.id.scheme), id: own(&a.id.id) }
     }
     let steps: [(i64, Txn<'static>, u64); 4] = [
         (3, Txn::Create2(CreateTxn { acl: open(), ..new("/a/b", b"x", 1) }), 0x8f00_a4bb),
-        (4, Txn::Create(CreateTxn { acl: open(), ..new("/a/s-0000000001", b"", 2) }), 0x1_a2f0_a322),
-        (5, Txn::Create2(CreateTxn { acl: open(), data: None, ephemeral: true, ..new("/a/s-0000000002", b"", 3) }), 0x2_8d03_541d),
-        (6, Txn::SetData(SetDataTxn { path: Some("/a".into()), data: Some(b"world"), version: 1 }), 0x1_c216_e11a),
+        (
+            4,
+            Txn::Create(CreateTxn { acl: open(), ..new("/a/s-0000000001", b"", 2) }),
+            0x1_a2f0_a322,
+        ),
+        (
+            5,
+            Txn::Create2(CreateTxn {
+                acl: open(),
+                data: None,
+                ephemeral: true,
+                ..new("/a/s-0000000002", b"", 3)
+            }),
+            0x2_8d03_541d,
+        ),
+        (
+            6,
+            Txn::SetData(SetDataTxn { path: Some("/a".into()), data: Some(b"world"), version: 1 }),
+            0x1_c216_e11a,
+        ),
     ];
     let first = Txn::Create(CreateTxn { acl: open(), ..new("/a", b"hello", 1) });
     let mut payloads = Vec::new();
@@ -106,7 +141,10 @@ fn digests_equal_those_in_javas_transactions() {
                 tree.apply(before, &mut NoopSink);
             }
             let time = payloads.last().unwrap().header.time + ms;
-            tree.apply(&LoggedTxn { header: header(zxid, time), txn: txn.clone(), digest: None }, &mut NoopSink);
+            tree.apply(
+                &LoggedTxn { header: header(zxid, time), txn: txn.clone(), digest: None },
+                &mut NoopSink,
+            );
             tree.digest() == announced
         });
         let Some(ms) = hit else { break };
@@ -125,8 +163,14 @@ fn quotas_are_parsed_and_printed_as_in_java() {
         ("", Some(([-1; 4], "count=-1,bytes=-1"))),
         ("count=2,bytes=5", Some(([2, 5, -1, -1], "count=2,bytes=5"))),
         ("bytes=5,count=2", Some(([2, 5, -1, -1], "count=2,bytes=5"))),
-        ("count=2,bytes=5=;byteHardLimit=7", Some(([2, 5, -1, 7], "count=2,bytes=5=;byteHardLimit=7"))),
-        ("count=2,bytes=5=;countHardLimit=9;byteHardLimit=7", Some(([2, 5, 9, 7], "count=2,bytes=5=;byteHardLimit=7;countHardLimit=9"))),
+        (
+            "count=2,bytes=5=;byteHardLimit=7",
+            Some(([2, 5, -1, 7], "count=2,bytes=5=;byteHardLimit=7")),
+        ),
+        (
+            "count=2,bytes=5=;countHardLimit=9;byteHardLimit=7",
+            Some(([2, 5, 9, 7], "count=2,bytes=5=;byteHardLimit=7;countHardLimit=9")),
+        ),
         ("countHardLimit=9", Some(([-1, -1, 9, -1], "count=-1,bytes=-1=;countHardLimit=9"))),
         ("count=1,,;;bytes=2", Some(([1, 2, -1, -1], "count=1,bytes=2"))),
         ("count=1,count=3", Some(([3, -1, -1, -1], "count=3,bytes=-1"))),
@@ -144,7 +188,9 @@ fn quotas_are_parsed_and_printed_as_in_java() {
         ("=", None),
     ];
     for (text, expected) in rows {
-        let read = StatsTrack::parse(text).ok().map(|s| ([s.count(), s.bytes(), s.count_hard_limit(), s.byte_hard_limit()], s.to_string()));
+        let read = StatsTrack::parse(text).ok().map(|s| {
+            ([s.count(), s.bytes(), s.count_hard_limit(), s.byte_hard_limit()], s.to_string())
+        });
         assert_eq!(read, expected.map(|(values, text)| (values, text.to_string())), "{text:?}");
     }
 }
@@ -158,22 +204,31 @@ fn quotas_count_created_and_deleted_nodes() {
         zxid += 1;
         assert_eq!(apply(tree, zxid, txn), ErrorCode::OK);
     };
-    for (path, data) in [("/a", "x"), ("/a/b", "yz"), ("/ab", "no part"), ("/zookeeper/quota/a", "")] {
+    for (path, data) in
+        [("/a", "x"), ("/a/b", "yz"), ("/ab", "no part"), ("/zookeeper/quota/a", "")]
+    {
         step(&mut tree, create(path, data.as_bytes()));
     }
     assert_eq!(tree.quota("/a/b"), None);
-    step(&mut tree, create("/zookeeper/quota/a/zookeeper_limits", b"count=3,bytes=-1=;byteHardLimit=100"));
+    step(
+        &mut tree,
+        create("/zookeeper/quota/a/zookeeper_limits", b"count=3,bytes=-1=;byteHardLimit=100"),
+    );
     assert_eq!((tree.quota_root("/a"), tree.quota("/a")), (Some("/a"), None));
     step(&mut tree, create(stats, b"count=0,bytes=0"));
     assert_eq!(text(&tree, stats), "count=2,bytes=3");
-    let before = (tree.get(stats).unwrap().persisted(), tree.digest(), tree.approximate_data_size());
+    let before =
+        (tree.get(stats).unwrap().persisted(), tree.digest(), tree.approximate_data_size());
     let rows: [(Txn<'static>, &str); 6] = [
         (create("/a/c", b"12345"), "count=3,bytes=8"),
         (set("/a/c", b"1"), "count=3,bytes=4"),
         (create("/ab/c", b"12345"), "count=3,bytes=4"),
         (delete("/a/b"), "count=2,bytes=2"),
         (set("/a", b""), "count=2,bytes=1"),
-        (Txn::SetAcl(SetAclTxn { path: Some("/a".into()), acl: None, version: 1 }), "count=2,bytes=1"),
+        (
+            Txn::SetAcl(SetAclTxn { path: Some("/a".into()), acl: None, version: 1 }),
+            "count=2,bytes=1",
+        ),
     ];
     for (txn, expected) in rows {
         step(&mut tree, txn);
@@ -182,18 +237,33 @@ fn quotas_count_created_and_deleted_nodes() {
     assert_eq!(tree.get(stats).unwrap().persisted(), before.0);
     assert_eq!(tree.approximate_data_size(), before.2 + 9 - 4 + 10 - 6 - 1);
     let quota = tree.quota("/a/c/d").unwrap();
-    assert_eq!((&*quota.root, quota.limit.count(), quota.limit.byte_hard_limit(), quota.usage.count()), ("/a", 3, 100, 2));
+    assert_eq!(
+        (&*quota.root, quota.limit.count(), quota.limit.byte_hard_limit(), quota.usage.count()),
+        ("/a", 3, 100, 2)
+    );
     assert_eq!(tree.quotas().count(), 1);
-    assert_eq!((tree.quota_root("/ab"), tree.quota_root("/"), tree.quota_root("/a")), (None, None, Some("/a")));
+    assert_eq!(
+        (tree.quota_root("/ab"), tree.quota_root("/"), tree.quota_root("/a")),
+        (None, None, Some("/a"))
+    );
     // A quota on a descendant replaces this one. Loading counts again.
     step(&mut tree, create("/zookeeper/quota/a/c", b""));
     step(&mut tree, create("/zookeeper/quota/a/c/zookeeper_limits", b"count=9,bytes=9"));
     step(&mut tree, create("/zookeeper/quota/a/c/zookeeper_stats", b""));
     step(&mut tree, create("/a/c/e", b"ee"));
-    assert_eq!((text(&tree, stats), text(&tree, "/zookeeper/quota/a/c/zookeeper_stats")), ("count=2,bytes=1", "count=2,bytes=3"));
+    assert_eq!(
+        (text(&tree, stats), text(&tree, "/zookeeper/quota/a/c/zookeeper_stats")),
+        ("count=2,bytes=1", "count=2,bytes=3")
+    );
     let loaded = load(&body(&mut tree)).unwrap();
-    assert_eq!((text(&loaded, stats), text(&loaded, "/zookeeper/quota/a/c/zookeeper_stats")), ("count=3,bytes=3", "count=2,bytes=3"));
-    assert_eq!((loaded.quota_root("/a/c/x"), loaded.quota_root("/a/x"), loaded.digest()), (Some("/a/c"), Some("/a"), tree.digest()));
+    assert_eq!(
+        (text(&loaded, stats), text(&loaded, "/zookeeper/quota/a/c/zookeeper_stats")),
+        ("count=3,bytes=3", "count=2,bytes=3")
+    );
+    assert_eq!(
+        (loaded.quota_root("/a/c/x"), loaded.quota_root("/a/x"), loaded.digest()),
+        (Some("/a/c"), Some("/a"), tree.digest())
+    );
     step(&mut tree, delete("/zookeeper/quota/a/c/zookeeper_limits"));
     assert_eq!(tree.quota_root("/a/c/e"), Some("/a"));
     step(&mut tree, delete("/zookeeper/quota/a/zookeeper_limits"));
@@ -203,7 +273,12 @@ fn quotas_count_created_and_deleted_nodes() {
 #[test]
 fn replay_over_a_snapshot_that_holds_later_effects() {
     // Transaction and error, then cversion and pzxid of /p, which are 5 and 50 at first.
-    let container = CreateContainerTxn { path: Some("/p/x".into()), data: None, acl: None, parent_c_version: 9 };
+    let container = CreateContainerTxn {
+        path: Some("/p/x".into()),
+        data: None,
+        acl: None,
+        parent_c_version: 9,
+    };
     let rows: [(Txn<'static>, i32, i32, i64); 11] = [
         (Txn::Create(new("/p/x", b"", 9)), -110, 9, 60),
         (Txn::Create(new("/p/x", b"", 5)), -110, 5, 50),
@@ -234,8 +309,15 @@ fn replay_over_a_snapshot_that_holds_later_effects() {
     assert_eq!((tree.get("/p").unwrap().stat().pzxid, tree.last_zxid()), (50, Zxid(50)));
     // closeSession deletes the listed nodes of any owner, and then all other nodes of the session.
     apply(&mut tree, 51, create("/p/listed", b""));
-    apply_by(&mut tree, 7, 52, Txn::Create(CreateTxn { ephemeral: true, ..new("/p/own", b"", -1) }));
-    let listed = CloseSessionTxn { paths2_delete: Some(vec![Some("/p/listed".into()), Some("/p/gone".into())]) };
+    apply_by(
+        &mut tree,
+        7,
+        52,
+        Txn::Create(CreateTxn { ephemeral: true, ..new("/p/own", b"", -1) }),
+    );
+    let listed = CloseSessionTxn {
+        paths2_delete: Some(vec![Some("/p/listed".into()), Some("/p/gone".into())]),
+    };
     apply_by(&mut tree, 7, 53, Txn::CloseSession(Some(listed)));
     assert_eq!(tree.get("/p").unwrap().child_count(), 0);
 }
@@ -248,7 +330,10 @@ fn the_sequence_counter_stays_at_its_maximum() {
     apply(&mut tree, 3, Txn::Create(new("/p/b", b"", i32::MIN)));
     apply(&mut tree, 4, create("/p/c", b""));
     let node = tree.get("/p").unwrap();
-    assert_eq!((node.cversion(), node.stat().cversion, node.stat().num_children), (i32::MAX, -5, 3));
+    assert_eq!(
+        (node.cversion(), node.stat().cversion, node.stat().num_children),
+        (i32::MAX, -5, 3)
+    );
 }
 
 #[test]
@@ -259,10 +344,19 @@ fn a_multi_has_a_result_for_each_operation_or_no_effect() {
         &mut tree,
         7,
         9,
-        Txn::Multi(vec![create("/m", b"1"), check(), set("/m", b"22"), Txn::Create2(new("/m/n", b"", 1)), delete("/m/n")]),
+        Txn::Multi(vec![
+            create("/m", b"1"),
+            check(),
+            set("/m", b"22"),
+            Txn::Create2(new("/m/n", b"", 1)),
+            delete("/m/n"),
+        ]),
     );
     let OpResult::Multi(results) = applied.result else { panic!("{applied:?}") };
-    let seen: Vec<_> = results.iter().map(|r| (r.op, r.err.0, r.stat.map(|s| (s.czxid, s.version, s.data_length)))).collect();
+    let seen: Vec<_> = results
+        .iter()
+        .map(|r| (r.op, r.err.0, r.stat.map(|s| (s.czxid, s.version, s.data_length))))
+        .collect();
     let expected = [
         (OpCode::CREATE, 0, Some((9, 0, 1))),
         (OpCode::CHECK, 0, None),
@@ -274,13 +368,20 @@ fn a_multi_has_a_result_for_each_operation_or_no_effect() {
     assert_eq!(tree.get("/m").unwrap().stat().cversion, 2);
     let before = (tree.digest(), tree.node_count());
     let error = |err| Txn::Error(ErrorTxn { err });
-    let applied = apply_by(&mut tree, 7, 10, Txn::Multi(vec![create("/k", b""), error(-101), error(-2)]));
+    let applied =
+        apply_by(&mut tree, 7, 10, Txn::Multi(vec![create("/k", b""), error(-101), error(-2)]));
     let OpResult::Multi(results) = &applied.result else { panic!("{applied:?}") };
     let seen: Vec<_> = results.iter().map(|r| (r.op, r.err.0)).collect();
-    assert_eq!((applied.err.0, seen), (-101, vec![(OpCode::ERROR, 0), (OpCode::ERROR, -101), (OpCode::ERROR, -2)]));
+    assert_eq!(
+        (applied.err.0, seen),
+        (-101, vec![(OpCode::ERROR, 0), (OpCode::ERROR, -101), (OpCode::ERROR, -2)])
+    );
     assert_eq!((tree.digest(), tree.node_count()), before);
     let empty = apply_by(&mut tree, 7, 11, Txn::Multi(vec![]));
-    assert_eq!((empty.err, empty.result, tree.last_zxid()), (ErrorCode::OK, OpResult::Multi(vec![]), Zxid(11)));
+    assert_eq!(
+        (empty.err, empty.result, tree.last_zxid()),
+        (ErrorCode::OK, OpResult::Multi(vec![]), Zxid(11))
+    );
 }
 
 #[test]
@@ -288,10 +389,21 @@ fn containers_and_ttl_nodes_become_due() {
     let options = TreeOptions { extended_types: true, ..TreeOptions::default() };
     let mut tree = Tree::new(options);
     let container = |path: &'static str| {
-        Txn::CreateContainer(CreateContainerTxn { path: Some(path.into()), data: None, acl: None, parent_c_version: -1 })
+        Txn::CreateContainer(CreateContainerTxn {
+            path: Some(path.into()),
+            data: None,
+            acl: None,
+            parent_c_version: -1,
+        })
     };
     let ttl = |path: &'static str, ttl| {
-        Txn::CreateTtl(CreateTtlTxn { path: Some(path.into()), data: None, acl: None, parent_c_version: -1, ttl })
+        Txn::CreateTtl(CreateTtlTxn {
+            path: Some(path.into()),
+            data: None,
+            acl: None,
+            parent_c_version: -1,
+            ttl,
+        })
     };
     // The time of each transaction is 1000 times its zxid.
     for (zxid, txn) in [
@@ -356,7 +468,10 @@ fn sessions_and_their_ephemerals() {
     }
     assert_eq!((tree.ephemeral_count(), tree.orphaned_owners()), (4, vec![SessionId(8)]));
     let loaded = load(&body(&mut tree)).unwrap();
-    assert_eq!((loaded.session_timeout_ms(SessionId(7)), loaded.orphaned_owners()), (Some(4000), vec![SessionId(8)]));
+    assert_eq!(
+        (loaded.session_timeout_ms(SessionId(7)), loaded.orphaned_owners()),
+        (Some(4000), vec![SessionId(8)])
+    );
     tree.kill_session(SessionId(8), Zxid(5), &mut NoopSink);
     assert!(tree.get("/orphan").is_none() && tree.orphaned_owners().is_empty());
     apply_by(&mut tree, 7, 6, Txn::CloseSession(None));
@@ -373,18 +488,27 @@ fn digests_are_compared_except_over_a_fuzzy_snapshot() {
     };
     let actual = tree.digest();
     let wrong = |zxid| Some(DigestMismatch { zxid: Zxid(zxid), announced: 1, actual });
-    assert_eq!(tree.apply(&with(1, DIGEST_VERSION, actual as i64), &mut NoopSink).digest_mismatch, None);
+    assert_eq!(
+        tree.apply(&with(1, DIGEST_VERSION, actual as i64), &mut NoopSink).digest_mismatch,
+        None
+    );
     assert_eq!(tree.apply(&with(2, DIGEST_VERSION, 1), &mut NoopSink).digest_mismatch, wrong(2));
     assert_eq!(tree.apply(&with(3, 1, 1), &mut NoopSink).digest_mismatch, None);
     tree.expect_digest_at(Zxid(5), Some(1));
     assert_eq!(tree.apply(&with(4, DIGEST_VERSION, 1), &mut NoopSink).digest_mismatch, None);
-    assert_eq!(tree.apply(&with(5, DIGEST_VERSION, actual as i64), &mut NoopSink).digest_mismatch, wrong(5));
+    assert_eq!(
+        tree.apply(&with(5, DIGEST_VERSION, actual as i64), &mut NoopSink).digest_mismatch,
+        wrong(5)
+    );
     assert_eq!(tree.apply(&with(6, DIGEST_VERSION, 1), &mut NoopSink).digest_mismatch, wrong(6));
     for zxid in 7..=128 * 1026 {
         tree.apply(&with(zxid, DIGEST_VERSION, actual as i64), &mut NoopSink);
     }
     let history: Vec<_> = tree.digest_history().collect();
-    assert_eq!((history.len(), history[0], history[1023].0), (1024, (Zxid(128 * 3), actual), Zxid(128 * 1026)));
+    assert_eq!(
+        (history.len(), history[0], history[1023].0),
+        (1024, (Zxid(128 * 3), actual), Zxid(128 * 1026))
+    );
     let mut off = Tree::new(TreeOptions { digest_enabled: false, ..TreeOptions::default() });
     assert_eq!(off.apply(&with(1, DIGEST_VERSION, 1), &mut NoopSink).digest_mismatch, None);
     assert_eq!(off.digest(), 0);
@@ -419,7 +543,10 @@ fn inconsistent_bodies_are_refused_with_a_reason() {
         (&[], "the first node is not the root"),
         (&[("/a", 4, 0)], "the first node is not the root"),
         (&[("", 4, 0), ("/a/b", 4, 0)], "Invalid Datatree, unable to find parent of path /a/b"),
-        (&[("", 4, 0), ("/a", 4, 0), ("/a", 4, 0)], "a second node, or none at all, can have the path \"/a\""),
+        (
+            &[("", 4, 0), ("/a", 4, 0), ("/a", 4, 0)],
+            "a second node, or none at all, can have the path \"/a\"",
+        ),
         (&[("", 4, 0), ("", 4, 0)], "a second node, or none at all, can have the path \"\""),
         (&[("", 4, 0), ("a", 4, 0)], "a second node, or none at all, can have the path \"a\""),
         (&[("", 4, 0), ("//a", 4, 0)], "Invalid Datatree, unable to find parent of path //a"),
@@ -441,7 +568,11 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
     assert_eq!(tree.get("/b").unwrap().acl()[0].perms, 0);
     // Entry 4 is unused and dropped, 77 has no ACL, and the next new entry is 10.
     let list = vec![Acl { perms: 3, id: Id { scheme: Some("ip".into()), id: Some("::1".into()) } }];
-    apply(&mut tree, 1, Txn::SetAcl(SetAclTxn { path: Some("/d".into()), acl: Some(list), version: 1 }));
+    apply(
+        &mut tree,
+        1,
+        Txn::SetAcl(SetAclTxn { path: Some("/d".into()), acl: Some(list), version: 1 }),
+    );
     let written = body(&mut tree);
     let mut r = oxkeeper_proto::Reader::new(&written);
     assert_eq!((r.int(), r.int()), (Ok(0), Ok(2)));
@@ -463,7 +594,8 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
         StatPersisted::read(&mut r).unwrap();
     }
     nodes.sort();
-    let expected = [("", -1), ("/a", 9), ("/b", 77), ("/b/c", 9), ("/d", 10)].map(|(p, id)| (p.to_string(), id));
+    let expected = [("", -1), ("/a", 9), ("/b", 77), ("/b/c", 9), ("/d", 10)]
+        .map(|(p, id)| (p.to_string(), id));
     assert_eq!(nodes, expected);
     assert!(r.rest().is_empty());
 }
@@ -474,7 +606,10 @@ fn the_config_node_is_set_without_a_transaction_and_added_to_old_snapshots() {
     let digest = tree.digest();
     tree.show_config("server.1=x", Zxid(3), 77);
     let stat = tree.get("/zookeeper/config").unwrap().stat();
-    assert_eq!((stat.version, stat.mzxid, stat.mtime, stat.data_length, tree.digest()), (-1, 3, 77, 10, digest));
+    assert_eq!(
+        (stat.version, stat.mzxid, stat.mtime, stat.data_length, tree.digest()),
+        (-1, 3, 77, 10, digest)
+    );
     let mut old = load(&raw_body(&[("", -1, 0), ("/zookeeper", -1, 0)])).unwrap();
     old.ensure_config_node();
     old.ensure_config_node();

@@ -1,4 +1,5 @@
-//! Compares the watch tables with a simple model, and checks which events each kind of watch receives.
+//! Compares the watch tables with a simple model, and checks which events each kind of watch
+//! receives.
 
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, SetWatches2, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -56,7 +57,13 @@ impl Model {
         events.into_iter().map(|(k, p, w)| (k, p, w.into_iter().collect())).collect()
     }
 
-    fn matching(&self, path: &str, watcher: u32, kind: WatcherType, is_check: bool) -> Vec<((bool, String, u32), u8)> {
+    fn matching(
+        &self,
+        path: &str,
+        watcher: u32,
+        kind: WatcherType,
+        is_check: bool,
+    ) -> Vec<((bool, String, u32), u8)> {
         let wanted: &[(bool, u8)] = match kind {
             WatcherType::Children => &[(true, 0)],
             WatcherType::Data => &[(false, 0)],
@@ -66,7 +73,11 @@ impl Model {
             WatcherType::PersistentRecursive => &[(false, 2)],
         };
         let key = |is_child| (is_child, path.to_string(), watcher);
-        wanted.iter().filter(|(c, mode)| self.0.get(&key(*c)).is_some_and(|m| m.contains(mode))).map(|(c, mode)| (key(*c), *mode)).collect()
+        wanted
+            .iter()
+            .filter(|(c, mode)| self.0.get(&key(*c)).is_some_and(|m| m.contains(mode)))
+            .map(|(c, mode)| (key(*c), *mode))
+            .collect()
     }
 }
 
@@ -87,15 +98,22 @@ fn fire(watches: &mut Watches, kind: EventType, path: &str) -> Vec<Event> {
 }
 
 const MODES: [Mode; 3] = [Mode::Standard, Mode::Persistent, Mode::PersistentRecursive];
-const TYPES: [WatcherType; 5] =
-    [WatcherType::Children, WatcherType::Data, WatcherType::Any, WatcherType::Persistent, WatcherType::PersistentRecursive];
+const TYPES: [WatcherType; 5] = [
+    WatcherType::Children,
+    WatcherType::Data,
+    WatcherType::Any,
+    WatcherType::Persistent,
+    WatcherType::PersistentRecursive,
+];
 
 #[test]
 fn random_watches_fire_as_in_the_model() {
     for seed in 1..20u64 {
         let mut state = seed;
         let mut below = |n: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % n
         };
         let mut model = Model::default();
@@ -109,7 +127,11 @@ fn random_watches_fire_as_in_the_model() {
                     let mode = below(if seed % 2 == 0 { 2 } else { 3 }) as usize;
                     let is_child = below(2) == 1 && mode != 2;
                     let table = if is_child { Table::Child } else { Table::Data };
-                    let is_new = model.0.entry((is_child, path.to_string(), watcher)).or_default().insert(mode as u8);
+                    let is_new = model
+                        .0
+                        .entry((is_child, path.to_string(), watcher))
+                        .or_default()
+                        .insert(mode as u8);
                     assert_eq!(watches.add(path, watcher, MODES[mode], table), is_new);
                 }
                 5..=6 if path != "/" => {
@@ -120,7 +142,10 @@ fn random_watches_fire_as_in_the_model() {
                 }
                 7 => {
                     let kind = TYPES[below(5) as usize];
-                    assert_eq!(watches.contains(path, watcher, kind), !model.matching(path, watcher, kind, true).is_empty());
+                    assert_eq!(
+                        watches.contains(path, watcher, kind),
+                        !model.matching(path, watcher, kind, true).is_empty()
+                    );
                     let gone = model.matching(path, watcher, kind, false);
                     removed += gone.len();
                     assert_eq!(watches.remove(path, watcher, kind), !gone.is_empty());
@@ -141,7 +166,10 @@ fn random_watches_fire_as_in_the_model() {
             let summary = watches.summary();
             assert_eq!(summary.watches, data.len());
             assert_eq!(summary.paths, data.iter().map(|k| &k.1).collect::<BTreeSet<_>>().len());
-            assert_eq!(summary.connections, data.iter().map(|k| k.2).collect::<BTreeSet<_>>().len());
+            assert_eq!(
+                summary.connections,
+                data.iter().map(|k| k.2).collect::<BTreeSet<_>>().len()
+            );
             let mine: BTreeSet<&str> = watches.paths_of(watcher).collect();
             assert_eq!(mine, data.iter().filter(|k| k.2 == watcher).map(|k| &*k.1).collect());
             let pairs: usize = watches.by_path().map(|(_, watchers)| watchers.len()).sum();
@@ -189,8 +217,16 @@ fn each_kind_of_watch_receives_its_events() {
             },
             [vec![created("/p/c")], vec![changed("/p/c")], vec![deleted("/p/c")]],
         ),
-        ("persistent", |w| w.add_persistent("/p/c", 1, false), [vec![created("/p/c")], vec![changed("/p/c")], vec![deleted("/p/c")]]),
-        ("persistent on parent", |w| w.add_persistent("/p", 1, false), [vec![children("/p")], vec![], vec![children("/p")]]),
+        (
+            "persistent",
+            |w| w.add_persistent("/p/c", 1, false),
+            [vec![created("/p/c")], vec![changed("/p/c")], vec![deleted("/p/c")]],
+        ),
+        (
+            "persistent on parent",
+            |w| w.add_persistent("/p", 1, false),
+            [vec![children("/p")], vec![], vec![children("/p")]],
+        ),
         (
             "recursive at root: no children events",
             |w| w.add_persistent("/", 1, true),
@@ -209,7 +245,10 @@ fn each_kind_of_watch_receives_its_events() {
             let mut watches = Watches::new();
             add(&mut watches);
             let count = watches.watch_count();
-            let events: Vec<_> = fire(&mut watches, kind, "/p/c").into_iter().map(|(kind, path, _)| (kind, path)).collect();
+            let events: Vec<_> = fire(&mut watches, kind, "/p/c")
+                .into_iter()
+                .map(|(kind, path, _)| (kind, path))
+                .collect();
             assert_eq!(events, expected, "{name}, {kind:?}");
             let lasts = name.starts_with("persistent") || name.starts_with("recursive");
             if lasts || expected.is_empty() {
@@ -227,16 +266,28 @@ fn set_watches_reports_missed_events() {
     let mut zxid = 0;
     let mut apply = |tree: &mut Tree, txn| {
         zxid += 1;
-        tree.apply(&LoggedTxn { header: TxnHeader { zxid, ..TxnHeader::default() }, txn, digest: None }, &mut NoopSink);
+        tree.apply(
+            &LoggedTxn { header: TxnHeader { zxid, ..TxnHeader::default() }, txn, digest: None },
+            &mut NoopSink,
+        );
     };
-    let create = |path: &'static str| Txn::Create(CreateTxn { path: Some(path.into()), parent_c_version: -1, ..CreateTxn::default() });
+    let create = |path: &'static str| {
+        Txn::Create(CreateTxn {
+            path: Some(path.into()),
+            parent_c_version: -1,
+            ..CreateTxn::default()
+        })
+    };
     apply(&mut tree, create("/old"));
     apply(&mut tree, create("/set"));
     apply(&mut tree, create("/parent"));
     apply(&mut tree, create("/gone"));
     // The client has seen all changes up to here.
     let seen = Zxid(4);
-    apply(&mut tree, Txn::SetData(SetDataTxn { path: Some("/set".into()), data: None, version: 1 }));
+    apply(
+        &mut tree,
+        Txn::SetData(SetDataTxn { path: Some("/set".into()), data: None, version: 1 }),
+    );
     apply(&mut tree, create("/parent/new"));
     apply(&mut tree, Txn::Delete(DeleteTxn { path: Some("/gone".into()) }));
     let all: &[&str] = &["/old", "/set", "/parent", "/gone", "/never"];
@@ -268,7 +319,13 @@ fn set_watches_reports_missed_events() {
             &[("/old", WatcherType::Children), ("/set", WatcherType::Children)],
         ),
         (
-            request(none(), none(), none(), Some(vec![Some("/never".into())]), Some(vec![Some("/old".into())])),
+            request(
+                none(),
+                none(),
+                none(),
+                Some(vec![Some("/never".into())]),
+                Some(vec![Some("/old".into())]),
+            ),
             &[],
             &[("/never", WatcherType::Persistent), ("/old", WatcherType::PersistentRecursive)],
         ),
@@ -276,11 +333,16 @@ fn set_watches_reports_missed_events() {
     for (request, expected, registered) in rows {
         let mut watches = Watches::new();
         let missed = watches.set_watches(&tree, &request, 5, seen);
-        let expected: Vec<CatchUp<'_>> = expected.iter().map(|(kind, path)| CatchUp { kind: *kind, path }).collect();
+        let expected: Vec<CatchUp<'_>> =
+            expected.iter().map(|(kind, path)| CatchUp { kind: *kind, path }).collect();
         assert_eq!(missed, expected);
         for path in all {
             for kind in TYPES.into_iter().filter(|t| *t != WatcherType::Any) {
-                assert_eq!(watches.contains(path, 5, kind), registered.contains(&(path, kind)), "{path} {kind:?}");
+                assert_eq!(
+                    watches.contains(path, 5, kind),
+                    registered.contains(&(path, kind)),
+                    "{path} {kind:?}"
+                );
             }
         }
     }
@@ -296,7 +358,10 @@ fn closing_connections_removes_their_watches() {
     }
     assert_eq!(watches.watch_count(), 60_000);
     let events = fire(&mut watches, NodeDataChanged, "/service/7");
-    assert_eq!(events, [(NodeDataChanged, "/service/7".to_string(), (0..3000).collect::<Vec<_>>())]);
+    assert_eq!(
+        events,
+        [(NodeDataChanged, "/service/7".to_string(), (0..3000).collect::<Vec<_>>())]
+    );
     assert!(fire(&mut watches, NodeDataChanged, "/service/7").is_empty());
     assert_eq!((watches.watch_count(), watches.summary().paths), (57_000, 19));
     for watcher in 0..3000 {
@@ -317,7 +382,10 @@ fn a_watcher_of_many_paths_keeps_its_active_watches() {
         watches.add(&format!("/standing/{round}"), 1, Mode::Standard, Table::Child);
         watches.add(&format!("/standing/{round}"), 1, Mode::Standard, Table::Data);
         watches.add(&fleeting, 2, Mode::Standard, Table::Data);
-        assert_eq!(fire(&mut watches, NodeCreated, &fleeting), [(NodeCreated, fleeting.clone(), vec![1, 2])]);
+        assert_eq!(
+            fire(&mut watches, NodeCreated, &fleeting),
+            [(NodeCreated, fleeting.clone(), vec![1, 2])]
+        );
         assert_eq!(watches.paths_of(1).count(), round as usize + 1);
         assert_eq!(watches.paths_of(2).count(), 0);
     }

@@ -1,5 +1,6 @@
-//! Drives one `Peer` by hand: it elects itself, promises an epoch and commits a transaction, and each of its outputs is printed
-//! before it is carried out. `cargo run -p oxkeeper-zab --example by_hand`.
+//! Drives one `Peer` by hand: it elects itself, promises an epoch and commits a transaction, and
+//! each of its outputs is printed before it is carried out.
+//! `cargo run -p oxkeeper-zab --example by_hand`.
 
 use bytes::Bytes;
 use oxkeeper_zab::{Config, DiskStep, Durable, Input, Member, Output, Peer, PeerOptions, Sid};
@@ -18,7 +19,13 @@ fn main() {
     println!("-- leading in epoch {} after {now_ms} ms", peer.epoch());
 
     let zxid = peer.next_zxid();
-    peer.handle(now_ms, Input::Propose { zxid, payload: Bytes::from_static(b"any bytes: transactions are opaque here") });
+    peer.handle(
+        now_ms,
+        Input::Propose {
+            zxid,
+            payload: Bytes::from_static(b"any bytes: transactions are opaque here"),
+        },
+    );
     carry_out(&mut peer, now_ms);
     assert_eq!(peer.last_committed(), zxid);
 }

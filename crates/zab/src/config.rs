@@ -1,8 +1,8 @@
-//! The configuration of an ensemble: its members with roles and addresses, and its text in notifications, NEWLEADER,
-//! `/zookeeper/config` and dynamic configuration files.
+//! The configuration of an ensemble: its members with roles and addresses, and its text in
+//! notifications, NEWLEADER, `/zookeeper/config` and dynamic configuration files.
 //!
-//! The text equals Java's to the byte, with the order of Java's hash tables. The caller decides which file to read, and whether
-//! this server can run with the result.
+//! The text equals Java's to the byte, with the order of Java's hash tables. The caller decides
+//! which file to read, and whether this server can run with the result.
 
 use crate::quorum::{Quorum, Sid};
 use crate::rules;
@@ -17,7 +17,8 @@ pub struct Config {
     pub version: u64,
     /// The servers.
     pub members: BTreeMap<Sid, Member>,
-    /// The groups of a hierarchical quorum with their numbers, in Java's order; empty for a majority.
+    /// The groups of a hierarchical quorum with their numbers, in Java's order; empty for a
+    /// majority.
     pub groups: Vec<(i64, Vec<Sid>)>,
     /// The weights of a hierarchical quorum; every participant has one.
     pub weights: BTreeMap<Sid, i64>,
@@ -81,7 +82,8 @@ pub struct HostPort {
 pub struct ConfigError {
     /// The reason, for the log.
     pub message: String,
-    /// Java's parser fails with an unchecked exception here, as for a number that is none, and answers clients accordingly.
+    /// Java's parser fails with an unchecked exception here, as for a number that is none, and
+    /// answers clients accordingly.
     pub is_unchecked: bool,
 }
 
@@ -110,7 +112,8 @@ impl fmt::Display for HostPort {
 }
 
 impl HostPort {
-    /// Whether the host stands for all addresses of a machine, and so does not say where a server is.
+    /// Whether the host stands for all addresses of a machine, and so does not say where a server
+    /// is.
     pub fn is_wildcard(&self) -> bool {
         is_wildcard(&self.host)
     }
@@ -139,12 +142,12 @@ impl Config {
         Self { version: 0, members, groups: Vec::new(), weights: BTreeMap::new() }
     }
 
-    /// Reads the text that [`Self::to_text`] writes, or one that a user gives to `reconfig`: lines `key=value` as in a properties
-    /// file, without continuation lines.
+    /// Reads the text that [`Self::to_text`] writes, or one that a user gives to `reconfig`: lines
+    /// `key=value` as in a properties file, without continuation lines.
     ///
     /// # Errors
-    /// When a key is not `server.N`, `group.N`, `weight.N` or `version`, or Java would refuse a value. As in Java, a
-    /// configuration may have no voters and no members.
+    /// When a key is not `server.N`, `group.N`, `weight.N` or `version`, or Java would refuse a
+    /// value. As in Java, a configuration may have no voters and no members.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let mut entries: BTreeMap<&str, &str> = BTreeMap::new();
         for line in text.split(['\n', '\r']) {
@@ -155,12 +158,14 @@ impl Config {
         Self::from_entries(entries)
     }
 
-    /// Builds a configuration from the keys `server.N`, `group.N`, `weight.N` and `version` (hexadecimal). Of equal keys the last
-    /// one counts.
+    /// Builds a configuration from the keys `server.N`, `group.N`, `weight.N` and `version`
+    /// (hexadecimal). Of equal keys the last one counts.
     ///
     /// # Errors
     /// Those of [`Self::parse`].
-    pub fn from_entries<'a>(entries: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self, ConfigError> {
+    pub fn from_entries<'a>(
+        entries: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, ConfigError> {
         let mut config = Self::majority(BTreeMap::new());
         let mut groups: BTreeMap<i64, Vec<Sid>> = BTreeMap::new();
         for (key, value) in entries {
@@ -168,15 +173,24 @@ impl Config {
                 let sid = Sid(number_of(key, number)?);
                 config.members.insert(sid, Member::parse(sid, value)?);
             } else if key.starts_with("group") {
-                let members = split(value, ':').into_iter().map(|sid| number_of(key, sid).map(Sid)).collect::<Result<_, _>>()?;
+                let members = split(value, ':')
+                    .into_iter()
+                    .map(|sid| number_of(key, sid).map(Sid))
+                    .collect::<Result<_, _>>()?;
                 groups.insert(number_of(key, behind_dot(key))?, members);
             } else if key.starts_with("weight") {
-                config.weights.insert(Sid(number_of(key, behind_dot(key))?), number_of(key, value)?);
+                config
+                    .weights
+                    .insert(Sid(number_of(key, behind_dot(key))?), number_of(key, value)?);
             } else if key == "version" {
                 config.version = i64::from_str_radix(value, 16)
                     .ok()
                     .and_then(|version| u64::try_from(version).ok())
-                    .ok_or_else(|| ConfigError::unchecked(format!("version={value} is not a hexadecimal number")))?;
+                    .ok_or_else(|| {
+                        ConfigError::unchecked(format!(
+                            "version={value} is not a hexadecimal number"
+                        ))
+                    })?;
             } else {
                 return Err(ConfigError::new(format!("Unrecognised parameter: {key}")));
             }
@@ -201,14 +215,24 @@ impl Config {
             }
         }
         if let Some(sid) = grouped.iter().find(|sid| !self.weights.contains_key(sid)) {
-            return Err(ConfigError::unchecked(format!("Server {sid} is in a group, but is no participant and has no weight")));
+            return Err(ConfigError::unchecked(format!(
+                "Server {sid} is in a group, but is no participant and has no weight"
+            )));
         }
-        // Java keeps the groups in a table by server, so the text of each group is in the order of that table.
+        // Java keeps the groups in a table by server, so the text of each group is in the order of
+        // that table.
         let written: Vec<i64> = groups.values().flatten().map(|sid| sid.0).collect();
-        let order = hash_map_order(written.iter().copied(), |sid| written.iter().position(|other| other == sid).unwrap_or(0));
+        let order = hash_map_order(written.iter().copied(), |sid| {
+            written.iter().position(|other| other == sid).unwrap_or(0)
+        });
         self.groups = groups
             .into_iter()
-            .map(|(number, members)| (number, order.iter().map(|sid| Sid(*sid)).filter(|sid| members.contains(sid)).collect()))
+            .map(|(number, members)| {
+                (
+                    number,
+                    order.iter().map(|sid| Sid(*sid)).filter(|sid| members.contains(sid)).collect(),
+                )
+            })
             .collect();
         let numbers = hash_map_order(self.groups.iter().map(|(number, _)| *number), |_| 0);
         self.groups.sort_by_key(|(number, _)| numbers.iter().position(|other| other == number));
@@ -254,16 +278,22 @@ impl Config {
 
     /// The members with a vote.
     pub fn voters(&self) -> impl Iterator<Item = Sid> + '_ {
-        self.members.iter().filter(|(_, member)| member.role == MemberRole::Participant).map(|(sid, _)| *sid)
+        self.members
+            .iter()
+            .filter(|(_, member)| member.role == MemberRole::Participant)
+            .map(|(sid, _)| *sid)
     }
 
     /// The members without a vote.
     pub fn observers(&self) -> impl Iterator<Item = Sid> + '_ {
-        self.members.iter().filter(|(_, member)| member.role == MemberRole::Observer).map(|(sid, _)| *sid)
+        self.members
+            .iter()
+            .filter(|(_, member)| member.role == MemberRole::Observer)
+            .map(|(sid, _)| *sid)
     }
 
-    /// Compares the address of a server in another configuration. Where one of them has a wildcard, any other member at a common
-    /// address shows that both belong to one ensemble.
+    /// Compares the address of a server in another configuration. Where one of them has a wildcard,
+    /// any other member at a common address shows that both belong to one ensemble.
     pub fn whereabouts(&self, sid: Sid, other: &Config) -> AddressMatch {
         if !other.members.contains_key(&sid) {
             return AddressMatch::Absent;
@@ -281,7 +311,8 @@ impl Config {
 
     /// Returns whether a server has a common address in both; `None` if one of them has a wildcard.
     fn has_in_place(&self, sid: Sid, other: &Config) -> Option<bool> {
-        let (ours, theirs) = (&self.members.get(&sid)?.addresses, &other.members.get(&sid)?.addresses);
+        let (ours, theirs) =
+            (&self.members.get(&sid)?.addresses, &other.members.get(&sid)?.addresses);
         let ports = |address: &MemberAddress| (address.quorum_port, address.election_port);
         if !ours.iter().any(|our| theirs.iter().any(|their| ports(our) == ports(their))) {
             return Some(false);
@@ -290,23 +321,32 @@ impl Config {
         says_where.then(|| ours.iter().any(|address| theirs.contains(address)))
     }
 
-    /// Returns the configuration with real hosts in place of wildcards, from the first of the `known` ones that has any for the member.
+    /// Returns the configuration with real hosts in place of wildcards, from the first of the
+    /// `known` ones that has any for the member.
     ///
-    /// A member may write a wildcard in its own line, and as the leader it passes that line to all. The text has to stay as it is for
-    /// clients and for Java's servers, so the result only says where to connect. A wildcard remains if its member has no other address.
+    /// A member may write a wildcard in its own line, and as the leader it passes that line to all.
+    /// The text has to stay as it is for clients and for Java's servers, so the result only says
+    /// where to connect. A wildcard remains if its member has no other address.
     #[must_use]
     pub fn with_hosts_from(&self, known: &[&Config]) -> Self {
         let mut config = self.clone();
         for (sid, member) in &mut config.members {
-            let (wildcards, mut real): (Vec<_>, Vec<_>) = member.addresses.iter().cloned().partition(MemberAddress::is_wildcard);
+            let (wildcards, mut real): (Vec<_>, Vec<_>) =
+                member.addresses.iter().cloned().partition(MemberAddress::is_wildcard);
             let lines = known.iter().filter_map(|config| config.members.get(sid));
-            let earlier = lines.map(|line| &line.addresses).find(|addresses| !addresses.iter().all(MemberAddress::is_wildcard));
+            let earlier = lines
+                .map(|line| &line.addresses)
+                .find(|addresses| !addresses.iter().all(MemberAddress::is_wildcard));
             let earlier = earlier.into_iter().flatten().filter(|address| !address.is_wildcard());
             for wildcard in &wildcards {
-                // Of several networks, the one with the same ports is meant. If there is none, the ports have changed.
-                let has_ports = |address: &&MemberAddress| address.election_port == wildcard.election_port;
+                // Of several networks, the one with the same ports is meant. If there is none, the
+                // ports have changed.
+                let has_ports =
+                    |address: &&MemberAddress| address.election_port == wildcard.election_port;
                 let have_ports_changed = !earlier.clone().any(|address| has_ports(&address));
-                for address in earlier.clone().filter(|address| have_ports_changed || has_ports(address)) {
+                for address in
+                    earlier.clone().filter(|address| have_ports_changed || has_ports(address))
+                {
                     let address = MemberAddress { host: address.host.clone(), ..wildcard.clone() };
                     if !real.contains(&address) {
                         real.push(address);
@@ -321,10 +361,13 @@ impl Config {
         config
     }
 
-    /// Returns whether both describe the same ensemble. Like Java, compares the content only if the versions differ.
+    /// Returns whether both describe the same ensemble. Like Java, compares the content only if the
+    /// versions differ.
     pub fn is_same(&self, other: &Config) -> bool {
         self.version == other.version
-            || (self.members == other.members && self.groups == other.groups && (!self.is_hierarchical() || self.weights == other.weights))
+            || (self.members == other.members
+                && self.groups == other.groups
+                && (!self.is_hierarchical() || self.weights == other.weights))
     }
 }
 
@@ -339,15 +382,17 @@ impl Member {
         }
     }
 
-    /// Reads the value of `server.<sid>`: `host:quorumPort:electionPort[:role]`, several of them joined by `|`, then
-    /// `[;[host:]clientPort[;[host:]securePort]]`. The caller checks whether several addresses are allowed.
+    /// Reads the value of `server.<sid>`: `host:quorumPort:electionPort[:role]`, several of them
+    /// joined by `|`, then `[;[host:]clientPort[;[host:]securePort]]`. The caller checks whether
+    /// several addresses are allowed.
     ///
     /// # Errors
     /// When Java would refuse the value.
     pub fn parse(sid: Sid, value: &str) -> Result<Self, ConfigError> {
         let wrong = || {
             ConfigError::new(format!(
-                "server.{sid}={value} is wrong; allowed: host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
+                "server.{sid}={value} is wrong; allowed: \
+                 host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
             ))
         };
         let parts = split(value, ';');
@@ -369,15 +414,18 @@ impl Member {
                 _ => return Err(wrong()),
             };
             let port_of = |port: &str| {
-                let message = || format!("server.{sid}: {port} is not a port; the address is {host}:{port}");
+                let message =
+                    || format!("server.{sid}: {port} is not a port; the address is {host}:{port}");
                 // A number that is too large is an unchecked exception in Java.
                 let is_number = port.parse::<i32>().is_ok();
-                port.parse::<u16>().map_err(|_| ConfigError { message: message(), is_unchecked: is_number })
+                port.parse::<u16>()
+                    .map_err(|_| ConfigError { message: message(), is_unchecked: is_number })
             };
             let (quorum_port, election_port) = (port_of(quorum_port)?, port_of(election_port)?);
             if quorum_port == election_port {
                 return Err(ConfigError::new(format!(
-                    "server.{sid}: the quorum and the election port must be different, and both are {quorum_port}"
+                    "server.{sid}: the quorum and the election port must be different, and both \
+                     are {quorum_port}"
                 )));
             }
             if let Some(named) = named {
@@ -387,7 +435,9 @@ impl Member {
                     _ => return Err(ConfigError::new(format!("Unrecognised peertype: {named}"))),
                 };
                 if role.is_some_and(|role| role != named) {
-                    return Err(ConfigError::new(format!("server.{sid}: all addresses must have the same role")));
+                    return Err(ConfigError::new(format!(
+                        "server.{sid}: all addresses must have the same role"
+                    )));
                 }
                 role = Some(named);
             }
@@ -406,7 +456,13 @@ impl fmt::Display for Member {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, address) in self.addresses.iter().enumerate() {
             let joint = if index == 0 { "" } else { "|" };
-            write!(formatter, "{joint}{}:{}:{}", bracketed(&address.host), address.quorum_port, address.election_port)?;
+            write!(
+                formatter,
+                "{joint}{}:{}:{}",
+                bracketed(&address.host),
+                address.quorum_port,
+                address.election_port
+            )?;
         }
         formatter.write_str(match self.role {
             MemberRole::Participant => ":participant",
@@ -470,7 +526,8 @@ fn host_and_ports(text: &str) -> Option<Vec<&str>> {
     }
 }
 
-/// Splits like Java's `String.split`: drops empty parts at the end, and returns an empty text as one part.
+/// Splits like Java's `String.split`: drops empty parts at the end, and returns an empty text as
+/// one part.
 fn split(text: &str, separator: char) -> Vec<&str> {
     let mut parts: Vec<&str> = text.split(separator).collect();
     while parts.len() > 1 && parts.last().is_some_and(|part| part.is_empty()) {
@@ -479,7 +536,8 @@ fn split(text: &str, separator: char) -> Vec<&str> {
     parts
 }
 
-/// Returns a host as Java prints it: names unchanged, addresses in Java's spelling, and localhost for an empty name.
+/// Returns a host as Java prints it: names unchanged, addresses in Java's spelling, and localhost
+/// for an empty name.
 fn java_host(host: &str) -> String {
     if host.is_empty() {
         return "localhost".to_owned();
@@ -499,14 +557,19 @@ fn java_host(host: &str) -> String {
 }
 
 fn is_wildcard(host: &str) -> bool {
-    java_host(host).split('%').next().and_then(|address| address.parse().ok()).is_some_and(|address: IpAddr| address.is_unspecified())
+    java_host(host)
+        .split('%')
+        .next()
+        .and_then(|address| address.parse().ok())
+        .is_some_and(|address: IpAddr| address.is_unspecified())
 }
 
 /// Reads an address of one to four decimal numbers, the last of which fills the remaining bytes.
 fn ipv4(text: &str) -> Option<Ipv4Addr> {
     let parts: Vec<&str> = text.split('.').collect();
     let (last, bytes) = parts.split_last()?;
-    let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_number =
+        |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     if bytes.len() > 3 || !parts.iter().all(is_number) {
         return None;
     }
@@ -525,8 +588,8 @@ fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
-/// Returns the keys in the order of Java's `HashMap<Long, ?>`. Keys of one bucket keep the order in which they were inserted,
-/// `put_order`.
+/// Returns the keys in the order of Java's `HashMap<Long, ?>`. Keys of one bucket keep the order in
+/// which they were inserted, `put_order`.
 fn hash_map_order(keys: impl Iterator<Item = i64>, put_order: impl Fn(&i64) -> usize) -> Vec<i64> {
     let mut keys: Vec<i64> = keys.collect();
     let mut buckets = 16;
@@ -546,7 +609,8 @@ fn properties_bucket(key: &str, keys: usize) -> usize {
     while keys >= buckets / 4 * 3 {
         buckets *= 2;
     }
-    let hash = key.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
+    let hash =
+        key.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
     (hash ^ (hash >> 16)) as usize & 0x7fff_ffff & (buckets - 1)
 }
 
@@ -558,7 +622,11 @@ mod tests {
     fn known_hosts_take_the_place_of_wildcards() {
         let parse = |line: &str| Config::parse(&format!("server.1={line}")).unwrap();
         for wildcard in ["0.0.0.0", "0", "00.0.0", "[::]", "[0::0]", "[::%1]", "[::ffff:0.0.0.0]"] {
-            assert_eq!(parse(&format!("{wildcard}:1:2")).with_hosts_from(&[&parse("a:1:2")]), parse("a:1:2"), "{wildcard}");
+            assert_eq!(
+                parse(&format!("{wildcard}:1:2")).with_hosts_from(&[&parse("a:1:2")]),
+                parse("a:1:2"),
+                "{wildcard}"
+            );
         }
         for (line, first, second, expected) in [
             ("b:1:2", "a:1:2", "a:1:2", "b:1:2"),
@@ -570,11 +638,16 @@ mod tests {
             ("0:1:2|b:1:2", "a:1:2|b:1:2", "c:1:2", "a:1:2|b:1:2"),
             ("0:1:2|b:3:4", "0:1:2", "0:1:2", "b:3:4"),
         ] {
-            assert_eq!(parse(line).with_hosts_from(&[&parse(first), &parse(second)]), parse(expected), "{line} {first} {second}");
+            assert_eq!(
+                parse(line).with_hosts_from(&[&parse(first), &parse(second)]),
+                parse(expected),
+                "{line} {first} {second}"
+            );
         }
     }
 
-    /// Texts that were given to Java, and what it made of them; `Configs.java` beside them wrote the answers.
+    /// Texts that were given to Java, and what it made of them; `Configs.java` beside them wrote
+    /// the answers.
     #[test]
     fn a_configuration_has_a_server_here_or_elsewhere() {
         let parse = |text: &str| Config::parse(text).unwrap();

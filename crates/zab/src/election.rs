@@ -1,11 +1,12 @@
 //! Fast leader election of one server: from notifications to the vote that a quorum shares.
 //!
-//! The rules are Java's, since its servers vote with ours. A decision is only a vote: whether the elected leader can lead depends
-//! on who follows it, and a server that cannot go on comes back here.
+//! The rules are Java's, since its servers vote with ours. A decision is only a vote: whether the
+//! elected leader can lead depends on who follows it, and a server that cannot go on comes back
+//! here.
 //!
-//! Servers of ours shorten the wait for better votes, which Java's do not notice. The candidate decides as soon as every
-//! connected voter agrees, and says that it leads; the others decide when they hear that. The wait only serves a better choice,
-//! never safety.
+//! Servers of ours shorten the wait for better votes, which Java's do not notice. The candidate
+//! decides as soon as every connected voter agrees, and says that it leads; the others decide when
+//! they hear that. The wait only serves a better choice, never safety.
 
 mod decision;
 #[cfg(test)]
@@ -29,7 +30,8 @@ const URGENT_WAIT_MS: u64 = 200;
 pub struct ElectionOptions {
     /// How long a winning vote must stand unchallenged, milliseconds.
     pub finalize_wait_ms: u64,
-    /// The first wait for a vote before all voters are notified again, milliseconds. It is doubled each time.
+    /// The first wait for a vote before all voters are notified again, milliseconds. It is doubled
+    /// each time.
     pub min_notification_ms: u64,
     /// The longest such wait, milliseconds.
     pub max_notification_ms: u64,
@@ -48,8 +50,8 @@ pub struct Candidate {
     pub zxid: i64,
     /// The epoch of its history.
     pub epoch: i64,
-    /// Its history has a gap: it has no vote, cannot be elected, and joins only a leader that a quorum without it follows
-    /// (`gap-has-no-vote`).
+    /// Its history has a gap: it has no vote, cannot be elected, and joins only a leader that a
+    /// quorum without it follows (`gap-has-no-vote`).
     pub has_gap: bool,
 }
 
@@ -81,7 +83,8 @@ pub enum ElectionOutput {
         /// The voter.
         from: Sid,
     },
-    /// Another server has a later configuration. The owner decides whether to adopt it, with [`Election::set_config`].
+    /// Another server has a later configuration. The owner decides whether to adopt it, with
+    /// [`Election::set_config`].
     NewerConfig {
         /// The server.
         from: Sid,
@@ -120,7 +123,8 @@ pub struct Election {
     voters: BTreeSet<Sid>,
     /// Servers whose connection has ended, and whose votes are not waited for.
     gone: BTreeSet<Sid>,
-    /// The last leader, if a quorum has left it because it was silent. Its vote is not waited for either.
+    /// The last leader, if a quorum has left it because it was silent. Its vote is not waited for
+    /// either.
     silent: Option<Sid>,
     /// What the oracle of an ensemble of two says; `None` without one.
     oracle: Option<bool>,
@@ -128,7 +132,8 @@ pub struct Election {
     /// The round, which grows as long as the process lives.
     round: i64,
     candidate: Candidate,
-    /// The next leader by the word of the last one. Java's servers hold no election then, so that word alone counts.
+    /// The next leader by the word of the last one. Java's servers hold no election then, so that
+    /// word alone counts.
     designated: Option<Sid>,
     proposal: Vote,
     /// The votes of this round, one for each voter.
@@ -143,9 +148,11 @@ pub struct Election {
     heard: BTreeMap<Sid, bool>,
     /// Leaders whose history lacks what is committed here, and where it ended.
     refused: BTreeMap<Sid, i64>,
-    /// The last leader that has handed over, and its epoch. It says that it leads until its followers have hung up.
+    /// The last leader that has handed over, and its epoch. It says that it leads until its
+    /// followers have hung up.
     departed: Option<(Sid, i64)>,
-    /// Notifications that are not handled yet: this server's own, and while idle the last one of each server.
+    /// Notifications that are not handled yet: this server's own, and while idle the last one of
+    /// each server.
     waiting: VecDeque<(Sid, Notification)>,
     wait_ms: u64,
     /// Clients wait for this election, so the wait does not grow beyond [`URGENT_WAIT_MS`].
@@ -160,7 +167,14 @@ pub struct Election {
 impl Election {
     /// Returns an election that begins with [`Self::start`].
     pub fn new(me: Sid, is_observer: bool, options: ElectionOptions, config: &Config) -> Self {
-        let nobody = Vote { leader: Sid(-1), zxid: -1, election_epoch: 0, peer_epoch: -1, state: PeerState::Looking, version: 0 };
+        let nobody = Vote {
+            leader: Sid(-1),
+            zxid: -1,
+            election_epoch: 0,
+            peer_epoch: -1,
+            state: PeerState::Looking,
+            version: 0,
+        };
         let mut election = Self {
             me,
             is_observer,
@@ -197,8 +211,8 @@ impl Election {
         election
     }
 
-    /// Sets the committed configuration and the proposed one, if there is one. If members have changed, an election that is on
-    /// should be started again.
+    /// Sets the committed configuration and the proposed one, if there is one. If members have
+    /// changed, an election that is on should be started again.
     pub fn set_config(&mut self, config: &Config, next: Option<&Config>) {
         self.quorum = config.quorum();
         self.next_quorum = next.filter(|next| next.version > config.version).map(Config::quorum);
@@ -212,8 +226,8 @@ impl Election {
         self.is_observer = is_observer;
     }
 
-    /// Notes whether the connection with a server has ended. A server that was never connected is not gone: when an ensemble
-    /// starts, its servers need time to appear.
+    /// Notes whether the connection with a server has ended. A server that was never connected is
+    /// not gone: when an ensemble starts, its servers need time to appear.
     pub fn set_gone(&mut self, sid: Sid, gone: bool) {
         if gone {
             self.gone.insert(sid);
@@ -223,8 +237,8 @@ impl Election {
         self.decide_early();
     }
 
-    /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With `true` one vote is enough; with
-    /// `false` a server follows a leader that nobody else follows.
+    /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With
+    /// `true` one vote is enough; with `false` a server follows a leader that nobody else follows.
     pub fn set_oracle(&mut self, says: Option<bool>) {
         self.oracle = says;
     }
@@ -239,7 +253,8 @@ impl Election {
         self.departed = Some((leader, epoch));
     }
 
-    /// Sets whether clients wait for this election. An observer learns the result only by asking again.
+    /// Sets whether clients wait for this election. An observer learns the result only by asking
+    /// again.
     pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
     }
@@ -258,8 +273,8 @@ impl Election {
         self.join_followed();
     }
 
-    /// Begins to lead without votes, since the last leader has handed over to this server. Those that it has told so follow as soon
-    /// as they hear it.
+    /// Begins to lead without votes, since the last leader has handed over to this server. Those
+    /// that it has told so follow as soon as they hear it.
     pub fn succeed(&mut self, now_ms: u64, candidate: Candidate) {
         self.begin_round(now_ms, candidate);
         info!("No election: the last leader has handed over to this server, {}", self.me);
@@ -282,37 +297,50 @@ impl Election {
         self.proposal = self.own_vote();
     }
 
-    /// Refuses votes for the leader of the last decision while its history ends where it does: that one lacks what is committed here
-    /// (`committed-stays`). Once it is synchronised or repaired, it ends elsewhere.
+    /// Refuses votes for the leader of the last decision while its history ends where it does: that
+    /// one lacks what is committed here (`committed-stays`). Once it is synchronised or repaired,
+    /// it ends elsewhere.
     pub fn refuse(&mut self) {
         if let Phase::Settled { vote, .. } = self.phase {
             self.refused.insert(vote.leader, vote.zxid);
         }
     }
 
-    /// Returns what decides whether the promise of a new server to the elected leader counts (`newcomer-waits`).
+    /// Returns what decides whether the promise of a new server to the elected leader counts
+    /// (`newcomer-waits`).
     pub(crate) fn heard(&self) -> Heard {
         let vote = self.vote();
-        let leaders = self.offers.get(&vote.leader).copied().unwrap_or_default().max((vote.peer_epoch, vote.zxid));
+        let leaders = self
+            .offers
+            .get(&vote.leader)
+            .copied()
+            .unwrap_or_default()
+            .max((vote.peer_epoch, vote.zxid));
         // A server without weight cannot lead, and its acknowledgements have committed nothing.
         let is_candidate = |sid: &Sid| *sid != vote.leader && self.may_lead(*sid);
-        let is_outbid =
-            |(sid, offer): (&Sid, &(i64, i64))| *offer > leaders && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1);
+        let is_outbid = |(sid, offer): (&Sid, &(i64, i64))| {
+            *offer > leaders && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
+        };
         Heard {
             is_outbid: self.offers.iter().any(is_outbid),
-            are_all: self.voters.iter().all(|sid| *sid == self.me || self.heard.get(sid) == Some(&false)),
+            are_all: self
+                .voters
+                .iter()
+                .all(|sid| *sid == self.me || self.heard.get(sid) == Some(&false)),
             leader_epoch: vote.peer_epoch,
         }
     }
 
-    /// Ends the election, or the role that it has given. The server votes again after [`Self::start`].
+    /// Ends the election, or the role that it has given. The server votes again after
+    /// [`Self::start`].
     pub fn stop(&mut self) {
         self.phase = Phase::Idle;
         self.waiting.clear();
         self.followed.clear();
     }
 
-    /// Lets the vote carry the epoch of the established leader. Its zxid and round stay those of the election, as in Java.
+    /// Lets the vote carry the epoch of the established leader. Its zxid and round stay those of
+    /// the election, as in Java.
     pub fn established(&mut self, epoch: i64) {
         if let Phase::Settled { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
@@ -332,7 +360,9 @@ impl Election {
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
         self.followed.hear(from, &notification);
         self.silent.take_if(|silent| *silent == from);
-        self.departed.take_if(|(leader, _)| *leader == from && notification.state == Some(PeerState::Looking));
+        self.departed.take_if(|(leader, _)| {
+            *leader == from && notification.state == Some(PeerState::Looking)
+        });
         if let Some(Ok(config)) = notification.config.take()
             && config.version > self.config.version
             && !self.consider_config(from, config, &notification)
@@ -344,10 +374,12 @@ impl Election {
         self.join_followed();
     }
 
-    /// Passes on the later configuration of another server if it may be adopted. Returns whether the server's vote counts.
+    /// Passes on the later configuration of another server if it may be adopted. Returns whether
+    /// the server's vote counts.
     ///
-    /// The configuration may belong to an earlier life, or to the ensemble whose data was copied. So it must have this server at
-    /// its present address (`config-finds-me-here`), or not at all if the sender has a leader.
+    /// The configuration may belong to an earlier life, or to the ensemble whose data was copied.
+    /// So it must have this server at its present address (`config-finds-me-here`), or not at all
+    /// if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
         let is_taken = match self.config.whereabouts(self.me, &config) {
@@ -358,12 +390,15 @@ impl Election {
                 let offer = Some((from, config.version));
                 if std::mem::replace(&mut self.refused_config, offer) != offer {
                     warn!(
-                        "Server {from} has a later configuration, {:x}, in which this server has another address. It is not taken over \
-                         unless a leader sends it. If server {from} belongs to another ensemble, or to an earlier one, correct its files",
+                        "Server {from} has a later configuration, {:x}, in which this server has \
+                         another address. It is not taken over unless a leader sends it. If \
+                         server {from} belongs to another ensemble, or to an earlier one, correct \
+                         its files",
                         config.version
                     );
                 }
-                // The sender connects to another address, so it can neither elect nor follow this server.
+                // The sender connects to another address, so it can neither elect nor follow this
+                // server.
                 return is_led && notification.leader != self.me;
             }
         };
@@ -373,7 +408,8 @@ impl Election {
         true
     }
 
-    /// Joins a leader that others follow, even if by this server's configuration they are no quorum (`serving-quorum-stands`).
+    /// Joins a leader that others follow, even if by this server's configuration they are no quorum
+    /// (`serving-quorum-stands`).
     fn join_followed(&mut self) {
         if matches!(self.phase, Phase::Voting | Phase::Finalizing { .. })
             && let Some(vote) = self.followed.leader(self.candidate.epoch, self.config.version)
@@ -392,13 +428,24 @@ impl Election {
         match self.phase {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.settle(self.proposal),
             Phase::Voting if now_ms >= self.resend_at_ms => {
-                let urgent_ms = if self.is_urgent { URGENT_WAIT_MS.max(self.options.min_notification_ms) } else { u64::MAX };
-                self.wait_ms = self.wait_ms.saturating_mul(2).min(self.options.max_notification_ms).min(urgent_ms);
+                let urgent_ms = if self.is_urgent {
+                    URGENT_WAIT_MS.max(self.options.min_notification_ms)
+                } else {
+                    u64::MAX
+                };
+                self.wait_ms = self
+                    .wait_ms
+                    .saturating_mul(2)
+                    .min(self.options.max_notification_ms)
+                    .min(urgent_ms);
                 self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
                 self.notify_all();
                 self.drain(now_ms);
                 // The oracle's answer may have changed. The wait for better votes is over already.
-                if self.oracle() == Some(true) && !self.candidate.has_gap && self.is_shared(&self.received, &self.proposal) {
+                if self.oracle() == Some(true)
+                    && !self.candidate.has_gap
+                    && self.is_shared(&self.received, &self.proposal)
+                {
                     self.settle(self.proposal);
                 }
             }
@@ -444,8 +491,9 @@ impl Election {
     /// Answers a notification if its sender needs it, and queues one that counts.
     fn take(&mut self, from: Sid, notification: Notification) {
         if !self.voters.contains(&from) {
-            // An observer, or an unknown server, only wants to know the leader. One that has a leader gets no answer: two servers
-            // that answer such messages, as Java's do, write to each other for ever.
+            // An observer, or an unknown server, only wants to know the leader. One that has a
+            // leader gets no answer: two servers that answer such messages, as Java's do, write to
+            // each other for ever.
             if notification.state == Some(PeerState::Looking) {
                 self.send(from, self.round);
             }
@@ -456,7 +504,8 @@ impl Election {
         };
         // Worded as Java's log line, which tools search for.
         info!(
-            "Notification: my state:{}; n.sid:{from}, n.state:{state}, n.leader:{}, n.round:{:#x}, n.peerEpoch:{:#x}, n.zxid:{:#x}, message format version:{:#x}",
+            "Notification: my state:{}; n.sid:{from}, n.state:{state}, n.leader:{}, \
+             n.round:{:#x}, n.peerEpoch:{:#x}, n.zxid:{:#x}, message format version:{:#x}",
             self.state(),
             notification.leader,
             notification.election_epoch,
@@ -492,7 +541,8 @@ impl Election {
         }
     }
 
-    /// Notes the history that a vote offers. A voter's own offer replaces the known one; what others say of it may be older.
+    /// Notes the history that a vote offers. A voter's own offer replaces the known one; what
+    /// others say of it may be older.
     fn note_offer(&mut self, from: Sid, notification: &Notification) {
         let offer = (notification.peer_epoch, notification.zxid);
         if notification.zxid == -1 {
@@ -510,8 +560,9 @@ impl Election {
         while let Some((from, notification)) = self.next_waiting() {
             if matches!(self.phase, Phase::Finalizing { .. }) {
                 if !self.is_better(&vote_of(&notification, 0)) && !self.is_later(&notification) {
-                    // Java begins the wait anew here. A voter that has missed a vote repeats its own as often as the wait is
-                    // long while its clients wait, and would keep the others from ever deciding.
+                    // Java begins the wait anew here. A voter that has missed a vote repeats its
+                    // own as often as the wait is long while its clients wait, and would keep the
+                    // others from ever deciding.
                     self.confirm(from, &notification);
                     continue;
                 }
@@ -522,10 +573,12 @@ impl Election {
         }
     }
 
-    /// Whether the sender votes in a later round, which a winner of this round lacks. Java settles without it, and may then wait for
-    /// initLimit.
+    /// Whether the sender votes in a later round, which a winner of this round lacks. Java settles
+    /// without it, and may then wait for initLimit.
     fn is_later(&self, notification: &Notification) -> bool {
-        notification.state == Some(PeerState::Looking) && notification.election_epoch > self.round && notification.zxid != -1
+        notification.state == Some(PeerState::Looking)
+            && notification.election_epoch > self.round
+            && notification.zxid != -1
     }
 
     fn next_waiting(&mut self) -> Option<(Sid, Notification)> {
@@ -539,13 +592,21 @@ impl Election {
         let is_for_a_voter = self.voters.contains(&notification.leader);
         match notification.state {
             Some(PeerState::Looking) => self.looking(now_ms, from, notification, is_for_a_voter),
-            Some(PeerState::Following | PeerState::Leading) if is_for_a_voter => self.decided(from, notification),
+            Some(PeerState::Following | PeerState::Leading) if is_for_a_voter => {
+                self.decided(from, notification)
+            }
             Some(PeerState::Following | PeerState::Leading | PeerState::Observing) | None => {}
         }
     }
 
     /// Takes the vote of a server that is looking for a leader.
-    fn looking(&mut self, now_ms: u64, from: Sid, notification: &Notification, is_for_a_voter: bool) {
+    fn looking(
+        &mut self,
+        now_ms: u64,
+        from: Sid,
+        notification: &Notification,
+        is_for_a_voter: bool,
+    ) {
         // Ignore the vote if either side's history has a gap (`gap-has-no-vote`).
         if self.own_vote().zxid == -1 || notification.zxid == -1 {
             return;
@@ -565,29 +626,34 @@ impl Election {
         } else if is_for_a_voter && self.is_better(&vote) {
             self.propose(&vote);
             self.notify_all();
-        } else if is_for_a_voter && from != self.me && self.rank(&vote) < self.rank(&self.proposal) {
-            // The sender may have missed the better vote, because it did not look for a leader when that came in. Java waits
-            // until one of the two notifies all again. The order is by rank, so that of two servers that cannot agree only one
-            // answers.
+        } else if is_for_a_voter && from != self.me && self.rank(&vote) < self.rank(&self.proposal)
+        {
+            // The sender may have missed the better vote, because it did not look for a leader when
+            // that came in. Java waits until one of the two notifies all again. The order is by
+            // rank, so that of two servers that cannot agree only one answers.
             self.send(from, self.round);
         }
         if !is_for_a_voter {
-            // A member named only by the pending configuration proposes no candidate, and ignores votes of earlier rounds. So its
-            // round had to be joined; Java does not, and waits until it begins anew.
+            // A member named only by the pending configuration proposes no candidate, and ignores
+            // votes of earlier rounds. So its round had to be joined; Java does not, and waits
+            // until it begins anew.
             return;
         }
         self.received.insert(from, vote);
         if self.is_shared(&self.received, &self.proposal) {
-            self.phase = Phase::Finalizing { until_ms: now_ms.saturating_add(self.options.finalize_wait_ms) };
+            self.phase = Phase::Finalizing {
+                until_ms: now_ms.saturating_add(self.options.finalize_wait_ms),
+            };
             self.decide_early();
         }
     }
 
-    /// Takes a vote that is no better while a winning one has to stand: one more server may agree, or the leader or the designated
-    /// one say that it leads.
+    /// Takes a vote that is no better while a winning one has to stand: one more server may agree,
+    /// or the leader or the designated one say that it leads.
     fn confirm(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, 0);
-        if self.designated == Some(from) && vote.leader == from && vote.state == PeerState::Leading {
+        if self.designated == Some(from) && vote.leader == from && vote.state == PeerState::Leading
+        {
             return self.settle(Vote { state: PeerState::Looking, ..vote });
         }
         if vote.rank() != self.proposal.rank() || vote.election_epoch != self.round {
@@ -625,7 +691,10 @@ impl Election {
         if self.is_led(&self.settled, &vote) && self.can_lead(&self.settled, &vote) {
             self.round = vote.election_epoch;
             self.settle(ends);
-        } else if vote.state == PeerState::Leading && self.oracle() == Some(false) && vote.leader != self.me {
+        } else if vote.state == PeerState::Leading
+            && self.oracle() == Some(false)
+            && vote.leader != self.me
+        {
             // The oracle lets one of two servers lead alone, and it is the other one.
             self.settle(ends);
         }
@@ -671,7 +740,14 @@ impl Election {
 
     fn encode(&self, election_epoch: i64) -> Bytes {
         let vote = self.vote();
-        encode_notification(self.state(), vote.leader, vote.zxid, election_epoch, vote.peer_epoch, &self.config_text)
+        encode_notification(
+            self.state(),
+            vote.leader,
+            vote.zxid,
+            election_epoch,
+            vote.peer_epoch,
+            &self.config_text,
+        )
     }
 
     /// Sends a word about a leader behind the vote.

@@ -1,5 +1,5 @@
-//! Leaders that other servers follow (`serving-quorum-stands`). While zoo.cfg is changed machine by machine, the servers with the
-//! new list could elect a second leader beside the one that serves.
+//! Leaders that other servers follow (`serving-quorum-stands`). While zoo.cfg is changed machine by
+//! machine, the servers with the new list could elect a second leader beside the one that serves.
 
 use crate::config::Config;
 use crate::notification::Notification;
@@ -40,18 +40,24 @@ impl Established {
             version: notification.version,
         };
         let config = match &notification.config {
-            Some(Ok(config)) if leader == from && state == PeerState::Leading => Some(config.clone()),
+            Some(Ok(config)) if leader == from && state == PeerState::Leading => {
+                Some(config.clone())
+            }
             _ => None,
         };
         self.heard.insert(from, (vote, config));
     }
 
-    /// Returns the vote of a leader that a quorum of its own configuration follows. Its epoch must not be earlier than this
-    /// server's, whose history would be truncated, nor its configuration, in which this server may be missing.
+    /// Returns the vote of a leader that a quorum of its own configuration follows. Its epoch must
+    /// not be earlier than this server's, whose history would be truncated, nor its configuration,
+    /// in which this server may be missing.
     pub fn leader(&self, epoch: i64, config_version: u64) -> Option<Vote> {
         let stands = |vote: &Vote, config: &Config| {
-            let is_for_it = |sid| self.heard.get(&sid).is_some_and(|(other, _)| other.leader == vote.leader);
-            vote.peer_epoch >= epoch && config.version >= config_version && config.quorum().is_reached(is_for_it)
+            let is_for_it =
+                |sid| self.heard.get(&sid).is_some_and(|(other, _)| other.leader == vote.leader);
+            vote.peer_epoch >= epoch
+                && config.version >= config_version
+                && config.quorum().is_reached(is_for_it)
         };
         self.heard
             .values()
@@ -68,7 +74,8 @@ mod tests {
 
     #[test]
     fn a_leader_needs_a_quorum_of_its_own_configuration() {
-        let three = Config::parse("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=5").unwrap();
+        let three =
+            Config::parse("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=5").unwrap();
         let say = |state, leader: i64, peer_epoch| Notification {
             state: Some(state),
             leader: Sid(leader),
@@ -88,11 +95,22 @@ mod tests {
             (&[(2, say(Leading, 2, 4)), (1, say(Following, 2, 4))], 5, 5, false),
             (&[(2, say(Leading, 2, 4)), (1, say(Following, 2, 4))], 4, 6, false),
             // It has lost its follower since.
-            (&[(2, say(Leading, 2, 4)), (1, say(Following, 2, 4)), (1, say(Looking, 1, 4))], 4, 5, false),
+            (
+                &[(2, say(Leading, 2, 4)), (1, say(Following, 2, 4)), (1, say(Looking, 1, 4))],
+                4,
+                5,
+                false,
+            ),
         ] {
             let mut established = Established::default();
-            heard.iter().for_each(|(from, notification)| established.hear(Sid(*from), notification));
-            assert_eq!(established.leader(epoch, version).map(|vote| vote.leader), stands.then_some(Sid(2)), "{heard:?} {epoch} {version}");
+            heard
+                .iter()
+                .for_each(|(from, notification)| established.hear(Sid(*from), notification));
+            assert_eq!(
+                established.leader(epoch, version).map(|vote| vote.leader),
+                stands.then_some(Sid(2)),
+                "{heard:?} {epoch} {version}"
+            );
         }
     }
 }

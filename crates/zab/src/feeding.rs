@@ -1,5 +1,6 @@
-//! An observer master (`observerMasterPort`): a follower that synchronises observers, forwards committed transactions to them,
-//! and relays their clients' requests to the leader. Observers see a leader in it, but it decides nothing.
+//! An observer master (`observerMasterPort`): a follower that synchronises observers, forwards
+//! committed transactions to them, and relays their clients' requests to the leader. Observers see
+//! a leader in it, but it decides nothing.
 
 use crate::beat::{Beat, Meaning};
 use crate::learner::{Learners, Stage, SyncTarget};
@@ -43,11 +44,12 @@ pub(crate) struct Feeding {
     observers: Learners,
     /// When the next PINGs are due, milliseconds.
     ping_ms: u64,
-    /// The origins of pending syncs, oldest first. Bounded, like `revalidations`, by the credit of the ensemble's connections.
+    /// The origins of pending syncs, oldest first. Bounded, like `revalidations`, by the credit of
+    /// the ensemble's connections.
     syncs: VecDeque<Origin>,
     revalidations: VecDeque<Revalidation>,
-    /// How far the last report of each observer reaches. Its sessions go to the leader with this server's next report, and this
-    /// must not arrive before them.
+    /// How far the last report of each observer reaches. Its sessions go to the leader with this
+    /// server's next report, and this must not arrive before them.
     ends_of_reports: BTreeMap<Sid, Beat>,
 }
 
@@ -56,7 +58,15 @@ impl Feeding {
     pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
         let ping_ms = now_ms + shared.options.tick_ms / 2;
         let (syncs, revalidations) = (VecDeque::new(), VecDeque::new());
-        Self { epoch, leader, observers: Learners::default(), ping_ms, syncs, revalidations, ends_of_reports: BTreeMap::new() }
+        Self {
+            epoch,
+            leader,
+            observers: Learners::default(),
+            ping_ms,
+            syncs,
+            revalidations,
+            ends_of_reports: BTreeMap::new(),
+        }
     }
 
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
@@ -103,19 +113,30 @@ impl Feeding {
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
             let data = observer.takes_leases.then(|| terms(is_leased).encode());
-            shared.send(observer.link, Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) });
+            shared.send(
+                observer.link,
+                Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },
+            );
         }
     }
 
     // --- What observers send ---
 
-    pub fn packet(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId, packet: Packet, is_leased: bool) {
+    pub fn packet(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        link: LinkId,
+        packet: Packet,
+        is_leased: bool,
+    ) {
         let Some(at) = self.observers.find(link) else { return };
         self.observers[at].heard(now_ms);
         match (self.observers[at].stage, packet.kind) {
             (Stage::Connected, PacketKind::OBSERVERINFO) => {
                 if self.observers.register(now_ms, shared, at, &packet) {
-                    // Not as an established leader: another master may have sent the observer more than this one has.
+                    // Not as an established leader: another master may have sent the observer more
+                    // than this one has.
                     self.observers.inform(now_ms, shared, at, self.epoch, false);
                 }
             }
@@ -131,33 +152,50 @@ impl Feeding {
             (Stage::Serving, PacketKind::PING) => {
                 let sessions = packet::decode_touched(packet.data.as_ref());
                 if !sessions.is_empty() {
-                    shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: self.observers[at].sid, sessions }));
+                    shared.outputs.push_back(Output::Client(ClientEvent::Touched {
+                        from: self.observers[at].sid,
+                        sessions,
+                    }));
                 }
             }
-            (Stage::Serving, PacketKind::BEAT) => match Beat::of_packet(&packet).filter(|_| is_leased) {
-                Some(beat @ Beat { meaning: Meaning::Reported { .. }, .. }) => {
-                    self.ends_of_reports.insert(self.observers[at].sid, beat);
-                }
-                Some(_) => shared.send(self.leader, packet),
-                None => {}
-            },
-            (Stage::Serving, PacketKind::REQUEST) => match RequestData::decode(packet.data.as_ref()) {
-                Some(request) => {
-                    if request.op == OpCode::SYNC {
-                        self.syncs.push_back(Origin::Observer(link));
+            (Stage::Serving, PacketKind::BEAT) => {
+                match Beat::of_packet(&packet).filter(|_| is_leased) {
+                    Some(beat @ Beat { meaning: Meaning::Reported { .. }, .. }) => {
+                        self.ends_of_reports.insert(self.observers[at].sid, beat);
                     }
-                    shared.send(self.leader, packet);
+                    Some(_) => shared.send(self.leader, packet),
+                    None => {}
                 }
-                None => self.observers.close(shared, at, "a REQUEST that cannot be read"),
-            },
-            (Stage::Serving, PacketKind::REVALIDATE) => match packet::decode_revalidate(packet.data.as_ref()) {
-                Some((session, timeout_ms)) => {
-                    self.revalidations.push_back(Revalidation { session, timeout_ms, origin: Origin::Observer(link) });
-                    shared.send(self.leader, packet);
+            }
+            (Stage::Serving, PacketKind::REQUEST) => {
+                match RequestData::decode(packet.data.as_ref()) {
+                    Some(request) => {
+                        if request.op == OpCode::SYNC {
+                            self.syncs.push_back(Origin::Observer(link));
+                        }
+                        shared.send(self.leader, packet);
+                    }
+                    None => self.observers.close(shared, at, "a REQUEST that cannot be read"),
                 }
-                None => self.observers.close(shared, at, "a REVALIDATE that cannot be read"),
-            },
-            (_, kind) => self.observers.close(shared, at, &format!("it sent {kind} {} out of turn", packet.zxid)),
+            }
+            (Stage::Serving, PacketKind::REVALIDATE) => {
+                match packet::decode_revalidate(packet.data.as_ref()) {
+                    Some((session, timeout_ms)) => {
+                        self.revalidations.push_back(Revalidation {
+                            session,
+                            timeout_ms,
+                            origin: Origin::Observer(link),
+                        });
+                        shared.send(self.leader, packet);
+                    }
+                    None => self.observers.close(shared, at, "a REVALIDATE that cannot be read"),
+                }
+            }
+            (_, kind) => self.observers.close(
+                shared,
+                at,
+                &format!("it sent {kind} {} out of turn", packet.zxid),
+            ),
         }
     }
 
@@ -171,12 +209,15 @@ impl Feeding {
 
     // --- What the leader sends ---
 
-    /// Forwards the transaction that was committed last; `designated` is the leader that a reconfiguration names.
+    /// Forwards the transaction that was committed last; `designated` is the leader that a
+    /// reconfiguration names.
     pub fn committed(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
         if self.observers.is_empty() {
             return;
         }
-        let Some(Output::Commit { payload, .. }) = shared.outputs.back() else { unreachable!("the last output is the commit") };
+        let Some(Output::Commit { payload, .. }) = shared.outputs.back() else {
+            unreachable!("the last output is the commit")
+        };
         let packet = match designated {
             None => Packet::with_data(PacketKind::INFORM, zxid, payload.clone()),
             Some(leader) => {
@@ -191,7 +232,11 @@ impl Feeding {
 
     /// Passes a grant on to an observer.
     pub fn pass_on(&self, shared: &mut Shared, to: Sid, packet: Packet) {
-        if let Some(observer) = self.observers.iter().find(|observer| observer.sid == to && observer.stage == Stage::Serving) {
+        if let Some(observer) = self
+            .observers
+            .iter()
+            .find(|observer| observer.sid == to && observer.stage == Stage::Serving)
+        {
             shared.send(observer.link, packet);
         }
     }
@@ -210,7 +255,9 @@ impl Feeding {
     pub fn synced(&mut self, shared: &mut Shared) {
         match self.syncs.pop_front().unwrap_or(Origin::Own) {
             Origin::Own => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
-            Origin::Observer(link) if self.observers.find(link).is_some() => shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO),
+            Origin::Observer(link) if self.observers.find(link).is_some() => {
+                shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO)
+            }
             Origin::Observer(_) => {}
         }
     }
@@ -220,10 +267,15 @@ impl Feeding {
         let at = self.revalidations.iter().position(|asked| asked.session == session);
         let asked = at.and_then(|at| self.revalidations.remove(at));
         let Some(Revalidation { timeout_ms, origin: Origin::Observer(link), .. }) = asked else {
-            return shared.outputs.push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));
+            return shared
+                .outputs
+                .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));
         };
         if is_valid {
-            shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: shared.me(), sessions: vec![(session, timeout_ms)] }));
+            shared.outputs.push_back(Output::Client(ClientEvent::Touched {
+                from: shared.me(),
+                sessions: vec![(session, timeout_ms)],
+            }));
             shared.outputs.push_back(Output::Client(ClientEvent::Moved { session }));
         }
         if self.observers.find(link).is_some() {

@@ -1,8 +1,10 @@
-//! The learner's role, for followers and observers. A learner connects and promises the leader's epoch (`handshake.rs`), takes
-//! over its history (`catch_up.rs`), and then logs, acknowledges and commits what the leader proposes (`broadcast.rs`).
+//! The learner's role, for followers and observers. A learner connects and promises the leader's
+//! epoch (`handshake.rs`), takes over its history (`catch_up.rs`), and then logs, acknowledges and
+//! commits what the leader proposes (`broadcast.rs`).
 //!
-//! Nothing is committed to the tree before UPTODATE, and nothing acknowledged before it is durable. So an interrupted
-//! synchronisation leaves at worst a log that the next leader truncates or replaces (`staged-until-complete`).
+//! Nothing is committed to the tree before UPTODATE, and nothing acknowledged before it is durable.
+//! So an interrupted synchronisation leaves at worst a log that the next leader truncates or
+//! replaces (`staged-until-complete`).
 
 mod broadcast;
 mod catch_up;
@@ -71,7 +73,8 @@ pub(crate) struct Following {
     terms: Heartbeat,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
-    /// The last transaction whose digest is not that of the tree, the difference, and how many in a row had the same one.
+    /// The last transaction whose digest is not that of the tree, the difference, and how many in a
+    /// row had the same one.
     suspect: Option<(Zxid, u64, u32)>,
     /// The upstream is an Oxkeeper server.
     is_upstream_ours: bool,
@@ -81,7 +84,8 @@ pub(crate) struct Following {
     is_upstream_established: bool,
     /// The upstream continues this server's history, and does not replace it.
     is_patched: bool,
-    /// Only a snapshot will do: the history is another one, or the log does not reach back to where it must be truncated.
+    /// Only a snapshot will do: the history is another one, or the log does not reach back to where
+    /// it must be truncated.
     wants_snapshot: bool,
     /// The first transaction of the epoch of what is held as committed, before a snapshot came in.
     begin: Option<Milestone>,
@@ -89,7 +93,8 @@ pub(crate) struct Following {
     begins: Begins,
     /// The end of the history in ACKEPOCH.
     reported: Zxid,
-    /// The upstream was told of no proposal here that is not committed. The last transaction that is found in both histories.
+    /// The upstream was told of no proposal here that is not committed. The last transaction that
+    /// is found in both histories.
     common: Option<Zxid>,
     /// The last transaction that the upstream has committed; at most the last one here.
     committed: Zxid,
@@ -100,8 +105,18 @@ pub(crate) struct Following {
 }
 
 impl Following {
-    pub fn begin(now_ms: u64, shared: &mut Shared, upstream: Upstream, leader: Sid, is_observer: bool) -> Self {
-        let limit = if shared.options.connect_limit > 0 { shared.options.connect_limit } else { shared.options.init_limit };
+    pub fn begin(
+        now_ms: u64,
+        shared: &mut Shared,
+        upstream: Upstream,
+        leader: Sid,
+        is_observer: bool,
+    ) -> Self {
+        let limit = if shared.options.connect_limit > 0 {
+            shared.options.connect_limit
+        } else {
+            shared.options.init_limit
+        };
         let mut following = Self {
             upstream,
             leader,
@@ -185,11 +200,16 @@ impl Following {
     }
 
     pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
-        let feeding = self.feeding.as_ref().map_or(u64::MAX, |feeding| feeding.next_timer_ms(shared));
+        let feeding =
+            self.feeding.as_ref().map_or(u64::MAX, |feeding| feeding.next_timer_ms(shared));
         match self.stage {
-            Stage::Dialling { retry_ms, .. } if self.link.is_none() => retry_ms.min(self.deadline_ms),
+            Stage::Dialling { retry_ms, .. } if self.link.is_none() => {
+                retry_ms.min(self.deadline_ms)
+            }
             Stage::Weighing { until_ms, .. } => until_ms.min(self.deadline_ms),
-            Stage::Serving if self.needs_ticks() => feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms()),
+            Stage::Serving if self.needs_ticks() => {
+                feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms())
+            }
             _ => feeding.min(self.deadline_ms),
         }
     }
@@ -212,14 +232,22 @@ impl Following {
     /// Why the role ends.
     pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
         match input {
-            Input::LinkUp { link } if self.link == Some(link) => self.register(now_ms, shared, link),
+            Input::LinkUp { link } if self.link == Some(link) => {
+                self.register(now_ms, shared, link)
+            }
             Input::LinkUp { link } => match &mut self.feeding {
                 Some(feeding) => feeding.link_up(now_ms, link),
                 None => shared.outputs.push_back(Output::Peer(PeerStep::Close { link })),
             },
-            Input::LinkDown { link } if self.link == Some(link) => return self.link_down(now_ms, shared),
-            Input::Packet { link, packet } if self.link == Some(link) => return self.packet(now_ms, shared, packet),
-            Input::SnapshotReceived { link } if self.link == Some(link) => return self.snapshot_received(now_ms, shared),
+            Input::LinkDown { link } if self.link == Some(link) => {
+                return self.link_down(now_ms, shared);
+            }
+            Input::Packet { link, packet } if self.link == Some(link) => {
+                return self.packet(now_ms, shared, packet);
+            }
+            Input::SnapshotReceived { link } if self.link == Some(link) => {
+                return self.snapshot_received(now_ms, shared);
+            }
             Input::Progress { link } if self.link == Some(link) => self.heard(now_ms, shared),
             Input::LinkDown { link } => self.feed(|feeding| feeding.link_down(link)),
             Input::Packet { link, packet } => {
@@ -237,13 +265,24 @@ impl Following {
             }
             Input::CutRefused => {
                 // A snapshot does not need the log to reach back. The promise has counted already.
-                warn!("The log does not reach back to where leader {} wants it truncated: a snapshot is needed", self.upstream.sid.0);
+                warn!(
+                    "The log does not reach back to where leader {} wants it truncated: a \
+                     snapshot is needed",
+                    self.upstream.sid.0
+                );
                 shared.cut_refused();
                 self.ask_for_snapshot(now_ms, shared);
             }
             Input::Diverged { zxid, by } => return self.diverged(shared, zxid, by),
             Input::HandOver { to, .. } if to == Some(shared.me()) && self.may_lead_next() => {
-                self.send(shared, Packet::with_data(PacketKind::PING, Zxid(-1), Bytes::from_static(WANTS_TO_LEAD)));
+                self.send(
+                    shared,
+                    Packet::with_data(
+                        PacketKind::PING,
+                        Zxid(-1),
+                        Bytes::from_static(WANTS_TO_LEAD),
+                    ),
+                );
             }
             Input::Tick => return self.tick(now_ms, shared),
             // Links of an earlier role, and inputs for leaders.
@@ -264,15 +303,19 @@ impl Following {
         match self.stage {
             Stage::Registering => self.leader_info(shared, &packet),
             Stage::Deciding => self.decide(now_ms, shared, &packet),
-            Stage::Synchronising | Stage::Settling { .. } | Stage::Settled => self.synchronise(now_ms, shared, packet),
-            Stage::Serving => self.serve(now_ms, shared, packet),
-            Stage::Dialling { .. } | Stage::Accepting { .. } | Stage::Weighing { .. } | Stage::Receiving { .. } => {
-                Err("a packet that the leader had no reason to send")
+            Stage::Synchronising | Stage::Settling { .. } | Stage::Settled => {
+                self.synchronise(now_ms, shared, packet)
             }
+            Stage::Serving => self.serve(now_ms, shared, packet),
+            Stage::Dialling { .. }
+            | Stage::Accepting { .. }
+            | Stage::Weighing { .. }
+            | Stage::Receiving { .. } => Err("a packet that the leader had no reason to send"),
         }
     }
 
-    /// Extends the deadline by the read timeout of Java's socket: initLimit until NEWLEADER is acknowledged, then syncLimit.
+    /// Extends the deadline by the read timeout of Java's socket: initLimit until NEWLEADER is
+    /// acknowledged, then syncLimit.
     fn heard(&mut self, now_ms: u64, shared: &Shared) {
         let limit = match self.stage {
             Stage::Settled | Stage::Serving => shared.options.sync_limit,

@@ -1,7 +1,8 @@
-//! What memory holds of a server's history: the proposals that are not committed, and the last committed transactions.
+//! What memory holds of a server's history: the proposals that are not committed, and the last
+//! committed transactions.
 //!
-//! The history survives changes of role. The log on disk belongs to the owner of the files, who carries out [`Output::Append`]
-//! and [`DiskStep::Truncate`].
+//! The history survives changes of role. The log on disk belongs to the owner of the files, who
+//! carries out [`Output::Append`] and [`DiskStep::Truncate`].
 
 use crate::output::{DiskStep, Output};
 use crate::rules;
@@ -34,7 +35,8 @@ pub(crate) enum Lookup {
 /// The history of a server.
 #[derive(Clone)]
 pub(crate) struct History {
-    /// Committed transactions for learners that were briefly away: oldest first, without a hole, bounded by both limits.
+    /// Committed transactions for learners that were briefly away: oldest first, without a hole,
+    /// bounded by both limits.
     committed: VecDeque<(Zxid, Bytes)>,
     committed_bytes: usize,
     /// The transaction before the first of `committed`.
@@ -44,9 +46,11 @@ pub(crate) struct History {
     begins: Begins,
     /// The last transaction that was committed and durable here when `is_settled` was last true.
     held: Option<Milestone>,
-    /// Commits are final: the role is that of an established leader, or of a learner that is up to date.
+    /// Commits are final: the role is that of an established leader, or of a learner that is up to
+    /// date.
     is_settled: bool,
-    /// Transactions that are logged and not committed, oldest first. Bounded by the credit of the ensemble's connections.
+    /// Transactions that are logged and not committed, oldest first. Bounded by the credit of the
+    /// ensemble's connections.
     tail: VecDeque<(Zxid, Bytes)>,
     last_logged: Zxid,
     last_committed: Zxid,
@@ -178,11 +182,13 @@ impl History {
         self.committed.range(..committed).chain(self.tail.range(..tail))
     }
 
-    /// Returns whether a zxid may follow the last one: as its successor, or as the first of a later epoch (`successor-is-next`).
-    /// A standalone Java server that counts past the end of an epoch makes a transaction with counter 0.
+    /// Returns whether a zxid may follow the last one: as its successor, or as the first of a later
+    /// epoch (`successor-is-next`). A standalone Java server that counts past the end of an epoch
+    /// makes a transaction with counter 0.
     pub fn is_next(&self, zxid: Zxid) -> bool {
         zxid.0 > self.last_logged.0
-            && (zxid.0 == self.last_logged.0.wrapping_add(1) || (zxid.counter() == 1 && zxid.epoch() > self.last_logged.epoch()))
+            && (zxid.0 == self.last_logged.0.wrapping_add(1)
+                || (zxid.counter() == 1 && zxid.epoch() > self.last_logged.epoch()))
     }
 
     /// Gives a transaction to the log.
@@ -200,7 +206,8 @@ impl History {
         self.tail.push_back((zxid, payload));
     }
 
-    /// Notes that the log is durable up to a zxid. Reports about transactions that were truncated since are ignored.
+    /// Notes that the log is durable up to a zxid. Reports about transactions that were truncated
+    /// since are ignored.
     pub fn synced(&mut self, through: Zxid) {
         self.durable = self.durable.max(through.min(self.last_logged));
     }
@@ -219,7 +226,9 @@ impl History {
         } else {
             self.committed_bytes += payload.len();
             self.committed.push_back((zxid, payload.clone()));
-            while self.committed.len() > self.cache_entries || self.committed_bytes > self.cache_bytes {
+            while self.committed.len() > self.cache_entries
+                || self.committed_bytes > self.cache_bytes
+            {
                 let Some((zxid, payload)) = self.committed.pop_front() else { break };
                 self.committed_bytes -= payload.len();
                 (self.base, self.base_mark) = (zxid, Mark::of(&payload));
@@ -235,13 +244,15 @@ impl History {
         }
     }
 
-    /// Commits all transactions up to a zxid, and moves them into `commits`, which is empty. For a history that keeps none of them.
+    /// Commits all transactions up to a zxid, and moves them into `commits`, which is empty. For a
+    /// history that keeps none of them.
     pub fn take_through(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
         debug_assert!(self.cache_entries == 0 && commits.is_empty());
         if self.last_logged <= through {
             std::mem::swap(&mut self.tail, commits);
         } else {
-            commits.extend(self.tail.drain(..self.tail.partition_point(|(zxid, _)| *zxid <= through)));
+            commits
+                .extend(self.tail.drain(..self.tail.partition_point(|(zxid, _)| *zxid <= through)));
         }
         if let Some((zxid, payload)) = commits.back() {
             self.last_committed = *zxid;
@@ -278,7 +289,8 @@ impl History {
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));
     }
 
-    /// Replaces the history by another one, of which memory holds nothing. What is known to be committed stays known.
+    /// Replaces the history by another one, of which memory holds nothing. What is known to be
+    /// committed stays known.
     pub fn reset(&mut self, end: &End) {
         let held = self.held();
         *self = Self {
@@ -289,12 +301,19 @@ impl History {
         };
     }
 
-    /// Drops everything from `from` on after a failed log write. Returns whether anything was dropped.
+    /// Drops everything from `from` on after a failed log write. Returns whether anything was
+    /// dropped.
     pub fn withdraw(&mut self, from: Zxid, outputs: &mut VecDeque<Output>) -> bool {
         if self.last_logged < from {
             return false;
         }
-        let stays = self.tail.iter().rev().map(|(zxid, _)| *zxid).find(|zxid| *zxid < from).unwrap_or(self.last_committed);
+        let stays = self
+            .tail
+            .iter()
+            .rev()
+            .map(|(zxid, _)| *zxid)
+            .find(|zxid| *zxid < from)
+            .unwrap_or(self.last_committed);
         self.cut(stays);
         outputs.retain(|output| !matches!(output, Output::Append { zxid, .. } if *zxid >= from));
         outputs.push_back(Output::Withdrawn { zxid: from });
@@ -307,7 +326,8 @@ mod tests {
     use super::*;
 
     fn filled(entries: usize) -> (History, VecDeque<Output>) {
-        let (mut history, mut outputs) = (History::new(Zxid::new(1, 2), entries, 1000), VecDeque::new());
+        let (mut history, mut outputs) =
+            (History::new(Zxid::new(1, 2), entries, 1000), VecDeque::new());
         for counter in 3..=8 {
             history.append(Zxid::new(1, counter), Bytes::from_static(b"payload"), &mut outputs);
         }
@@ -321,31 +341,53 @@ mod tests {
 
     #[test]
     fn the_cache_is_a_contiguous_suffix_and_the_base_comes_right_before_it() {
-        for (entries, base, known) in
-            [(0, 6, vec![7, 8]), (1, 5, vec![6, 7, 8]), (3, 3, vec![4, 5, 6, 7, 8]), (9, 2, vec![3, 4, 5, 6, 7, 8])]
-        {
+        for (entries, base, known) in [
+            (0, 6, vec![7, 8]),
+            (1, 5, vec![6, 7, 8]),
+            (3, 3, vec![4, 5, 6, 7, 8]),
+            (9, 2, vec![3, 4, 5, 6, 7, 8]),
+        ] {
             let (history, _) = filled(entries);
-            assert_eq!((history.base(), counters(&history)), (Zxid::new(1, base), known), "{entries} entries");
+            assert_eq!(
+                (history.base(), counters(&history)),
+                (Zxid::new(1, base), known),
+                "{entries} entries"
+            );
         }
         let (mut history, mut outputs) = (History::new(Zxid::ZERO, 100, 20), VecDeque::new());
         for counter in 1..=5 {
             history.append(Zxid::new(0, counter), Bytes::from_static(b"payload"), &mut outputs);
             history.commit_first(&mut outputs);
         }
-        assert_eq!((history.base(), counters(&history)), (Zxid(3), vec![4, 5]), "20 bytes hold two payloads");
+        assert_eq!(
+            (history.base(), counters(&history)),
+            (Zxid(3), vec![4, 5]),
+            "20 bytes hold two payloads"
+        );
     }
 
     #[test]
     fn truncation_shortens_the_tail_and_the_cache() {
-        for (to, base, known, committed) in
-            [(7, 3, vec![4, 5, 6, 7], 6), (6, 3, vec![4, 5, 6], 6), (4, 3, vec![4], 4), (3, 3, vec![], 3), (1, 1, vec![], 1)]
-        {
+        for (to, base, known, committed) in [
+            (7, 3, vec![4, 5, 6, 7], 6),
+            (6, 3, vec![4, 5, 6], 6),
+            (4, 3, vec![4], 4),
+            (3, 3, vec![], 3),
+            (1, 1, vec![], 1),
+        ] {
             let (mut history, mut outputs) = filled(3);
             history.synced(Zxid::new(1, 8));
             history.truncate(Milestone::unmarked(Zxid::new(1, to)), &mut outputs);
-            assert_eq!((history.base(), counters(&history)), (Zxid::new(1, base), known), "cut behind {to}");
+            assert_eq!(
+                (history.base(), counters(&history)),
+                (Zxid::new(1, base), known),
+                "cut behind {to}"
+            );
             assert_eq!(history.last_committed(), Zxid::new(1, committed));
-            assert_eq!((history.last_logged(), history.durable()), (Zxid::new(1, to), Zxid::new(1, to)));
+            assert_eq!(
+                (history.last_logged(), history.durable()),
+                (Zxid::new(1, to), Zxid::new(1, to))
+            );
             history.synced(Zxid::new(1, 8));
             assert_eq!(history.durable(), Zxid::new(1, to), "an old report proves nothing");
         }
@@ -367,7 +409,10 @@ mod tests {
         ] {
             assert_eq!(history.is_next(zxid), is_next, "{zxid}");
         }
-        assert!(History::new(Zxid::new(2, u32::MAX), 0, 0).is_next(Zxid::new(3, 0)), "Java's single server counts on");
+        assert!(
+            History::new(Zxid::new(2, u32::MAX), 0, 0).is_next(Zxid::new(3, 0)),
+            "Java's single server counts on"
+        );
         assert!(!History::new(Zxid(i64::MAX), 0, 0).is_next(Zxid(i64::MIN)));
         assert!(History::new(Zxid::new(3, 0), 0, 0).is_next(Zxid::new(3, 1)));
     }
@@ -376,7 +421,8 @@ mod tests {
     fn only_what_is_settled_and_durable_is_held() {
         let (mut history, mut outputs) = (History::new(Zxid::new(1, 2), 2, 1000), VecDeque::new());
         let payload = |counter: u32| Bytes::from(vec![counter as u8; 32]);
-        let milestone = |counter: u32| Some(Milestone::of(Zxid::new(1, counter), &payload(counter)));
+        let milestone =
+            |counter: u32| Some(Milestone::of(Zxid::new(1, counter), &payload(counter)));
         let earlier = milestone(1);
         history.remember(earlier);
         for counter in 3..=8 {
@@ -403,6 +449,10 @@ mod tests {
         assert_eq!(history.last_logged(), Zxid::new(1, 7));
         assert!(history.withdraw(Zxid::new(1, 7), &mut outputs));
         assert_eq!((history.last_logged(), history.outstanding()), (Zxid::new(1, 6), 0));
-        assert!(!outputs.iter().any(|o| matches!(o, Output::Append { zxid, .. } if *zxid > Zxid::new(1, 6))));
+        assert!(
+            !outputs
+                .iter()
+                .any(|o| matches!(o, Output::Append { zxid, .. } if *zxid > Zxid::new(1, 6)))
+        );
     }
 }

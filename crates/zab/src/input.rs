@@ -5,8 +5,9 @@ use crate::quorum::Sid;
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 
-/// The number of a link between a learner and its leader or observer master; never used twice. The owner of the sockets numbers
-/// the links that come in, and [`crate::PeerStep::Dial`] those that go out.
+/// The number of a link between a learner and its leader or observer master; never used twice. The
+/// owner of the sockets numbers the links that come in, and [`crate::PeerStep::Dial`] those that go
+/// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -57,8 +58,8 @@ pub enum Input {
         /// The last durable zxid.
         through: Zxid,
     },
-    /// The log had no space for the transactions from this zxid on, and has written none of them. Only a standalone server
-    /// withdraws proposals; a member's role ends.
+    /// The log had no space for the transactions from this zxid on, and has written none of them.
+    /// Only a standalone server withdraws proposals; a member's role ends.
     LogRefused {
         /// The first zxid that was not written.
         from: Zxid,
@@ -94,7 +95,8 @@ pub enum Input {
         /// The packet.
         packet: Packet,
     },
-    /// A link is broken, or could not be made. Not sent for links that [`crate::PeerStep::Close`] has closed.
+    /// A link is broken, or could not be made. Not sent for links that [`crate::PeerStep::Close`]
+    /// has closed.
     LinkDown {
         /// The link.
         link: LinkId,
@@ -104,38 +106,41 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// A part of a snapshot's body came in, or a part of a [`crate::PeerStep::Synchronise`] went out, so the other side is alive.
-    /// Needed once every quarter of `tickTime`.
+    /// A part of a snapshot's body came in, or a part of a [`crate::PeerStep::Synchronise`] went
+    /// out, so the other side is alive. Needed once every quarter of `tickTime`.
     Progress {
         /// The link.
         link: LinkId,
     },
-    /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back so far. Nothing has changed, and only
-    /// barriers are carried out before [`crate::DiskStep::Resume`]. The tree must be rebuilt from the whole log, as at a start.
+    /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back so far. Nothing
+    /// has changed, and only barriers are carried out before [`crate::DiskStep::Resume`]. The tree
+    /// must be rebuilt from the whole log, as at a start.
     CutRefused,
     /// The tree has another digest than the leader announced with this committed transaction.
     Diverged {
         /// The transaction.
         zxid: Zxid,
-        /// Difference of the two digests. That of a wrong tree stays the same while the wrong nodes do.
+        /// Difference of the two digests. That of a wrong tree stays the same while the wrong nodes
+        /// do.
         by: u64,
     },
-    /// Asks an established leader to answer when everything that was proposed so far is committed and a quorum has confirmed it
-    /// since (`sync-confirmed`).
+    /// Asks an established leader to answer when everything that was proposed so far is committed
+    /// and a quorum has confirmed it since (`sync-confirmed`).
     Sync {
         /// Who asks.
         origin: SyncOrigin,
     },
-    /// Asks an established leader to end its role as soon as everything that it has proposed is committed. While
-    /// [`crate::Peer::is_handing_over`], nothing should be proposed. A follower that is to lead asks its leader.
+    /// Asks an established leader to end its role as soon as everything that it has proposed is
+    /// committed. While [`crate::Peer::is_handing_over`], nothing should be proposed. A follower
+    /// that is to lead asks its leader.
     HandOver {
         /// What it does afterwards.
         departure: Departure,
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
     },
-    /// What the oracle of an ensemble of two says (`oraclePath`; the file begins with `1` for yes): whether one server may go on
-    /// alone. Given whenever the answer may have changed.
+    /// What the oracle of an ensemble of two says (`oraclePath`; the file begins with `1` for yes):
+    /// whether one server may go on alone. Given whenever the answer may have changed.
     Oracle {
         /// The answer; `None` without an oracle.
         says: Option<bool>,

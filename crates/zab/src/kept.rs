@@ -1,6 +1,6 @@
-//! The configuration files beside zoo.cfg, as Java keeps them: `<zoo.cfg>.dynamic.<version>` for the configuration in force, to
-//! which zoo.cfg points, and `<zoo.cfg>.dynamic.next` for a proposed one. This module says what to write, and the caller writes
-//! it.
+//! The configuration files beside zoo.cfg, as Java keeps them: `<zoo.cfg>.dynamic.<version>` for
+//! the configuration in force, to which zoo.cfg points, and `<zoo.cfg>.dynamic.next` for a proposed
+//! one. This module says what to write, and the caller writes it.
 
 use crate::config::Config;
 use crate::quorum::Sid;
@@ -15,7 +15,8 @@ pub enum ConfigFileStep {
         /// The text.
         text: String,
     },
-    /// Let zoo.cfg name this file as its `dynamicConfigFile`, and remove from zoo.cfg what the file contains.
+    /// Let zoo.cfg name this file as its `dynamicConfigFile`, and remove from zoo.cfg what the file
+    /// contains.
     Point {
         /// The end of the file's name, behind that of zoo.cfg.
         suffix: String,
@@ -39,10 +40,20 @@ impl DynamicConfigFiles {
     pub const NEXT: &str = ".dynamic.next";
 
     /// Notes what the files hold at the start. Returns what to do first.
-    pub fn new(me: Sid, in_force: &Config, last_seen: Option<&Config>) -> (Self, Option<ConfigFileStep>) {
+    pub fn new(
+        me: Sid,
+        in_force: &Config,
+        last_seen: Option<&Config>,
+    ) -> (Self, Option<ConfigFileStep>) {
         let in_force = in_force.version;
-        let kept = Self { me, in_force, last_seen: last_seen.map_or(in_force, |config| config.version) };
-        (kept, last_seen.filter(|config| config.version <= in_force).map(|_| ConfigFileStep::ForgetNext))
+        let kept =
+            Self { me, in_force, last_seen: last_seen.map_or(in_force, |config| config.version) };
+        (
+            kept,
+            last_seen
+                .filter(|config| config.version <= in_force)
+                .map(|_| ConfigFileStep::ForgetNext),
+        )
     }
 
     /// Notes a proposed configuration. If it is the one in force, an earlier proposal has failed.
@@ -50,34 +61,48 @@ impl DynamicConfigFiles {
         self.last_seen = config.version;
         match config.version <= self.in_force {
             true => ConfigFileStep::ForgetNext,
-            false => ConfigFileStep::Replace { suffix: Self::NEXT.to_owned(), text: sorted(config, true) },
+            false => ConfigFileStep::Replace {
+                suffix: Self::NEXT.to_owned(),
+                text: sorted(config, true),
+            },
         }
     }
 
-    /// Returns how to record that a configuration is in force. Call [`DynamicConfigFiles::activated`] when it is done.
+    /// Returns how to record that a configuration is in force. Call
+    /// [`DynamicConfigFiles::activated`] when it is done.
     pub fn activate(&self, config: &Config) -> [ConfigFileStep; 2] {
         let suffix = format!(".dynamic.{:x}", config.version);
-        let has_client_port = config.members.get(&self.me).is_some_and(|member| member.client.is_some());
-        [ConfigFileStep::Replace { suffix: suffix.clone(), text: sorted(config, false) }, ConfigFileStep::Point { suffix, has_client_port }]
+        let has_client_port =
+            config.members.get(&self.me).is_some_and(|member| member.client.is_some());
+        [
+            ConfigFileStep::Replace { suffix: suffix.clone(), text: sorted(config, false) },
+            ConfigFileStep::Point { suffix, has_client_port },
+        ]
     }
 
-    /// Notes that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains to do.
+    /// Notes that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains to
+    /// do.
     pub fn activated(&mut self, config: &Config) -> Option<ConfigFileStep> {
         self.in_force = config.version;
         (self.last_seen <= self.in_force).then_some(ConfigFileStep::ForgetNext)
     }
 
-    /// Returns the version in the name of a dynamic file: the hexadecimal number behind the last dot, or 0.
+    /// Returns the version in the name of a dynamic file: the hexadecimal number behind the last
+    /// dot, or 0.
     pub fn version_of(dynamic_file: &str) -> u64 {
-        let version = dynamic_file.rsplit_once('.').and_then(|(_, version)| i64::from_str_radix(version, 16).ok());
+        let version = dynamic_file
+            .rsplit_once('.')
+            .and_then(|(_, version)| i64::from_str_radix(version, 16).ok());
         version.and_then(|version| u64::try_from(version).ok()).unwrap_or(0)
     }
 }
 
-/// Returns the text with its lines in Java's order. The file of a configuration in force has the version in its name only.
+/// Returns the text with its lines in Java's order. The file of a configuration in force has the
+/// version in its name only.
 fn sorted(config: &Config, with_version: bool) -> String {
     let text = config.to_text();
-    let mut lines: Vec<&str> = text.lines().filter(|line| with_version || !line.starts_with("version=")).collect();
+    let mut lines: Vec<&str> =
+        text.lines().filter(|line| with_version || !line.starts_with("version=")).collect();
     lines.sort_unstable();
     lines.join("\n")
 }
@@ -89,28 +114,45 @@ mod tests {
     #[test]
     fn an_active_configuration_replaces_the_proposed_one() {
         let parse = |text: &str| Config::parse(text).unwrap();
-        let (first, second) = (parse("server.1=a:1:2\nversion=0"), parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"));
+        let (first, second) = (
+            parse("server.1=a:1:2\nversion=0"),
+            parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"),
+        );
         let (mut kept, at_once) = DynamicConfigFiles::new(Sid(1), &first, None);
         assert_eq!(at_once, None);
         let text = "server.1=a:1:2:participant;0.0.0.0:7\nserver.2=b:1:2:participant";
-        let next = ConfigFileStep::Replace { suffix: ".dynamic.next".to_owned(), text: format!("{text}\nversion=1f") };
+        let next = ConfigFileStep::Replace {
+            suffix: ".dynamic.next".to_owned(),
+            text: format!("{text}\nversion=1f"),
+        };
         assert_eq!(kept.propose(&second), next);
         assert_eq!(kept.propose(&first), ConfigFileStep::ForgetNext);
         assert_eq!(kept.propose(&second), next);
         let suffix = ".dynamic.1f".to_owned();
         let pointer = ConfigFileStep::Point { suffix: suffix.clone(), has_client_port: true };
-        assert_eq!(kept.activate(&second), [ConfigFileStep::Replace { suffix, text: text.to_owned() }, pointer]);
+        assert_eq!(
+            kept.activate(&second),
+            [ConfigFileStep::Replace { suffix, text: text.to_owned() }, pointer]
+        );
         assert_eq!(kept.activated(&second), Some(ConfigFileStep::ForgetNext));
         // A later one that was proposed meanwhile stays.
         kept.propose(&Config { version: 0x20, ..second.clone() });
         assert_eq!(kept.activated(&second), None);
-        assert_eq!(DynamicConfigFiles::new(Sid(1), &second, Some(&second)).1, Some(ConfigFileStep::ForgetNext));
+        assert_eq!(
+            DynamicConfigFiles::new(Sid(1), &second, Some(&second)).1,
+            Some(ConfigFileStep::ForgetNext)
+        );
         assert_eq!(DynamicConfigFiles::new(Sid(1), &first, Some(&second)).1, None);
     }
 
     #[test]
     fn the_version_follows_the_last_dot() {
-        for (name, version) in [("zoo.cfg.dynamic.1f", 0x1f), ("zoo.cfg.dynamic", 0), ("zoo.cfg.dynamic.-1", 0), ("x", 0)] {
+        for (name, version) in [
+            ("zoo.cfg.dynamic.1f", 0x1f),
+            ("zoo.cfg.dynamic", 0),
+            ("zoo.cfg.dynamic.-1", 0),
+            ("x", 0),
+        ] {
             assert_eq!(DynamicConfigFiles::version_of(name), version, "{name}");
         }
     }

@@ -1,20 +1,24 @@
-//! The copy of a member's configuration beside its history. The files beside zoo.cfg may be read-only, or be reset when a
-//! container is replaced, and an acknowledged reconfiguration must survive that.
+//! The copy of a member's configuration beside its history. The files beside zoo.cfg may be
+//! read-only, or be reset when a container is replaced, and an acknowledged reconfiguration must
+//! survive that.
 //!
-//! The copy counts only while the files beside zoo.cfg are older ones that it knows. So an operator can write another list of
-//! servers, and a copied data directory takes no servers to another ensemble. Java's servers ignore the copy.
+//! The copy counts only while the files beside zoo.cfg are older ones that it knows. So an operator
+//! can write another list of servers, and a copied data directory takes no servers to another
+//! ensemble. Java's servers ignore the copy.
 //!
-//! The copy also keeps the real hosts of members whose lines have a wildcard, since the files beside zoo.cfg lose them.
+//! The copy also keeps the real hosts of members whose lines have a wildcard, since the files
+//! beside zoo.cfg lose them.
 
 use crate::config::Config;
 use crate::quorum::Sid;
 
 /// The most earlier files that are remembered.
 const MOST_SUPERSEDED: usize = 64;
-const HEAD: &str =
-    "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. It counts while the files beside zoo.cfg are older.\n";
+const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. \
+                    It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
-/// Begins the lines of the configuration with real hosts. They stand before the list of files, where older versions skip them.
+/// Begins the lines of the configuration with real hosts. They stand before the list of files,
+/// where older versions skip them.
 const REACHED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";
@@ -68,9 +72,15 @@ impl ConfigCopy {
         }
         let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
         let (head, configs) = rest.split_once('\n').ok_or("it has no list of files")?;
-        let reached: Vec<&str> = before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
-        let superseded = head.split_terminator(',').map(|sum| u64::from_str_radix(sum, 16)).collect::<Result<_, _>>();
-        let (in_force, proposed) = configs.split_once(PROPOSED).map_or((configs, None), |(first, second)| (first, Some(second)));
+        let reached: Vec<&str> =
+            before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
+        let superseded = head
+            .split_terminator(',')
+            .map(|sum| u64::from_str_radix(sum, 16))
+            .collect::<Result<_, _>>();
+        let (in_force, proposed) = configs
+            .split_once(PROPOSED)
+            .map_or((configs, None), |(first, second)| (first, Some(second)));
         let config = |text: &str| Config::parse(text).map_err(|error| error.to_string());
         let in_force = config(in_force)?;
         Ok(Self {
@@ -84,10 +94,16 @@ impl ConfigCopy {
     /// The text of the file.
     pub fn to_text(&self) -> String {
         let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();
-        let differing = self.reached.members.iter().filter(|(sid, member)| self.in_force.members.get(sid) != Some(member));
-        let reached: Vec<String> = differing.map(|(sid, member)| format!("{REACHED}server.{sid}={member}\n")).collect();
+        let differing = self
+            .reached
+            .members
+            .iter()
+            .filter(|(sid, member)| self.in_force.members.get(sid) != Some(member));
+        let reached: Vec<String> =
+            differing.map(|(sid, member)| format!("{REACHED}server.{sid}={member}\n")).collect();
         let reached = reached.concat();
-        let mut text = format!("{HEAD}{reached}{SUPERSEDED}{}\n{}\n", sums.join(","), self.in_force.to_text());
+        let mut text =
+            format!("{HEAD}{reached}{SUPERSEDED}{}\n{}\n", sums.join(","), self.in_force.to_text());
         if let Some(proposed) = &self.proposed {
             text.push_str(&format!("{PROPOSED}{}\n", proposed.to_text()));
         }
@@ -95,12 +111,15 @@ impl ConfigCopy {
         text
     }
 
-    /// Notes a proposed configuration. One that is not later than the one in force withdraws an earlier proposal.
+    /// Notes a proposed configuration. One that is not later than the one in force withdraws an
+    /// earlier proposal.
     pub fn propose(&mut self, config: &Config) {
-        self.proposed = Some(config.clone()).filter(|config| config.version > self.in_force.version);
+        self.proposed =
+            Some(config.clone()).filter(|config| config.version > self.in_force.version);
     }
 
-    /// Notes a configuration that is in force. Files with the one before are out of date from now on.
+    /// Notes a configuration that is in force. Files with the one before are out of date from now
+    /// on.
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.in_force.to_text());
         self.supersede(before);
@@ -115,27 +134,35 @@ impl ConfigCopy {
         self.superseded.drain(..surplus);
     }
 
-    /// Returns whether the configuration was in force, and its transaction therefore committed, even if the history here ends
-    /// before it.
+    /// Returns whether the configuration was in force, and its transaction therefore committed,
+    /// even if the history here ends before it.
     pub fn was_in_force(&self, config: &Config) -> bool {
         self.in_force.version == config.version
     }
 
     /// Compares the files beside zoo.cfg with the copy of an earlier run.
     ///
-    /// If this server has left the ensemble by the copy, it starts with the files and needs quorums of both configurations.
-    /// Otherwise servers that have left could form an ensemble of their own.
+    /// If this server has left the ensemble by the copy, it starts with the files and needs quorums
+    /// of both configurations. Otherwise servers that have left could form an ensemble of their
+    /// own.
     pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
         let sum = checksum_of(&files.to_text());
-        let is_known = |copy: &Self| copy.superseded.contains(&sum) || checksum_of(&copy.in_force.to_text()) == sum;
+        let is_known = |copy: &Self| {
+            copy.superseded.contains(&sum) || checksum_of(&copy.in_force.to_text()) == sum
+        };
         // The hosts also count after an operator has edited the files, but not in another ensemble.
-        let earlier = copy.as_ref().filter(|copy| is_known(copy) || copy.reached.shares_a_member(&files)).map(|copy| copy.reached.clone());
+        let earlier = copy
+            .as_ref()
+            .filter(|copy| is_known(copy) || copy.reached.shares_a_member(&files))
+            .map(|copy| copy.reached.clone());
         let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
         let Some(mut copy) = copy.filter(is_known) else {
             let copy = Self { reached: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
             return KnownConfigs { copy, in_force: files, last_seen: next, is_from_copy: false };
         };
-        let latest = |one: Option<Config>, other: Option<Config>| one.into_iter().chain(other).max_by_key(|config| config.version);
+        let latest = |one: Option<Config>, other: Option<Config>| {
+            one.into_iter().chain(other).max_by_key(|config| config.version)
+        };
         let last_seen = latest(copy.proposed.clone(), next);
         if copy.in_force.version <= files.version {
             (copy.in_force, copy.reached) = (files.clone(), files.with_hosts_from(&hosts));
@@ -147,14 +174,21 @@ impl ConfigCopy {
         let in_force = copy.in_force.clone();
         match in_force.members.contains_key(&me) {
             true => KnownConfigs { in_force, last_seen, copy, is_from_copy: true },
-            false => KnownConfigs { in_force: files, last_seen: latest(Some(in_force), last_seen), copy, is_from_copy: true },
+            false => KnownConfigs {
+                in_force: files,
+                last_seen: latest(Some(in_force), last_seen),
+                copy,
+                is_from_copy: true,
+            },
         }
     }
 }
 
 /// 64-bit FNV-1a.
 fn checksum_of(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
+        (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 #[cfg(test)]
@@ -162,12 +196,18 @@ mod tests {
     use super::*;
 
     fn config(version: u64, sids: &[i64]) -> Config {
-        let lines: Vec<String> = sids.iter().map(|sid| format!("server.{sid}=h{sid}:1:2")).collect();
+        let lines: Vec<String> =
+            sids.iter().map(|sid| format!("server.{sid}=h{sid}:1:2")).collect();
         Config::parse(&format!("{}\nversion={version:x}", lines.join("\n"))).unwrap()
     }
 
     /// What a start knows: the version in force, the one seen, whether the copy has told.
-    fn begin(me: i64, files: Config, next: Option<Config>, copy: &ConfigCopy) -> (u64, Option<u64>, bool) {
+    fn begin(
+        me: i64,
+        files: Config,
+        next: Option<Config>,
+        copy: &ConfigCopy,
+    ) -> (u64, Option<u64>, bool) {
         let copy = ConfigCopy::parse(&copy.to_text()).unwrap();
         let known = ConfigCopy::begin(Sid(me), files, next, Some(copy));
         (known.in_force.version, known.last_seen.map(|config| config.version), known.is_from_copy)
@@ -181,11 +221,24 @@ mod tests {
         assert_eq!(begin(1, first.clone(), None, &copy), (0, Some(0x10), false));
         copy.activate(&config(0x10, &[3, 4, 5]));
         copy.activate(&config(0x20, &[3, 4, 5, 6]));
-        assert_eq!(begin(3, first.clone(), None, &copy), (0x20, None, true), "files that never change");
-        assert_eq!(begin(3, config(0x10, &[3, 4, 5]), None, &copy), (0x20, None, true), "files that were written once");
+        assert_eq!(
+            begin(3, first.clone(), None, &copy),
+            (0x20, None, true),
+            "files that never change"
+        );
+        assert_eq!(
+            begin(3, config(0x10, &[3, 4, 5]), None, &copy),
+            (0x20, None, true),
+            "files that were written once"
+        );
         assert_eq!(begin(3, config(0x20, &[3, 4, 5, 6]), None, &copy), (0x20, None, false));
-        assert_eq!(begin(1, first.clone(), None, &copy), (0, Some(0x20), true), "a server that has left");
-        // An operator has written another list, or Java's server a later one; or this is another ensemble.
+        assert_eq!(
+            begin(1, first.clone(), None, &copy),
+            (0, Some(0x20), true),
+            "a server that has left"
+        );
+        // An operator has written another list, or Java's server a later one; or this is another
+        // ensemble.
         assert_eq!(begin(3, config(0, &[1, 2, 3, 4]), None, &copy), (0, None, false));
         assert_eq!(begin(3, config(0x30, &[3, 4]), None, &copy), (0x30, None, false));
         copy.propose(&config(0x30, &[3, 4]));
@@ -194,17 +247,35 @@ mod tests {
 
     #[test]
     fn real_hosts_outlast_wildcards_and_restarts() {
-        let with = |host: &str, more: &str| Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap();
+        let with = |host: &str, more: &str| {
+            Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
+        };
         let (first, of_leader) = (with("b", ""), with("0.0.0.0", "version=10"));
         let mut copy = ConfigCopy::new(first.clone());
         copy.activate(&of_leader);
         let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();
-        for (files, host) in [(first.clone(), "b"), (of_leader.clone(), "b"), (with("0", "server.3=c:1:2"), "b"), (foreign, "0.0.0.0")] {
-            let known = ConfigCopy::begin(Sid(1), files, None, Some(ConfigCopy::parse(&copy.to_text()).unwrap()));
-            assert_eq!(known.copy.with_known_hosts(&known.in_force).members[&Sid(2)].addresses[0].host, host);
+        for (files, host) in [
+            (first.clone(), "b"),
+            (of_leader.clone(), "b"),
+            (with("0", "server.3=c:1:2"), "b"),
+            (foreign, "0.0.0.0"),
+        ] {
+            let known = ConfigCopy::begin(
+                Sid(1),
+                files,
+                None,
+                Some(ConfigCopy::parse(&copy.to_text()).unwrap()),
+            );
+            assert_eq!(
+                known.copy.with_known_hosts(&known.in_force).members[&Sid(2)].addresses[0].host,
+                host
+            );
         }
         let text = copy.to_text();
-        assert!(!text.split_once(SUPERSEDED).unwrap().1.contains(REACHED), "older versions read what follows the list of files");
+        assert!(
+            !text.split_once(SUPERSEDED).unwrap().1.contains(REACHED),
+            "older versions read what follows the list of files"
+        );
     }
 
     #[test]

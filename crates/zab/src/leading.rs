@@ -1,8 +1,10 @@
-//! The leader's role. It agrees on a new epoch with a quorum and synchronises its learners (`epoch.rs`), then proposes and
-//! commits transactions (`broadcast.rs`), answers syncs (`syncs.rs`), and may hand over (`hand_over.rs`).
+//! The leader's role. It agrees on a new epoch with a quorum and synchronises its learners
+//! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers syncs
+//! (`syncs.rs`), and may hand over (`hand_over.rs`).
 //!
-//! The leader acknowledges its own log by [`Input::LogSynced`] only, so nothing is committed that is not durable on a quorum. A
-//! standalone server is a leader that is established from the start and has neither learners nor timers.
+//! The leader acknowledges its own log by [`Input::LogSynced`] only, so nothing is committed that
+//! is not durable on a quorum. A standalone server is a leader that is established from the start
+//! and has neither learners nor timers.
 
 mod broadcast;
 mod epoch;
@@ -30,7 +32,8 @@ enum Phase {
     Discovery,
     /// Waiting until a quorum has promised the new epoch, the leader among them.
     Promises,
-    /// Waiting until a quorum is synchronised. `own_step`: the leader's own epoch file is on its way to the disk.
+    /// Waiting until a quorum is synchronised. `own_step`: the leader's own epoch file is on its
+    /// way to the disk.
     Synchronising { own_step: Option<u64> },
     /// Proposing and committing transactions.
     Established,
@@ -72,9 +75,12 @@ pub(crate) struct Leading {
 }
 
 impl Leading {
-    /// Begins the role of a server that was elected. It ends unless a quorum has connected within `patience_ms`.
+    /// Begins the role of a server that was elected. It ends unless a quorum has connected within
+    /// `patience_ms`.
     pub fn begin(now_ms: u64, shared: &mut Shared, patience_ms: u64) -> Self {
-        shared.outputs.push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));
+        shared
+            .outputs
+            .push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));
         let mut leading = Self {
             phase: Phase::Discovery,
             is_standalone: false,
@@ -84,7 +90,8 @@ impl Leading {
             elected_ms: now_ms,
             ..Self::standalone(shared)
         };
-        // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends the role.
+        // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends
+        // the role.
         let _ = leading.discover(now_ms, shared);
         leading
     }
@@ -116,7 +123,8 @@ impl Leading {
         }
     }
 
-    /// Returns whether the leader has waited longer than this for a quorum to connect, and still does.
+    /// Returns whether the leader has waited longer than this for a quorum to connect, and still
+    /// does.
     pub fn has_waited_longer(&self, now_ms: u64, patience_ms: u64) -> bool {
         self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > patience_ms
     }
@@ -154,8 +162,9 @@ impl Leading {
         self.last_proposed
     }
 
-    /// Returns the zxid of the next proposal. Behind the last counter of an epoch a standalone server goes on with counter 1 of
-    /// the next one, since counter 0 is never a transaction; a member asks for a new epoch instead.
+    /// Returns the zxid of the next proposal. Behind the last counter of an epoch a standalone
+    /// server goes on with counter 1 of the next one, since counter 0 is never a transaction; a
+    /// member asks for a new epoch instead.
     pub fn next_zxid(&self) -> Zxid {
         match self.last_proposed.counter() {
             u32::MAX => Zxid(epoch_zxid(epoch_of(self.last_proposed) + 1).0 + 1),
@@ -189,7 +198,11 @@ impl Leading {
     }
 
     pub fn view(&self) -> LeaderView {
-        LeaderView { since_ms: self.established_ms, pending_syncs: self.syncs.len(), proposal_sizes: self.proposal_sizes }
+        LeaderView {
+            since_ms: self.established_ms,
+            pending_syncs: self.syncs.len(),
+            proposal_sizes: self.proposal_sizes,
+        }
     }
 
     pub fn forget_proposal_sizes(&mut self) {
@@ -230,7 +243,9 @@ impl Leading {
                     return self.packet(now_ms, shared, at, packet);
                 }
             }
-            Input::LinkUp { link } if self.is_standalone => shared.outputs.push_back(Output::Peer(PeerStep::Close { link })),
+            Input::LinkUp { link } if self.is_standalone => {
+                shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
+            }
             Input::LinkUp { link } => self.learners.connect(now_ms, link),
             Input::LinkDown { link } => self.learners.disconnect(link),
             Input::Progress { link } => {
@@ -239,7 +254,8 @@ impl Leading {
                     if let Phase::Synchronising { .. } = self.phase
                         && shared.quorum.is_voter(self.learners[at].sid)
                     {
-                        // Java gives up here, and never gets a large tree across (`serving-waits-for-no-snapshot`).
+                        // Java gives up here, and never gets a large tree across
+                        // (`serving-waits-for-no-snapshot`).
                         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
                     }
                 }
@@ -249,7 +265,9 @@ impl Leading {
                 self.done(now_ms, shared, step);
             }
             Input::Sync { origin } => self.sync(shared, origin),
-            Input::HandOver { departure, to } => return self.begin_hand_over(now_ms, shared, departure, to),
+            Input::HandOver { departure, to } => {
+                return self.begin_hand_over(now_ms, shared, departure, to);
+            }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
             | Input::CutRefused
@@ -261,48 +279,87 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether the oracle lets this leader go on alone. A grant that was taken back no longer counts.
+    /// Returns whether the oracle lets this leader go on alone. A grant that was taken back no
+    /// longer counts.
     fn is_granted(&self, shared: &Shared) -> bool {
         self.is_granted && shared.oracle == Some(true)
     }
 
     /// Returns whether this server and the learners that `is_in` selects are a quorum.
     fn is_quorum(&self, shared: &Shared, is_in: impl Fn(&Learner) -> bool) -> bool {
-        self.is_granted(shared) || shared.is_quorum(|sid| sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && is_in(l)))
+        self.is_granted(shared)
+            || shared.is_quorum(|sid| {
+                sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && is_in(l))
+            })
     }
 
-    /// Returns whether the synchronised followers are a quorum by this rule. Observers acknowledge nothing, so they cannot be
-    /// part of one.
+    /// Returns whether the synchronised followers are a quorum by this rule. Observers acknowledge
+    /// nothing, so they cannot be part of one.
     pub fn is_led(&self, shared: &Shared, quorum: &Quorum) -> bool {
         let follows = |l: &Learner| l.stage >= Stage::Synchronised && !l.is_observer;
-        quorum.is_reached(|sid| sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && follows(l)))
+        quorum.is_reached(|sid| {
+            sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && follows(l))
+        })
     }
 
-    fn packet(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: Packet) -> Result<(), Reason> {
+    fn packet(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: Packet,
+    ) -> Result<(), Reason> {
         self.learners[at].heard(now_ms);
         match (self.learners[at].stage, packet.kind) {
-            (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => return self.register(now_ms, shared, at, &packet),
-            (Stage::Informed, PacketKind::ACKEPOCH) => return self.promised(now_ms, shared, at, &packet),
-            // A Java follower may acknowledge the transactions that it is synchronised with before it answers NEWLEADER.
-            (Stage::Synchronising, PacketKind::ACK)
-                if epoch_of(packet.zxid) <= self.epoch && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}
-            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => self.synchronised(now_ms, shared, at),
-            (Stage::Synchronised | Stage::Serving, PacketKind::ACK) => self.acknowledged(shared, at, packet.zxid),
-            (Stage::Synchronised | Stage::Serving, PacketKind::PING) => return self.pinged(now_ms, shared, at, &packet),
-            (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
-            (Stage::Synchronised | Stage::Serving, PacketKind::REQUEST) => self.request(shared, at, packet),
-            (Stage::Synchronised | Stage::Serving, PacketKind::REVALIDATE) => match packet::decode_revalidate(packet.data.as_ref()) {
-                Some((session, timeout_ms)) => {
-                    let link = self.learners[at].link;
-                    shared.counts.revalidations += 1;
-                    shared.outputs.push_back(Output::Client(ClientEvent::Revalidate { link, session, timeout_ms }));
-                }
-                None => self.learners.close(shared, at, "a REVALIDATE that cannot be read"),
-            },
-            (Stage::Synchronised | Stage::Serving, kind) => {
-                warn!("Learner {} sent {kind} {}, which is ignored", self.learners[at].sid.0, packet.zxid);
+            (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => {
+                return self.register(now_ms, shared, at, &packet);
             }
-            (_, kind) => self.learners.close(shared, at, &format!("it sent {kind} {} out of turn", packet.zxid)),
+            (Stage::Informed, PacketKind::ACKEPOCH) => {
+                return self.promised(now_ms, shared, at, &packet);
+            }
+            // A Java follower may acknowledge the transactions that it is synchronised with before
+            // it answers NEWLEADER.
+            (Stage::Synchronising, PacketKind::ACK)
+                if epoch_of(packet.zxid) <= self.epoch
+                    && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}
+            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+                self.synchronised(now_ms, shared, at)
+            }
+            (Stage::Synchronised | Stage::Serving, PacketKind::ACK) => {
+                self.acknowledged(shared, at, packet.zxid)
+            }
+            (Stage::Synchronised | Stage::Serving, PacketKind::PING) => {
+                return self.pinged(now_ms, shared, at, &packet);
+            }
+            (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
+            (Stage::Synchronised | Stage::Serving, PacketKind::REQUEST) => {
+                self.request(shared, at, packet)
+            }
+            (Stage::Synchronised | Stage::Serving, PacketKind::REVALIDATE) => {
+                match packet::decode_revalidate(packet.data.as_ref()) {
+                    Some((session, timeout_ms)) => {
+                        let link = self.learners[at].link;
+                        shared.counts.revalidations += 1;
+                        shared.outputs.push_back(Output::Client(ClientEvent::Revalidate {
+                            link,
+                            session,
+                            timeout_ms,
+                        }));
+                    }
+                    None => self.learners.close(shared, at, "a REVALIDATE that cannot be read"),
+                }
+            }
+            (Stage::Synchronised | Stage::Serving, kind) => {
+                warn!(
+                    "Learner {} sent {kind} {}, which is ignored",
+                    self.learners[at].sid.0, packet.zxid
+                );
+            }
+            (_, kind) => self.learners.close(
+                shared,
+                at,
+                &format!("it sent {kind} {} out of turn", packet.zxid),
+            ),
         }
         Ok(())
     }
@@ -330,12 +387,17 @@ impl Leading {
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.ping_rounds += 1;
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
-        let is_late = |l: &Learner| l.stage >= Stage::Synchronised && l.unacknowledged.is_older_than(now_ms, limit_ms);
+        let is_late = |l: &Learner| {
+            l.stage >= Stage::Synchronised && l.unacknowledged.is_older_than(now_ms, limit_ms)
+        };
         while let Some(at) = self.learners.iter().position(is_late) {
             self.learners.close(shared, at, "a proposal was not acknowledged in time");
         }
         // Like Java, with every second round of PINGs.
-        if self.is_established() && self.ping_rounds.is_multiple_of(2) && !self.is_quorum(shared, Learner::gets_broadcasts) {
+        if self.is_established()
+            && self.ping_rounds.is_multiple_of(2)
+            && !self.is_quorum(shared, Learner::gets_broadcasts)
+        {
             return Err(NOT_FOLLOWED);
         }
         self.ping(now_ms, shared, true);
@@ -354,7 +416,8 @@ mod tests {
     /// Begins near the last counter, since a test cannot make four thousand million proposals.
     #[test]
     fn a_member_asks_for_a_new_epoch_at_the_last_counter() {
-        let config = Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
+        let config =
+            Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
         let last = Zxid::new(3, u32::MAX - 2);
         let mut shared = Shared::new(
             PeerOptions::new(Sid(1)),
@@ -362,7 +425,8 @@ mod tests {
             History::new(last, 500, 1000),
             Durable { accepted: 3, current: 3, ..Durable::default() },
         );
-        let mut leading = Leading { is_standalone: false, epoch: 3, ..Leading::standalone(&shared) };
+        let mut leading =
+            Leading { is_standalone: false, epoch: 3, ..Leading::standalone(&shared) };
         let mut propose = |shared: &mut Shared| {
             let input = Input::Propose { zxid: leading.next_zxid(), payload: Bytes::new() };
             leading.handle(0, shared, input)

@@ -1,10 +1,13 @@
-//! The links with learners, as a leader and an observer master have them: handshake, synchronisation and time limits.
+//! The links with learners, as a leader and an observer master have them: handshake,
+//! synchronisation and time limits.
 //!
-//! Both roles take a learner through the same stages. Only a leader lets it wait for a new epoch ([`Stage::Registered`]) and
-//! tracks what it acknowledges.
+//! Both roles take a learner through the same stages. Only a leader lets it wait for a new epoch
+//! ([`Stage::Registered`]) and tracks what it acknowledges.
 
 use crate::output::{Output, PeerStep};
-use crate::packet::{Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
+use crate::packet::{
+    Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past,
+};
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
 use crate::rules;
@@ -15,8 +18,8 @@ use log::warn;
 use oxkeeper_proto::Zxid;
 use std::ops::{Deref, DerefMut};
 
-const NUMBER_IS_TAKEN: &str =
-    "another server with its number is connected and answers. If there are two, correct the myid file of one of them";
+const NUMBER_IS_TAKEN: &str = "another server with its number is connected and answers. If there \
+                               are two, correct the myid file of one of them";
 
 /// How far the handshake with a learner is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +32,8 @@ pub(crate) enum Stage {
     Informed,
     /// The learner has promised the epoch, and waits for its synchronisation.
     Promised,
-    /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow behind them.
+    /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow behind
+    /// them.
     Synchronising,
     /// NEWLEADER is acknowledged.
     Synchronised,
@@ -40,7 +44,8 @@ pub(crate) enum Stage {
 /// One learner and its link.
 pub(crate) struct Learner {
     pub link: LinkId,
-    /// Its first link in this term, by which the leader knows it after it has lost one and come back.
+    /// Its first link in this term, by which the leader knows it after it has lost one and come
+    /// back.
     pub first_link: LinkId,
     pub stage: Stage,
     pub sid: Sid,
@@ -64,8 +69,8 @@ pub(crate) struct Learner {
     pub is_full: bool,
     /// The end of the history that it was synchronised with.
     synchronised: Zxid,
-    /// The last transaction that it has acknowledged on this link. Earlier links do not count: the synchronisation may have
-    /// truncated what was acknowledged there.
+    /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
+    /// synchronisation may have truncated what was acknowledged there.
     pub durable: Zxid,
     pub unacknowledged: Unacknowledged,
     pub pings: Pings,
@@ -110,12 +115,14 @@ impl Learner {
         self.heard_ms
     }
 
-    /// Whether it has acknowledged the whole history up to this zxid, as a learner that was synchronised.
+    /// Whether it has acknowledged the whole history up to this zxid, as a learner that was
+    /// synchronised.
     pub fn has_all_through(&self, zxid: Zxid) -> bool {
         self.durable.max(self.synchronised) >= zxid
     }
 
-    /// When its link is closed unless something comes in. A learner that waits for its leader may be silent.
+    /// When its link is closed unless something comes in. A learner that waits for its leader may
+    /// be silent.
     fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
         let limit = match self.stage {
             Stage::Registered | Stage::Promised => return None,
@@ -126,7 +133,8 @@ impl Learner {
     }
 }
 
-/// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and one behind it.
+/// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and
+/// one behind it.
 #[derive(Default)]
 pub(crate) struct Unacknowledged {
     /// The zxid and when it was sent, milliseconds.
@@ -261,16 +269,19 @@ impl Learners {
         self.list.iter().map(|learner| learner.link)
     }
 
-    /// Describes the learners that have said who they are; from `synced` on they count as synchronised.
+    /// Describes the learners that have said who they are; from `synced` on they count as
+    /// synchronised.
     pub fn views(&self, synced: Stage) -> impl Iterator<Item = LearnerView> {
-        self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| LearnerView {
-            link: learner.link,
-            sid: learner.sid,
-            is_observer: learner.is_observer,
-            is_synced: learner.stage >= synced,
-            heard_ms: learner.heard_ms,
-            acknowledged: learner.durable,
-            lags_since_ms: learner.unacknowledged.since_ms(),
+        self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
+            LearnerView {
+                link: learner.link,
+                sid: learner.sid,
+                is_observer: learner.is_observer,
+                is_synced: learner.stage >= synced,
+                heard_ms: learner.heard_ms,
+                acknowledged: learner.durable,
+                lags_since_ms: learner.unacknowledged.since_ms(),
+            }
         })
     }
 
@@ -283,7 +294,11 @@ impl Learners {
 
     /// Closes the links on which nothing has come in for too long.
     pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
-        while let Some(at) = self.list.iter().position(|l| l.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms)) {
+        while let Some(at) = self
+            .list
+            .iter()
+            .position(|l| l.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms))
+        {
             self.close(shared, at, "nothing was heard from it in time");
         }
     }
@@ -293,8 +308,15 @@ impl Learners {
         self.list.iter().filter_map(|learner| learner.silence_ends_ms(shared)).min()
     }
 
-    /// Takes FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link closed.
-    pub fn register(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) -> bool {
+    /// Takes FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link
+    /// closed.
+    pub fn register(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: &Packet,
+    ) -> bool {
         let info = LearnerInfo::decode(packet.data.as_deref());
         let sid = match self.identify(now_ms, shared, &info) {
             Ok(sid) => sid,
@@ -306,7 +328,8 @@ impl Learners {
         let learner = &mut self.list[at];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_ours, learner.past, learner.takes_leases) = (info.is_ours, info.past, info.takes_leases);
+        (learner.is_ours, learner.past, learner.takes_leases) =
+            (info.is_ours, info.past, info.takes_leases);
         learner.is_full = info.past.is_some_and(|past| past.is_full);
         learner.accepted = epoch_of(packet.zxid);
         true
@@ -316,64 +339,109 @@ impl Learners {
     ///
     /// # Errors
     /// Why it is refused.
-    fn identify(&mut self, now_ms: u64, shared: &Shared, info: &LearnerInfo) -> Result<Sid, &'static str> {
+    fn identify(
+        &mut self,
+        now_ms: u64,
+        shared: &Shared,
+        info: &LearnerInfo,
+    ) -> Result<Sid, &'static str> {
         if info.protocol_version < PROTOCOL_VERSION {
             return Err("its protocol is older than ZooKeeper 3.4");
         }
-        if info.config_version.is_some_and(|version| version > shared.config.version.cast_signed()) {
+        if info.config_version.is_some_and(|version| version > shared.config.version.cast_signed())
+        {
             return Err("it has a later activated configuration");
         }
         let Some(sid) = info.sid.map(Sid) else {
             self.nameless += 1;
             return Ok(Sid(-self.nameless));
         };
-        // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link gets in again when the old
-        // link has been silent for a tick.
-        let answers = |l: &Learner| l.sid == sid && l.stage == Stage::Serving && now_ms < l.heard_ms + shared.options.tick_ms;
+        // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link
+        // gets in again when the old link has been silent for a tick.
+        let answers = |l: &Learner| {
+            l.sid == sid
+                && l.stage == Stage::Serving
+                && now_ms < l.heard_ms + shared.options.tick_ms
+        };
         if self.list.iter().any(answers) { Err(NUMBER_IS_TAKEN) } else { Ok(sid) }
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.
-    pub fn inform(&mut self, now_ms: u64, shared: &mut Shared, at: usize, epoch: i64, is_established: bool) {
+    pub fn inform(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        epoch: i64,
+        is_established: bool,
+    ) {
         let learner = &mut self.list[at];
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
         let info = shared.leader_info(learner.past.as_ref(), is_established);
         if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == Answer::Lacks) {
             warn!(
-                "Server {} has another history, or holds more than this ensemble: it stays outside, and its log says what to do",
+                "Server {} has another history, or holds more than this ensemble: it stays \
+                 outside, and its log says what to do",
                 learner.sid.0
             );
         }
-        shared.send(learner.link, Packet::with_data(PacketKind::LEADERINFO, epoch_zxid(epoch), info));
+        shared
+            .send(learner.link, Packet::with_data(PacketKind::LEADERINFO, epoch_zxid(epoch), info));
     }
 
-    /// Sends a learner what it lacks and NEWLEADER. Returns `None` if it is refused and its link closed.
-    pub fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, at: usize, target: SyncTarget) -> Option<&mut Learner> {
+    /// Sends a learner what it lacks and NEWLEADER. Returns `None` if it is refused and its link
+    /// closed.
+    pub fn synchronise(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        target: SyncTarget,
+    ) -> Option<&mut Learner> {
         let (link, sid) = (self.list[at].link, self.list[at].sid);
-        // Acknowledgements on an older link would count for transactions that are about to be truncated.
-        while let Some(older) = self.list.iter().position(|l| l.sid == sid && l.link < link && l.stage > Stage::Connected) {
+        // Acknowledgements on an older link would count for transactions that are about to be
+        // truncated.
+        while let Some(older) = self
+            .list
+            .iter()
+            .position(|l| l.sid == sid && l.link < link && l.stage > Stage::Connected)
+        {
             self.close(shared, older, "a newer connection replaces it");
         }
         let at = self.find(link).expect("only older links were closed");
         let plan = sync::plan(shared, &self.list[at], target.through);
         let source = Source::of(plan);
-        if self.list[at].is_observer && self.count_synchronising(source) >= source.limit(&shared.options) {
+        if self.list[at].is_observer
+            && self.count_synchronising(source) >= source.limit(&shared.options)
+        {
             self.close(shared, at, "too many are being synchronised");
             return None;
         }
         let learner = &mut self.list[at];
         sync::begin(shared, learner, plan, target.through);
-        // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those that come before it
-        // (ZOOKEEPER-4394), and must not acknowledge them first (ZOOKEEPER-4685).
-        shared.send(link, Packet::with_data(PacketKind::NEWLEADER, epoch_zxid(target.epoch), Bytes::from(target.config)));
+        // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those
+        // that come before it (ZOOKEEPER-4394), and must not acknowledge them first
+        // (ZOOKEEPER-4685).
+        shared.send(
+            link,
+            Packet::with_data(
+                PacketKind::NEWLEADER,
+                epoch_zxid(target.epoch),
+                Bytes::from(target.config),
+            ),
+        );
         (learner.source, learner.stage) = (source, Stage::Synchronising);
-        (learner.heard_ms, learner.durable, learner.synchronised) = (now_ms, Zxid(-1), target.through);
+        (learner.heard_ms, learner.durable, learner.synchronised) =
+            (now_ms, Zxid(-1), target.through);
         Some(learner)
     }
 
     fn count_synchronising(&self, source: Source) -> usize {
-        self.list.iter().filter(|learner| learner.stage == Stage::Synchronising && learner.source == source).count()
+        self.list
+            .iter()
+            .filter(|learner| learner.stage == Stage::Synchronising && learner.source == source)
+            .count()
     }
 
     /// Sends UPTODATE, with the terms of the leases for a learner that takes them.

@@ -1,7 +1,8 @@
 //! A member's lease on the sessions of its clients (`told-before-expiry`).
 //!
-//! The lease has a *base*: a moment on the member's own clock, before which no leader, present or future, begins to count the
-//! timeout of a session whose client is active here. Three deadlines follow from the base and a session's timeout T:
+//! The lease has a *base*: a moment on the member's own clock, before which no leader, present or
+//! future, begins to count the timeout of a session whose client is active here. Three deadlines
+//! follow from the base and a session's timeout T:
 //!
 //! | from the base | what happens | why |
 //! |---|---|---|
@@ -9,14 +10,16 @@
 //! | 2T/3 | the member closes the connection | some clients have no deadline while they send |
 //! | T | the session may expire | |
 //!
-//! A healthy base is up to two round trips and two beats old. For timeouts whose third is shorter than that can be, all three
-//! deadlines are later by the same time. That time is a constant, so that members need not agree on it.
+//! A healthy base is up to two round trips and two beats old. For timeouts whose third is shorter
+//! than that can be, all three deadlines are later by the same time. That time is a constant, so
+//! that members need not agree on it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
-/// Every client is answered for at least so long from the base, milliseconds. It covers round trips of 400 ms.
+/// Every client is answered for at least so long from the base, milliseconds. It covers round trips
+/// of 400 ms.
 pub const LEAST_ANSWER_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
@@ -34,7 +37,8 @@ pub fn expiry_ms(timeout_ms: u64) -> u64 {
     answer_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
 }
 
-/// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`] makes one.
+/// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`]
+/// makes one.
 #[derive(Debug)]
 pub struct Lease {
     base_ms: AtomicU64,
@@ -55,8 +59,9 @@ impl Lease {
 
     /// Returns the base, and the greatest age that an earlier one has reached since the last call.
     ///
-    /// A reader that was held up may find a fresh base although the lease had run out in between. The leader may have ended
-    /// sessions then, and their transactions may still be on the way, so these connections have to be closed all the same.
+    /// A reader that was held up may find a fresh base although the lease had run out in between.
+    /// The leader may have ended sessions then, and their transactions may still be on the way, so
+    /// these connections have to be closed all the same.
     pub fn read(&self) -> (u64, u64) {
         (self.base_ms.load(Ordering::SeqCst), self.lapse_ms.swap(0, Ordering::SeqCst))
     }
@@ -65,17 +70,19 @@ impl Lease {
 /// What a leader knows of the members at which the client of one session may be active.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Whereabouts {
-    /// One bit for each member that has spoken for the session in this term. Members may share a bit, which only delays an expiry.
+    /// One bit for each member that has spoken for the session in this term. Members may share a
+    /// bit, which only delays an expiry.
     pub(crate) members: u64,
-    /// A member that has reported through this time without naming the session again has not heard its client for 2T/3. That
-    /// client has given up its connection.
+    /// A member that has reported through this time without naming the session again has not heard
+    /// its client for 2T/3. That client has given up its connection.
     pub(crate) silent_ms: u64,
     /// The longest timeout that a connection of the session has had in this term.
     pub(crate) timeout_ms: u64,
 }
 
 impl Whereabouts {
-    /// Notes a sign of life of the session, through the link with a learner or at the leader itself.
+    /// Notes a sign of life of the session, through the link with a learner or at the leader
+    /// itself.
     #[inline]
     pub fn heard(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
         self.members |= through.map_or(0, member_bit);

@@ -1,8 +1,8 @@
 //! Consensus: how transactions, which are opaque bytes here, are ordered and committed.
 //!
-//! [`Peer`] is the state machine of one server. It elects a leader, leads or learns, and broadcasts;
-//! `docs/internals/consensus.md` describes the roles and names the rules. A standalone server is the leader of an ensemble of
-//! one.
+//! [`Peer`] is the state machine of one server. It elects a leader, leads or learns, and
+//! broadcasts; `docs/internals/consensus.md` describes the roles and names the rules. A standalone
+//! server is the leader of an ensemble of one.
 
 #![forbid(unsafe_code)]
 
@@ -45,11 +45,15 @@ pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddr
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use kept::{ConfigFileStep, DynamicConfigFiles};
 pub use kept_copy::{ConfigCopy, KnownConfigs};
-pub use notification::{ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError, encode_notification};
+pub use notification::{
+    ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
+    encode_notification,
+};
 pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use packet::{Packet, PacketError, PacketKind};
 pub use peer::{
-    Departure, Durable, ElectionCause, Input, LeaderView, LearnerPort, LearnerView, LinkId, Peer, PeerCounts, PeerOptions, Role, SyncOrigin,
+    Departure, Durable, ElectionCause, Input, LeaderView, LearnerPort, LearnerView, LinkId, Peer,
+    PeerCounts, PeerOptions, Role, SyncOrigin,
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};

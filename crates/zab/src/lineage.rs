@@ -1,19 +1,24 @@
-//! Compares the histories of a leader and a learner (`committed-stays`) by the marks of their transactions: the same zxid with
-//! another mark always means two histories.
+//! Compares the histories of a leader and a learner (`committed-stays`) by the marks of their
+//! transactions: the same zxid with another mark always means two histories.
 
 use crate::history::{History, Lookup};
 use crate::packet::{Answer, Past};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Milestone, Zxid};
 
-/// Returns the leader's answer to a learner. An established leader has every transaction that was ever committed.
+/// Returns the leader's answer to a learner. An established leader has every transaction that was
+/// ever committed.
 pub(crate) fn compare_histories(history: &History, past: &Past, is_established: bool) -> Answer {
     if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
         return Answer::Lacks;
     }
     let Some(held) = past.held else {
         // It has not seen anything committed, and may have acknowledged what was.
-        return if begins_otherwise(history, past.begin, past.last.zxid) { Answer::Lacks } else { Answer::Unknown };
+        return if begins_otherwise(history, past.begin, past.last.zxid) {
+            Answer::Lacks
+        } else {
+            Answer::Unknown
+        };
     };
     match history.seek(held.zxid) {
         Lookup::At(mark) if mark.differs(held.mark) => Answer::Lacks,
@@ -25,20 +30,27 @@ pub(crate) fn compare_histories(history: &History, past: &Past, is_established: 
     }
 }
 
-/// Returns whether both histories know how the epoch of a transaction has begun, and it was not in the same way.
+/// Returns whether both histories know how the epoch of a transaction has begun, and it was not in
+/// the same way.
 fn begins_otherwise(history: &History, begin: Option<Milestone>, zxid: Zxid) -> bool {
-    let differ = |ours: Milestone, theirs: Milestone| ours.zxid == theirs.zxid && ours.mark.differs(theirs.mark);
+    let differ = |ours: Milestone, theirs: Milestone| {
+        ours.zxid == theirs.zxid && ours.mark.differs(theirs.mark)
+    };
     matches!((history.begins().of_epoch(zxid.epoch()), begin), (EpochBegin::At(ours), Some(theirs)) if differ(ours, theirs))
 }
 
-/// Returns the answer for a transaction before those in memory, by the first transaction of its epoch.
+/// Returns the answer for a transaction before those in memory, by the first transaction of its
+/// epoch.
 pub(crate) fn compare_epochs(history: &History, begin: Option<Milestone>, held: Zxid) -> Answer {
     match (history.begins().of_epoch(held.epoch()), begin) {
         (EpochBegin::Absent, _) => Answer::Lacks,
         _ if begins_otherwise(history, begin, held) => Answer::Lacks,
-        // An epoch has one leader and one order, so the history that begins alike and goes on further holds the transaction.
+        // An epoch has one leader and one order, so the history that begins alike and goes on
+        // further holds the transaction.
         (EpochBegin::At(ours), Some(theirs))
-            if ours.zxid == theirs.zxid && ours.mark.is_same(theirs.mark) && history.base().epoch() == held.epoch() =>
+            if ours.zxid == theirs.zxid
+                && ours.mark.is_same(theirs.mark)
+                && history.base().epoch() == held.epoch() =>
         {
             Answer::Holds
         }
@@ -69,8 +81,9 @@ mod tests {
         Milestone::of(zxid, &payload(zxid, life))
     }
 
-    /// Each row: the learner's last transaction and the one that it holds as committed, each with its life; the leader,
-    /// established or not yet, is of life 1, and remembers (3,4) to (5,2) of a history that begins with epoch 2.
+    /// Each row: the learner's last transaction and the one that it holds as committed, each with
+    /// its life; the leader, established or not yet, is of life 1, and remembers (3,4) to (5,2) of
+    /// a history that begins with epoch 2.
     #[test]
     fn a_history_is_known_by_its_transactions() {
         let mut history = History::new(z(3, 4), 100, 10_000);
@@ -98,9 +111,26 @@ mod tests {
             ("nothing", (z(0, 0), 1), None, [Unknown, Unknown]),
         ] {
             let held = held.map(|(zxid, life)| milestone(zxid, life));
-            let begin = milestone(z(held.map_or(last.0, |held| held.zxid).epoch(), 1), if case.contains("another life") { 2 } else { 1 });
-            let past = Past { is_full: true, current: 5, last: milestone(last.0, last.1), held, begin: Some(begin) };
-            assert_eq!([true, false].map(|is_established| compare_histories(&history, &past, is_established)), expected, "{case}");
+            let begin = milestone(
+                z(held.map_or(last.0, |held| held.zxid).epoch(), 1),
+                if case.contains("another life") { 2 } else { 1 },
+            );
+            let past = Past {
+                is_full: true,
+                current: 5,
+                last: milestone(last.0, last.1),
+                held,
+                begin: Some(begin),
+            };
+            assert_eq!(
+                [true, false].map(|is_established| compare_histories(
+                    &history,
+                    &past,
+                    is_established
+                )),
+                expected,
+                "{case}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The choice of the observer master that an observer connects to: the voters in random order, one after the other, except for
-//! the leader, which takes observers on its quorum port.
+//! The choice of the observer master that an observer connects to: the voters in random order, one
+//! after the other, except for the leader, which takes observers on its quorum port.
 
 use crate::following::Upstream;
 use crate::input::LearnerPort;
@@ -19,10 +19,12 @@ pub(crate) struct Masters {
 }
 
 impl Masters {
-    /// Returns the next server to connect to. When all masters have failed it is the leader: Java never tries it, and stays
-    /// outside as long as no follower has the port open.
+    /// Returns the next server to connect to. When all masters have failed it is the leader: Java
+    /// never tries it, and stays outside as long as no follower has the port open.
     pub fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
-        if self.order.len() != shared.quorum.voters().len() || !self.order.iter().all(|sid| shared.quorum.is_voter(*sid)) {
+        if self.order.len() != shared.quorum.voters().len()
+            || !self.order.iter().all(|sid| shared.quorum.is_voter(*sid))
+        {
             self.order = shared.quorum.voters().iter().copied().collect();
             self.next = 0;
             // A Fisher-Yates shuffle.

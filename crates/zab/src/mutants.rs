@@ -1,5 +1,5 @@
-//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant. This module replaces that one in
-//! builds with debug assertions; see `docs/internals/testing.md`.
+//! The functions of `rules.rs`, each of which breaks its rule while a test has selected its mutant.
+//! This module replaces that one in builds with debug assertions; see `docs/internals/testing.md`.
 
 #[path = "rules.rs"]
 mod intact;
@@ -15,14 +15,23 @@ use oxkeeper_proto::mutant::is;
 use oxkeeper_proto::{Mark, Mutant, Standing, Zxid};
 
 pub(crate) fn quorum(config: &Config) -> Quorum {
-    if is(Mutant::WeightsIgnored) { Quorum::Majority(config.voters().collect()) } else { intact::quorum(config) }
+    if is(Mutant::WeightsIgnored) {
+        Quorum::Majority(config.voters().collect())
+    } else {
+        intact::quorum(config)
+    }
 }
 
 pub(crate) fn has_vote(standing: Standing) -> bool {
     is(Mutant::GapVotes) || intact::has_vote(standing)
 }
 
-pub(crate) fn promise_counts(standing: Standing, is_other_full: bool, is_allowed: bool, heard: &Heard) -> bool {
+pub(crate) fn promise_counts(
+    standing: Standing,
+    is_other_full: bool,
+    is_allowed: bool,
+    heard: &Heard,
+) -> bool {
     let is_broken = match standing {
         Standing::Whole => false,
         Standing::Gap => is(Mutant::GapVotes),
@@ -39,7 +48,12 @@ pub(crate) fn may_follow(answer: Answer) -> bool {
     is(Mutant::CommittedGivenUp) || intact::may_follow(answer)
 }
 
-pub(crate) fn resigns_for(past: Option<&Past>, epoch: i64, is_established: bool, history: &History) -> bool {
+pub(crate) fn resigns_for(
+    past: Option<&Past>,
+    epoch: i64,
+    is_established: bool,
+    history: &History,
+) -> bool {
     is(Mutant::StrangerDeposes) || intact::resigns_for(past, epoch, is_established, history)
 }
 
@@ -52,7 +66,12 @@ pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zx
     without_truncation(intact::plan_from_log(last, is_ours, log))
 }
 
-pub(crate) fn plan_from_memory(history: &History, through: Zxid, last: Zxid, is_ours: bool) -> Option<SyncPlan> {
+pub(crate) fn plan_from_memory(
+    history: &History,
+    through: Zxid,
+    last: Zxid,
+    is_ours: bool,
+) -> Option<SyncPlan> {
     if is(Mutant::EmptyGetsDiff) && last != through && last.counter() == 0 {
         return Some(SyncPlan::Diff { after: history.base() });
     }
@@ -66,7 +85,11 @@ fn without_truncation(plan: SyncPlan) -> SyncPlan {
     }
 }
 
-pub(crate) fn missing(history: &History, after: Zxid, through: Zxid) -> impl Iterator<Item = &(Zxid, Bytes)> {
+pub(crate) fn missing(
+    history: &History,
+    after: Zxid,
+    through: Zxid,
+) -> impl Iterator<Item = &(Zxid, Bytes)> {
     let through = if is(Mutant::UncommittedServed) { history.last_logged() } else { through };
     let is_left_out = move |zxid: Zxid| is(Mutant::HoleInMemory) && zxid.epoch() < through.epoch();
     intact::missing(history, after, through).filter(move |(zxid, _)| !is_left_out(*zxid))
@@ -77,15 +100,27 @@ pub(crate) fn fed_through(history: &History) -> Zxid {
 }
 
 pub(crate) fn acknowledged_by_follower(history: &History) -> Zxid {
-    if is(Mutant::LogNotAwaited) { history.last_logged() } else { intact::acknowledged_by_follower(history) }
+    if is(Mutant::LogNotAwaited) {
+        history.last_logged()
+    } else {
+        intact::acknowledged_by_follower(history)
+    }
 }
 
 pub(crate) fn acknowledged_by_leader(history: &History) -> Zxid {
-    if is(Mutant::OwnLogNotAwaited) { history.last_logged() } else { intact::acknowledged_by_leader(history) }
+    if is(Mutant::OwnLogNotAwaited) {
+        history.last_logged()
+    } else {
+        intact::acknowledged_by_leader(history)
+    }
 }
 
 pub(crate) fn durable_after_truncation(durable: Zxid, end: Zxid) -> Zxid {
-    if is(Mutant::StaleReportCounts) { durable } else { intact::durable_after_truncation(durable, end) }
+    if is(Mutant::StaleReportCounts) {
+        durable
+    } else {
+        intact::durable_after_truncation(durable, end)
+    }
 }
 
 pub(crate) fn has_confirmed(ping: Option<u64>, answered: u64) -> bool {
@@ -113,7 +148,8 @@ pub(crate) fn resigns_at_once(is_left: bool) -> bool {
 }
 
 pub(crate) fn leaves_silent_leader(does_quorum_agree: bool) -> bool {
-    !is(Mutant::SilenceTolerated) && (is(Mutant::LeftAlone) || intact::leaves_silent_leader(does_quorum_agree))
+    !is(Mutant::SilenceTolerated)
+        && (is(Mutant::LeftAlone) || intact::leaves_silent_leader(does_quorum_agree))
 }
 
 pub(crate) fn may_hand_over(outstanding: usize) -> bool {

@@ -1,6 +1,8 @@
-//! The messages of the election port: one that opens a connection, and the notifications behind it, each with its length.
+//! The messages of the election port: one that opens a connection, and the notifications behind it,
+//! each with its length.
 //!
-//! Anybody can connect here, so the decoders never panic, and the limits below bound what they keep.
+//! Anybody can connect here, so the decoders never panic, and the limits below bound what they
+//! keep.
 
 use crate::config::{Config, ConfigError, HostPort};
 use crate::packet::OURS;
@@ -53,7 +55,8 @@ pub struct Notification {
     pub peer_epoch: i64,
     /// The version of the message: 0 before 3.4.6, 1 before 3.5, 2 with a configuration.
     pub version: i32,
-    /// The sender's configuration, or the reason why it cannot be read. The vote counts in any case.
+    /// The sender's configuration, or the reason why it cannot be read. The vote counts in any
+    /// case.
     pub config: Option<Result<Config, ConfigError>>,
 }
 
@@ -75,11 +78,16 @@ impl Notification {
         let election_epoch = rest.i64().ok_or_else(short)?;
         // The two oldest versions are recognised by their lengths only.
         let peer_epoch = if length == 28 { zxid >> 32 } else { rest.i64().ok_or_else(short)? };
-        let version = if length == 28 || length == 40 { 0 } else { rest.i32().ok_or_else(short)? };
+        let version =
+            if length == 28 || length == 40 { 0 } else { rest.i32().ok_or_else(short)? };
         let config = if version > 1 {
             let promised = rest.i32().ok_or_else(short)?;
             let text = usize::try_from(promised).ok().and_then(|promised| rest.bytes(promised));
-            let text = text.ok_or_else(|| WireError(format!("a notification of {length} bytes promises a configuration of {promised}")))?;
+            let text = text.ok_or_else(|| {
+                WireError(format!(
+                    "a notification of {length} bytes promises a configuration of {promised}"
+                ))
+            })?;
             Some(Config::parse(&java_string::decode(text)))
         } else {
             None
@@ -89,7 +97,14 @@ impl Notification {
 }
 
 /// Writes a notification of version 2, without its length.
-pub fn encode_notification(state: PeerState, leader: Sid, zxid: i64, election_epoch: i64, peer_epoch: i64, config_text: &str) -> Bytes {
+pub fn encode_notification(
+    state: PeerState,
+    leader: Sid,
+    zxid: i64,
+    election_epoch: i64,
+    peer_epoch: i64,
+    config_text: &str,
+) -> Bytes {
     let mut message = BytesMut::with_capacity(HEAD_BYTES + config_text.len());
     message.put_i32(state as i32);
     message.put_i64(leader.0);
@@ -102,8 +117,9 @@ pub fn encode_notification(state: PeerState, leader: Sid, zxid: i64, election_ep
     message.freeze()
 }
 
-/// A word about a leader that its sender does not hear. It stands behind the configuration in a notification, where neither Java nor
-/// release 1 of Oxkeeper reads, so they take the message for the sender's vote.
+/// A word about a leader that its sender does not hear. It stands behind the configuration in a
+/// notification, where neither Java nor release 1 of Oxkeeper reads, so they take the message for
+/// the sender's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The leader's epoch.
@@ -115,15 +131,22 @@ pub struct Doubt {
 impl Doubt {
     /// Reads the word of a notification, if it has one.
     pub fn decode(notification: &[u8]) -> Option<Self> {
-        let config_length = i32::from_be_bytes(notification.get(HEAD_BYTES - 4..HEAD_BYTES)?.try_into().ok()?);
+        let config_length =
+            i32::from_be_bytes(notification.get(HEAD_BYTES - 4..HEAD_BYTES)?.try_into().ok()?);
         let config_end = HEAD_BYTES.checked_add(usize::try_from(config_length).ok()?)?;
-        let (is_question, epoch) = notification.get(config_end..)?.strip_prefix(OURS)?.split_first()?;
-        Some(Self { epoch: i64::from_be_bytes(epoch.get(..8)?.try_into().ok()?), is_question: *is_question != 0 })
+        let (is_question, epoch) =
+            notification.get(config_end..)?.strip_prefix(OURS)?.split_first()?;
+        Some(Self {
+            epoch: i64::from_be_bytes(epoch.get(..8)?.try_into().ok()?),
+            is_question: *is_question != 0,
+        })
     }
 
     /// Returns the notification with this word behind it.
     pub fn append_to(self, notification: &[u8]) -> Bytes {
-        Bytes::from([notification, OURS, &[u8::from(self.is_question)], &self.epoch.to_be_bytes()].concat())
+        Bytes::from(
+            [notification, OURS, &[u8::from(self.is_question)], &self.epoch.to_be_bytes()].concat(),
+        )
     }
 }
 
@@ -137,9 +160,14 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// Writes the message, with all addresses if `several` is set (`multiAddress.enabled`) and with the first one otherwise.
+    /// Writes the message, with all addresses if `several` is set (`multiAddress.enabled`) and with
+    /// the first one otherwise.
     pub fn encode(&self, several: bool) -> Vec<u8> {
-        let addresses = if several { &self.addresses[..] } else { &self.addresses[..self.addresses.len().min(1)] };
+        let addresses = if several {
+            &self.addresses[..]
+        } else {
+            &self.addresses[..self.addresses.len().min(1)]
+        };
         let text = addresses.iter().map(HostPort::to_string).collect::<Vec<_>>().join("|");
         let mut message = Vec::with_capacity(20 + text.len());
         message.put_i64(if several { VERSION_2 } else { VERSION_1 });
@@ -149,11 +177,12 @@ impl Opening {
         message
     }
 
-    /// Reads the message from the bytes received so far, and returns it with its length; `None` if it is not complete. Wildcard
-    /// addresses are left out.
+    /// Reads the message from the bytes received so far, and returns it with its length; `None` if
+    /// it is not complete. Wildcard addresses are left out.
     ///
     /// # Errors
-    /// When Java would refuse the message: an unknown version, an unreasonable length, or an address without a port.
+    /// When Java would refuse the message: an unknown version, an unreasonable length, or an
+    /// address without a port.
     pub fn decode(received: &[u8]) -> Result<Option<(Self, usize)>, WireError> {
         let mut rest = Reader(received);
         let Some(first) = rest.i64() else {
@@ -179,7 +208,8 @@ impl Opening {
         let text = java_string::decode(text);
         let mut addresses = Vec::new();
         for address in text.trim_end_matches('|').split('|') {
-            let address = host_port(address).ok_or_else(|| WireError(format!("not an address: {address:?}")))?;
+            let address = host_port(address)
+                .ok_or_else(|| WireError(format!("not an address: {address:?}")))?;
             if !address.is_wildcard() {
                 addresses.push(address);
             }
@@ -239,7 +269,14 @@ mod tests {
     #[test]
     fn every_length_and_version_is_read_by_javas_rules() {
         let zxid = 0x5_0000_0007;
-        let whole = encode_notification(PeerState::Leading, Sid(3), zxid, 9, 6, "server.1=a:1:2\nversion=a");
+        let whole = encode_notification(
+            PeerState::Leading,
+            Sid(3),
+            zxid,
+            9,
+            6,
+            "server.1=a:1:2\nversion=a",
+        );
         let with = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut message = whole.to_vec();
             change(&mut message);
@@ -252,7 +289,9 @@ mod tests {
                 message.truncate(length);
             }
         };
-        let config_length = |length: i32| move |message: &mut Vec<u8>| message[40..44].copy_from_slice(&length.to_be_bytes());
+        let config_length = |length: i32| {
+            move |message: &mut Vec<u8>| message[40..44].copy_from_slice(&length.to_be_bytes())
+        };
         type Change<'a> = &'a dyn Fn(&mut Vec<u8>);
         let cases: [(Change, Option<(i32, i64)>); 15] = [
             (&|_| (), Some((2, 6))),
@@ -273,13 +312,21 @@ mod tests {
         ];
         for (index, (change, expected)) in cases.iter().enumerate() {
             let read = with(change);
-            assert_eq!(read.as_ref().ok().map(|read| (read.version, read.peer_epoch)), *expected, "{index}: {read:?}");
+            assert_eq!(
+                read.as_ref().ok().map(|read| (read.version, read.peer_epoch)),
+                *expected,
+                "{index}: {read:?}"
+            );
             if let Ok(read) = read {
-                assert_eq!((read.state, read.leader, read.zxid, read.election_epoch), (Some(PeerState::Leading), Sid(3), zxid, 9));
+                assert_eq!(
+                    (read.state, read.leader, read.zxid, read.election_epoch),
+                    (Some(PeerState::Leading), Sid(3), zxid, 9)
+                );
                 assert_eq!(read.config.is_some(), read.version >= 2);
             }
         }
-        // A configuration that makes no sense does not take the vote with it; nor does a state without a meaning.
+        // A configuration that makes no sense does not take the vote with it; nor does a state
+        // without a meaning.
         let read = with(&|message| message[44] = b'x').unwrap();
         assert!(read.config.unwrap().is_err());
         let read = with(&|message| message[3] = 4).unwrap();
@@ -292,8 +339,12 @@ mod tests {
 
     #[test]
     fn a_doubt_stands_where_others_do_not_read() {
-        let vote = encode_notification(PeerState::Following, Sid(3), 7, 9, 6, "server.1=a:1:2\nversion=a");
-        assert_eq!((Doubt::decode(&vote), Doubt::decode(JAVA_NOTIFICATION), Doubt::decode(&vote[..40])), (None, None, None));
+        let vote =
+            encode_notification(PeerState::Following, Sid(3), 7, 9, 6, "server.1=a:1:2\nversion=a");
+        assert_eq!(
+            (Doubt::decode(&vote), Doubt::decode(JAVA_NOTIFICATION), Doubt::decode(&vote[..40])),
+            (None, None, None)
+        );
         for is_question in [true, false] {
             let doubt = Doubt { epoch: 6, is_question };
             let message = doubt.append_to(&vote);
@@ -307,7 +358,9 @@ mod tests {
     fn no_bytes_make_a_decoder_panic() {
         let mut seed = 7u64;
         let mut next = || {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            seed = seed
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) as usize
         };
         for origin in [JAVA_NOTIFICATION, JAVA_OPENING] {
@@ -345,7 +398,8 @@ mod tests {
 
     #[test]
     fn openings_of_all_versions_are_read() {
-        let opening = Opening { sid: Sid(-5), addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)] };
+        let opening =
+            Opening { sid: Sid(-5), addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)] };
         assert_eq!(opening.encode(true)[..8], (-65535i64).to_be_bytes());
         assert_eq!(opening.encode(true)[20..], *b"a:1|[0:0:0:0:0:0:0:1]:2");
         assert_eq!(Opening::decode(&opening.encode(true)), Ok(Some((opening.clone(), 43))));
@@ -358,7 +412,11 @@ mod tests {
             bytes.extend(3i64.to_be_bytes());
             bytes.extend(length.to_be_bytes());
             bytes.extend(text.bytes());
-            Opening::decode(&bytes).map(|read| read.map(|(read, _)| read.addresses.iter().map(HostPort::to_string).collect::<Vec<_>>()))
+            Opening::decode(&bytes).map(|read| {
+                read.map(|(read, _)| {
+                    read.addresses.iter().map(HostPort::to_string).collect::<Vec<_>>()
+                })
+            })
         };
         for (version, length, text, expected) in [
             (-65536, 3, "a:1", Ok(Some(vec!["a:1".to_owned()]))),
@@ -375,7 +433,11 @@ mod tests {
             (-65536, 4, "a:1x", Err(())),
             (-65536, 7, "a:70000", Err(())),
         ] {
-            assert_eq!(raw(version, length, text).map_err(|_| ()), expected, "{version} {length} {text}");
+            assert_eq!(
+                raw(version, length, text).map_err(|_| ()),
+                expected,
+                "{version} {length} {text}"
+            );
         }
     }
 }

@@ -17,31 +17,38 @@ pub struct PeerOptions {
     pub init_limit: u32,
     /// `syncLimit`, ticks.
     pub sync_limit: u32,
-    /// How long a leader may be silent before the members elect another one (`oxkeeper.leaderSilenceMs`), milliseconds. With 0 only
-    /// `syncLimit` counts, and there are no leases.
+    /// How long a leader may be silent before the members elect another one
+    /// (`oxkeeper.leaderSilenceMs`), milliseconds. With 0 only `syncLimit` counts, and there are no
+    /// leases.
     pub silence_ms: u64,
     /// `connectToLearnerMasterLimit`, ticks; 0 stands for `initLimit`.
     pub connect_limit: u32,
-    /// The number of committed transactions that are kept in memory for learners (`zookeeper.commitLogCount`).
+    /// The number of committed transactions that are kept in memory for learners
+    /// (`zookeeper.commitLogCount`).
     pub cache_entries: usize,
     /// Their bytes at most.
     pub cache_bytes: usize,
     /// The seed of the random delays of observers.
     pub seed: u64,
-    /// The longest delay before an observer looks for a leader again (`zookeeper.observer.election.DelayMs`), milliseconds.
+    /// The longest delay before an observer looks for a leader again
+    /// (`zookeeper.observer.election.DelayMs`), milliseconds.
     pub observer_delay_ms: u64,
-    /// The longest further delay before it connects again (`zookeeper.observer.reconnectDelayMs`), milliseconds.
+    /// The longest further delay before it connects again (`zookeeper.observer.reconnectDelayMs`),
+    /// milliseconds.
     pub reconnect_delay_ms: u64,
-    /// `observerMasterPort` is set: a follower feeds observers there, and an observer connects to followers.
+    /// `observerMasterPort` is set: a follower feeds observers there, and an observer connects to
+    /// followers.
     pub observer_masters: bool,
-    /// The pause between two attempts to connect to the leader (`zookeeper.leaderConnectDelayDuringRetryMs`), milliseconds.
+    /// The pause between two attempts to connect to the leader
+    /// (`zookeeper.leaderConnectDelayDuringRetryMs`), milliseconds.
     pub dial_pause_ms: u64,
     /// `zookeeper.forceSnapshotSync`.
     pub force_snapshot_sync: bool,
-    /// The number of learners that are synchronised from the files at a time before an observer is refused
-    /// (`zookeeper.leader.maxConcurrentSnapSyncs`).
+    /// The number of learners that are synchronised from the files at a time before an observer is
+    /// refused (`zookeeper.leader.maxConcurrentSnapSyncs`).
     pub max_snap_syncs: usize,
-    /// The same for learners that are synchronised from memory (`zookeeper.leader.maxConcurrentDiffSyncs`).
+    /// The same for learners that are synchronised from memory
+    /// (`zookeeper.leader.maxConcurrentDiffSyncs`).
     pub max_diff_syncs: usize,
     /// `zookeeper.fastleader.minNotificationInterval`, milliseconds.
     pub min_notification_ms: u64,
@@ -49,8 +56,9 @@ pub struct PeerOptions {
     pub max_notification_ms: u64,
     /// How long a winning vote must stand unchallenged, milliseconds (200 in Java).
     pub finalize_wait_ms: u64,
-    /// After this time an elected leader without a quorum resigns when a voter that elected it looks for a leader again
-    /// (`zookeeper.leader.maxTimeToWaitForEpoch`), milliseconds; `None`: only `initLimit` counts.
+    /// After this time an elected leader without a quorum resigns when a voter that elected it
+    /// looks for a leader again (`zookeeper.leader.maxTimeToWaitForEpoch`), milliseconds; `None`:
+    /// only `initLimit` counts.
     pub epoch_patience_ms: Option<u64>,
     /// The counter at which a leader asks for a new epoch: the last one there is, except in tests.
     pub last_counter: u32,
@@ -109,9 +117,11 @@ pub struct Durable {
     pub current: i64,
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
-    /// The operator has confirmed that the promise of a new server counts although a voter is missing (`newcomer-waits`).
+    /// The operator has confirmed that the promise of a new server counts although a voter is
+    /// missing (`newcomer-waits`).
     pub is_counted: bool,
-    /// The tree is not what the history makes, because a log is missing or digests disagree. Only a snapshot repairs it.
+    /// The tree is not what the history makes, because a log is missing or digests disagree. Only a
+    /// snapshot repairs it.
     pub has_diverged: bool,
     /// The mark of the last transaction.
     pub last_mark: Mark,
@@ -122,8 +132,8 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// Takes the vote from a member whose replayed tree has another digest than the last transaction announces, and lets it ask
-    /// for a snapshot.
+    /// Takes the vote from a member whose replayed tree has another digest than the last
+    /// transaction announces, and lets it ask for a snapshot.
     pub fn distrust_tree(&mut self) {
         (self.has_diverged, self.standing) = (true, Standing::Gap);
     }

@@ -1,7 +1,8 @@
 //! What a peer asks for, grouped by who carries it out.
 //!
-//! [`DiskStep`], [`PeerStep`] and [`ConfigStep`] reach the owners of files and connections as they are, so a new one needs no
-//! code in between. [`RoleChange`] and [`ClientEvent`] end at the state machine that serves clients.
+//! [`DiskStep`], [`PeerStep`] and [`ConfigStep`] reach the owners of files and connections as they
+//! are, so a new one needs no code in between. [`RoleChange`] and [`ClientEvent`] end at the state
+//! machine that serves clients.
 
 use crate::config::Config;
 use crate::packet::{AuthId, Packet};
@@ -14,8 +15,8 @@ use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 /// An output. Outputs take effect in their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Append a transaction to the log; answered by [`crate::Input::LogSynced`]. Many appends may be synced at once, which is
-    /// why this is no [`DiskStep`].
+    /// Append a transaction to the log; answered by [`crate::Input::LogSynced`]. Many appends may
+    /// be synced at once, which is why this is no [`DiskStep`].
     Append {
         /// The transaction's zxid.
         zxid: Zxid,
@@ -51,22 +52,28 @@ pub enum Output {
 pub enum DiskStep {
     /// Write this epoch into `acceptedEpoch`.
     SaveAccepted(i64),
-    /// Write this epoch into `currentEpoch.tmp`, before the first record of the epoch. A restart that finds such a record
-    /// makes it the current epoch.
+    /// Write this epoch into `currentEpoch.tmp`, before the first record of the epoch. A restart
+    /// that finds such a record makes it the current epoch.
     AnnounceEpoch(i64),
-    /// Write this epoch into `currentEpoch`. An installed snapshot and the transactions behind it replace the old history.
+    /// Write this epoch into `currentEpoch`. An installed snapshot and the transactions behind it
+    /// replace the old history.
     CommitEpoch(i64),
-    /// Truncate the log behind this transaction, and rebuild the tree if it is ahead of it. Answered by
-    /// [`crate::Input::CutRefused`] if the log does not reach back so far, or has another transaction there.
+    /// Truncate the log behind this transaction, and rebuild the tree if it is ahead of it.
+    /// Answered by [`crate::Input::CutRefused`] if the log does not reach back so far, or has
+    /// another transaction there.
     Truncate(Milestone),
-    /// Load the received snapshot of this zxid as the tree; a restart still finds the old history until
-    /// [`DiskStep::CommitEpoch`] (`staged-until-complete`). Zxid 0 has no snapshot and stands for an empty history.
+    /// Load the received snapshot of this zxid as the tree; a restart still finds the old history
+    /// until [`DiskStep::CommitEpoch`] (`staged-until-complete`). Zxid 0 has no snapshot and stands
+    /// for an empty history.
     InstallSnapshot(Zxid),
-    /// Drop the installed snapshot, since the role has ended before it was complete, and rebuild the tree from the old history.
+    /// Drop the installed snapshot, since the role has ended before it was complete, and rebuild
+    /// the tree from the old history.
     AbandonSnapshot,
-    /// Answer with [`crate::Input::Done`] and this number when everything before is durable. The numbers grow.
+    /// Answer with [`crate::Input::Done`] and this number when everything before is durable. The
+    /// numbers grow.
     Barrier(u64),
-    /// Go on after [`crate::Input::CutRefused`]: steps and appends between that truncation and this one are not carried out.
+    /// Go on after [`crate::Input::CutRefused`]: steps and appends between that truncation and this
+    /// one are not carried out.
     Resume,
 }
 
@@ -80,7 +87,8 @@ pub enum PeerStep {
         /// The message, without its length.
         message: Bytes,
     },
-    /// Connect to the leader or to an observer master; answered by [`crate::Input::LinkUp`] or [`crate::Input::LinkDown`].
+    /// Connect to the leader or to an observer master; answered by [`crate::Input::LinkUp`] or
+    /// [`crate::Input::LinkDown`].
     Dial {
         /// The number of the new link.
         link: LinkId,
@@ -103,7 +111,8 @@ pub enum PeerStep {
         /// The packet.
         packet: Packet,
     },
-    /// Bring a learner to the end of the committed history from the files. Packets that are sent later follow behind it.
+    /// Bring a learner to the end of the committed history from the files. Packets that are sent
+    /// later follow behind it.
     Synchronise {
         /// The learner's link.
         link: LinkId,
@@ -117,11 +126,12 @@ pub enum PeerStep {
     },
 }
 
-/// A configuration of the ensemble, to be written beside `zoo.cfg`. It names the servers to connect to.
+/// A configuration of the ensemble, to be written beside `zoo.cfg`. It names the servers to connect
+/// to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigStep {
-    /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the one in force, an earlier proposal
-    /// has failed and is forgotten.
+    /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the one in
+    /// force, an earlier proposal has failed and is forgotten.
     Propose(Box<Config>),
     /// Use this configuration: it is committed.
     Activate(Box<Config>),
@@ -130,17 +140,20 @@ pub enum ConfigStep {
 /// Why requests can be served from now on, or no longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
-    /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or [`RoleChange::Serve`].
+    /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or
+    /// [`RoleChange::Serve`].
     Look {
         /// The reason, for the log.
         reason: &'static str,
     },
-    /// The server is the established leader. [`Output::Commit`] has come for everything that was committed before.
+    /// The server is the established leader. [`Output::Commit`] has come for everything that was
+    /// committed before.
     Lead {
         /// The leader's epoch.
         epoch: i64,
     },
-    /// The server is a learner that is up to date. [`Output::Commit`] has come for everything that was committed before.
+    /// The server is a learner that is up to date. [`Output::Commit`] has come for everything that
+    /// was committed before.
     Serve,
 }
 
@@ -169,7 +182,8 @@ pub enum ClientEvent {
         /// The sessions and their timeouts in milliseconds.
         sessions: Vec<(SessionId, i32)>,
     },
-    /// Leader: a learner asks whether a session lives. Answer with [`crate::Peer::answer_revalidate`].
+    /// Leader: a learner asks whether a session lives. Answer with
+    /// [`crate::Peer::answer_revalidate`].
     Revalidate {
         /// The learner's link.
         link: LinkId,
@@ -178,12 +192,14 @@ pub enum ClientEvent {
         /// The timeout of its connection, milliseconds.
         timeout_ms: i32,
     },
-    /// Observer master: a session has moved to an observer, and its connection here has to be closed.
+    /// Observer master: a session has moved to an observer, and its connection here has to be
+    /// closed.
     Moved {
         /// The session.
         session: SessionId,
     },
-    /// Learner: answer the leader with [`crate::Peer::answer_ping`] and the sessions that were heard from.
+    /// Learner: answer the leader with [`crate::Peer::answer_ping`] and the sessions that were
+    /// heard from.
     Ping {
         /// The zxid to send back.
         zxid: Zxid,
@@ -195,7 +211,8 @@ pub enum ClientEvent {
         /// Whether it lives.
         is_valid: bool,
     },
-    /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that was committed before it.
+    /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that
+    /// was committed before it.
     Synced,
     /// Leader: the answer to [`crate::SyncOrigin::Local`].
     SyncDone {

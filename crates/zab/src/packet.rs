@@ -1,7 +1,7 @@
 //! The packets of the quorum port and the records in them.
 //!
-//! Packets have no length in front, so a decoder must parse one to find its end. Payloads are slices of the received buffer,
-//! never copies.
+//! Packets have no length in front, so a decoder must parse one to find its end. Payloads are
+//! slices of the received buffer, never copies.
 
 use crate::quorum::Sid;
 use bytes::{Buf, Bytes, BytesMut};
@@ -97,7 +97,8 @@ pub struct Packet {
     pub auth: Option<Vec<AuthId>>,
 }
 
-/// The reason why bytes are not a packet. The link must be closed, since the next packet cannot be found.
+/// The reason why bytes are not a packet. The link must be closed, since the next packet cannot be
+/// found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PacketError {
     /// A length or count is negative or too large.
@@ -107,7 +108,9 @@ pub enum PacketError {
 impl fmt::Display for PacketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            PacketError::UnreasonableLength(length) => write!(f, "unreasonable length {length} in a quorum packet"),
+            PacketError::UnreasonableLength(length) => {
+                write!(f, "unreasonable length {length} in a quorum packet")
+            }
         }
     }
 }
@@ -130,8 +133,9 @@ impl Packet {
         Self { kind, zxid, data: Some(data), auth: None }
     }
 
-    /// Takes the first packet off the buffer; `None` if it is not complete. `max_length` bounds each buffer and string, in bytes.
-    /// The body of a snapshot, which follows a SNAP, is no packet.
+    /// Takes the first packet off the buffer; `None` if it is not complete. `max_length` bounds
+    /// each buffer and string, in bytes. The body of a snapshot, which follows a SNAP, is no
+    /// packet.
     ///
     /// # Errors
     /// When the bytes are not a packet.
@@ -152,7 +156,9 @@ impl Packet {
         };
         let auth = match bytes.get_i32() {
             -1 => None,
-            count => Some((0..count).map(|_| (take_string(&mut bytes), take_string(&mut bytes))).collect()),
+            count => Some(
+                (0..count).map(|_| (take_string(&mut bytes), take_string(&mut bytes))).collect(),
+            ),
         };
         Ok(Some(Packet { kind, zxid, data, auth }))
     }
@@ -172,11 +178,15 @@ impl Packet {
 /// Returns the end of the first packet; `None` if the buffer ends before it.
 fn find_end(bytes: &[u8], max_length: usize) -> Result<Option<usize>, PacketError> {
     let mut at = HEAD_LENGTH;
-    let int_at = |at: usize| bytes.get(at..at + 4).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
+    let int_at = |at: usize| {
+        bytes.get(at..at + 4).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")))
+    };
     let length_at = |at: usize| match int_at(at) {
         None => Ok(None),
         Some(-1) => Ok(Some(at + 4)),
-        Some(length) if length < 0 || length as usize > max_length => Err(PacketError::UnreasonableLength(length)),
+        Some(length) if length < 0 || length as usize > max_length => {
+            Err(PacketError::UnreasonableLength(length))
+        }
         Some(length) => Ok(Some(at + 4 + length as usize)),
     };
     let Some(end_of_data) = length_at(at)? else { return Ok(None) };
@@ -196,7 +206,9 @@ fn find_end(bytes: &[u8], max_length: usize) -> Result<Option<usize>, PacketErro
 fn take_string(bytes: &mut Bytes) -> String {
     match bytes.get_i32() {
         -1 => String::new(),
-        length => oxkeeper_proto::java_string::decode(&bytes.split_to(length as usize)).into_owned(),
+        length => {
+            oxkeeper_proto::java_string::decode(&bytes.split_to(length as usize)).into_owned()
+        }
     }
 }
 
@@ -223,7 +235,8 @@ pub(crate) const OURS: &[u8] = b"oxkeeper";
 /// What an Oxkeeper learner says about its history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// Whether the server has been part of an ensemble: it has led, or was synchronised by a leader, in the epoch of its history.
+    /// Whether the server has been part of an ensemble: it has led, or was synchronised by a
+    /// leader, in the epoch of its history.
     pub is_full: bool,
     /// The epoch of its history.
     pub current: i64,
@@ -243,7 +256,8 @@ pub enum Answer {
     Unknown,
     /// The leader's history holds the learner's.
     Holds,
-    /// The leader's history lacks something: these are two histories, or the leader has lost transactions.
+    /// The leader's history lacks something: these are two histories, or the leader has lost
+    /// transactions.
     Lacks,
 }
 
@@ -278,11 +292,13 @@ impl LeaderInfo {
     }
 }
 
-/// What a leader says in the data of a PING to learners that have sent their [`Past`], and in that of UPTODATE to those that take
-/// leases. Java's leaders send no data there, and its learners read none.
+/// What a leader says in the data of a PING to learners that have sent their [`Past`], and in that
+/// of UPTODATE to those that take leases. Java's leaders send no data there, and its learners read
+/// none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders of release 2 say that.
+    /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
+    /// of release 2 say that.
     pub is_frequent: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,
@@ -310,7 +326,8 @@ impl Heartbeat {
             grants_leases: flags & Self::LEASES != 0,
             hands_over: flags & Self::HANDS_OVER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
-            successor: successor.map(|sid| Sid(i64::from_be_bytes(sid.try_into().expect("eight bytes")))),
+            successor: successor
+                .map(|sid| Sid(i64::from_be_bytes(sid.try_into().expect("eight bytes")))),
         })
     }
 
@@ -328,8 +345,9 @@ impl Heartbeat {
     }
 }
 
-/// The data of a PING by which a follower asks its leader to hand over to it. They are shorter than the entry of a session, so that
-/// [`decode_touched`] finds none. Only for leaders that send [`Heartbeat`]s.
+/// The data of a PING by which a follower asks its leader to hand over to it. They are shorter than
+/// the entry of a session, so that [`decode_touched`] finds none. Only for leaders that send
+/// [`Heartbeat`]s.
 pub const WANTS_TO_LEAD: &[u8] = b"lead";
 
 /// Writes milestones one after the other, as TRUNC and SNAP carry them to Oxkeeper learners.
@@ -345,7 +363,10 @@ pub fn encode_milestones(milestones: &[Milestone]) -> Bytes {
 /// Reads what [`encode_milestones`] writes, without an incomplete last entry.
 pub fn decode_milestones(data: Option<&[u8]>) -> Vec<Milestone> {
     let long = |bytes: &[u8]| i64::from_be_bytes(bytes.try_into().expect("eight bytes"));
-    let milestone = |piece: &[u8]| Milestone { zxid: Zxid(long(&piece[..8])), mark: Mark(long(&piece[8..]).cast_unsigned()) };
+    let milestone = |piece: &[u8]| Milestone {
+        zxid: Zxid(long(&piece[..8])),
+        mark: Mark(long(&piece[8..]).cast_unsigned()),
+    };
     data.unwrap_or_default().chunks_exact(MILESTONE_BYTES).map(milestone).collect()
 }
 
@@ -359,14 +380,19 @@ impl Past {
     fn decode(data: &[u8]) -> Option<Self> {
         let current = i64::from_be_bytes(data.get(1..9)?.try_into().expect("eight bytes"));
         let [last, held, begin, ..] = decode_milestones(data.get(9..))[..] else { return None };
-        let known = |milestone: Milestone| Some(milestone).filter(|milestone| *milestone != NO_MILESTONE);
+        let known =
+            |milestone: Milestone| Some(milestone).filter(|milestone| *milestone != NO_MILESTONE);
         Some(Self { is_full: data[0] != 0, current, last, held: known(held), begin: known(begin) })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_full));
         out.long(self.current);
-        out.extend_from_slice(&encode_milestones(&[self.last, self.held.unwrap_or(NO_MILESTONE), self.begin.unwrap_or(NO_MILESTONE)]));
+        out.extend_from_slice(&encode_milestones(&[
+            self.last,
+            self.held.unwrap_or(NO_MILESTONE),
+            self.begin.unwrap_or(NO_MILESTONE),
+        ]));
     }
 }
 
@@ -377,8 +403,11 @@ impl LearnerInfo {
     /// Reads the data of the packet. Older servers send less of it.
     pub fn decode(data: Option<&[u8]>) -> Self {
         let data = data.unwrap_or_default();
-        let long = |at: usize| data.get(at..at + 8).map(|b| i64::from_be_bytes(b.try_into().expect("eight bytes")));
-        let version = data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
+        let long = |at: usize| {
+            data.get(at..at + 8).map(|b| i64::from_be_bytes(b.try_into().expect("eight bytes")))
+        };
+        let version =
+            data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
         let added = data.get(20..).and_then(|rest| rest.strip_prefix(OURS));
         Self {
             sid: long(0),
@@ -386,7 +415,9 @@ impl LearnerInfo {
             config_version: long(12),
             is_ours: added.is_some(),
             past: added.and_then(Past::decode),
-            takes_leases: added.and_then(|added| added.get(Past::BYTES)).is_some_and(|flags| flags & 1 != 0),
+            takes_leases: added
+                .and_then(|added| added.get(Past::BYTES))
+                .is_some_and(|flags| flags & 1 != 0),
         }
     }
 
@@ -424,7 +455,12 @@ impl RequestData {
     /// Reads the data of the packet; `None` if it is too short.
     pub fn decode(data: Option<&Bytes>) -> Option<Self> {
         let mut data = data.filter(|data| data.len() >= 16)?.clone();
-        Some(Self { session: SessionId(data.get_i64()), cxid: data.get_i32(), op: OpCode(data.get_i32()), body: data })
+        Some(Self {
+            session: SessionId(data.get_i64()),
+            cxid: data.get_i32(),
+            op: OpCode(data.get_i32()),
+            body: data,
+        })
     }
 
     /// Writes the data of the packet.
@@ -438,7 +474,8 @@ impl RequestData {
     }
 }
 
-/// Reads the sessions in a learner's answer to a PING, with their timeouts in milliseconds. An incomplete last entry is left out.
+/// Reads the sessions in a learner's answer to a PING, with their timeouts in milliseconds. An
+/// incomplete last entry is left out.
 pub fn decode_touched(data: Option<&Bytes>) -> Vec<(SessionId, i32)> {
     let mut data = data.cloned().unwrap_or_default();
     let mut sessions = Vec::with_capacity(data.len() / 12);
@@ -458,7 +495,8 @@ pub fn encode_touched(sessions: &[(SessionId, i32)]) -> Bytes {
     out.into()
 }
 
-/// Reads a learner's question whether a session lives: the session and the timeout of its connection, milliseconds.
+/// Reads a learner's question whether a session lives: the session and the timeout of its
+/// connection, milliseconds.
 pub fn decode_revalidate(data: Option<&Bytes>) -> Option<(SessionId, i32)> {
     let mut data = data.filter(|data| data.len() >= 12)?.clone();
     Some((SessionId(data.get_i64()), data.get_i32()))
@@ -489,7 +527,10 @@ mod tests {
 
     fn hex(text: &str) -> Vec<u8> {
         let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
-        digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+        digits
+            .chunks(2)
+            .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+            .collect()
     }
 
     /// Each pair: what Java sent (leader sid 3, epoch 1), and the packet.
@@ -502,44 +543,74 @@ mod tests {
             past: None,
             takes_leases: false,
         };
-        let transaction = hex(
-            "03000019ece10000 00000002 0000000100000003 000001a2015f890c 00000005 00000002 2f61 00000001 32 00000001 00000002 000000021f9882d9",
-        );
+        let transaction = hex("03000019ece10000 00000002 0000000100000003 000001a2015f890c \
+                               00000005 00000002 2f61 00000001 32 00000001 00000002 \
+                               000000021f9882d9");
         let mut proposal = hex("00000002 0000000100000003");
         proposal.extend_from_slice(&(transaction.len() as i32).to_be_bytes());
         proposal.extend_from_slice(&transaction);
         proposal.extend_from_slice(&hex("ffffffff"));
         vec![
             (
-                hex("0000000b 0000000100000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff"),
+                hex("0000000b 0000000100000000 00000014 0000000000000002 00010000 \
+                     0000000000000000 ffffffff"),
                 Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::new(1, 0), info.encode()),
             ),
             (
-                hex("00000010 0000000100000000 00000014 0000000000000002 00010000 0000000000000000 ffffffff"),
+                hex("00000010 0000000100000000 00000014 0000000000000002 00010000 \
+                     0000000000000000 ffffffff"),
                 Packet::with_data(PacketKind::OBSERVERINFO, Zxid::new(1, 0), info.encode()),
             ),
             (
                 hex("00000011 0000000100000000 00000004 00010000 ffffffff"),
-                Packet::with_data(PacketKind::LEADERINFO, Zxid::new(1, 0), Bytes::from_static(&[0, 1, 0, 0])),
+                Packet::with_data(
+                    PacketKind::LEADERINFO,
+                    Zxid::new(1, 0),
+                    Bytes::from_static(&[0, 1, 0, 0]),
+                ),
             ),
             (
                 hex("00000012 0000000100000002 00000004 00000001 ffffffff"),
-                Packet::with_data(PacketKind::ACKEPOCH, Zxid::new(1, 2), Bytes::from_static(&[0, 0, 0, 1])),
-            ),
-            (hex("0000000d 0000000100000006 ffffffff ffffffff"), Packet::new(PacketKind::DIFF, Zxid::new(1, 6))),
-            (proposal, Packet::with_data(PacketKind::PROPOSAL, Zxid::new(1, 3), transaction.into())),
-            (hex("00000004 0000000100000003 ffffffff ffffffff"), Packet::new(PacketKind::COMMIT, Zxid::new(1, 3))),
-            (hex("0000000c ffffffffffffffff ffffffff ffffffff"), Packet::new(PacketKind::UPTODATE, Zxid(-1))),
-            (hex("00000005 0000000100000006 ffffffff ffffffff"), Packet::new(PacketKind::PING, Zxid::new(1, 6))),
-            (
-                hex(
-                    "00000001 ffffffffffffffff 00000010 0100000000000007 00000003 00000001 00000001 00000002 6970 00000009 3132372e302e302e31",
+                Packet::with_data(
+                    PacketKind::ACKEPOCH,
+                    Zxid::new(1, 2),
+                    Bytes::from_static(&[0, 0, 0, 1]),
                 ),
+            ),
+            (
+                hex("0000000d 0000000100000006 ffffffff ffffffff"),
+                Packet::new(PacketKind::DIFF, Zxid::new(1, 6)),
+            ),
+            (
+                proposal,
+                Packet::with_data(PacketKind::PROPOSAL, Zxid::new(1, 3), transaction.into()),
+            ),
+            (
+                hex("00000004 0000000100000003 ffffffff ffffffff"),
+                Packet::new(PacketKind::COMMIT, Zxid::new(1, 3)),
+            ),
+            (
+                hex("0000000c ffffffffffffffff ffffffff ffffffff"),
+                Packet::new(PacketKind::UPTODATE, Zxid(-1)),
+            ),
+            (
+                hex("00000005 0000000100000006 ffffffff ffffffff"),
+                Packet::new(PacketKind::PING, Zxid::new(1, 6)),
+            ),
+            (
+                hex("00000001 ffffffffffffffff 00000010 0100000000000007 00000003 00000001 \
+                     00000001 00000002 6970 00000009 3132372e302e302e31"),
                 Packet {
                     kind: PacketKind::REQUEST,
                     zxid: Zxid(-1),
                     data: Some(
-                        RequestData { session: SessionId(0x0100_0000_0000_0007), cxid: 3, op: OpCode::CREATE, body: Bytes::new() }.encode(),
+                        RequestData {
+                            session: SessionId(0x0100_0000_0000_0007),
+                            cxid: 3,
+                            op: OpCode::CREATE,
+                            body: Bytes::new(),
+                        }
+                        .encode(),
                     ),
                     auth: Some(vec![("ip".to_owned(), "127.0.0.1".to_owned())]),
                 },
@@ -589,9 +660,12 @@ mod tests {
 
     #[test]
     fn older_learners_say_less() {
-        for (length, sid, version, config) in
-            [(0, None, 1, None), (8, Some(2), 1, None), (12, Some(2), PROTOCOL_VERSION, None), (20, Some(2), PROTOCOL_VERSION, Some(5))]
-        {
+        for (length, sid, version, config) in [
+            (0, None, 1, None),
+            (8, Some(2), 1, None),
+            (12, Some(2), PROTOCOL_VERSION, None),
+            (20, Some(2), PROTOCOL_VERSION, Some(5)),
+        ] {
             let whole = LearnerInfo {
                 sid: Some(2),
                 protocol_version: PROTOCOL_VERSION,
@@ -604,7 +678,14 @@ mod tests {
             let info = LearnerInfo::decode(Some(&whole[..length]));
             assert_eq!(
                 info,
-                LearnerInfo { sid, protocol_version: version, config_version: config, is_ours: false, past: None, takes_leases: false }
+                LearnerInfo {
+                    sid,
+                    protocol_version: version,
+                    config_version: config,
+                    is_ours: false,
+                    past: None,
+                    takes_leases: false
+                }
             );
         }
     }
@@ -627,12 +708,27 @@ mod tests {
             assert_eq!((data.len(), Heartbeat::decode(Some(&data))), (length, Some(heartbeat)));
         }
         assert_eq!((Heartbeat::decode(None), Heartbeat::decode(Some(&[]))), (None, None));
-        assert_eq!(Heartbeat::decode(Some(&[4, 0])), Some(Heartbeat::default()), "a successor that breaks off");
+        assert_eq!(
+            Heartbeat::decode(Some(&[4, 0])),
+            Some(Heartbeat::default()),
+            "a successor that breaks off"
+        );
         assert_eq!(decode_touched(Some(&Bytes::from_static(WANTS_TO_LEAD))), []);
-        assert_eq!(decode_revalidate(Some(&encode_revalidate(SessionId(7), 4000))), Some((SessionId(7), 4000)));
-        assert_eq!(decode_revalidated(Some(&encode_revalidated(SessionId(7), true))), Some((SessionId(7), true)));
+        assert_eq!(
+            decode_revalidate(Some(&encode_revalidate(SessionId(7), 4000))),
+            Some((SessionId(7), 4000))
+        );
+        assert_eq!(
+            decode_revalidated(Some(&encode_revalidated(SessionId(7), true))),
+            Some((SessionId(7), true))
+        );
         assert_eq!(encode_revalidated(SessionId(1), false)[..], hex("000000000000000100")[..]);
-        let request = RequestData { session: SessionId(7), cxid: 1, op: OpCode::SYNC, body: Bytes::from_static(b"/a") };
+        let request = RequestData {
+            session: SessionId(7),
+            cxid: 1,
+            op: OpCode::SYNC,
+            body: Bytes::from_static(b"/a"),
+        };
         assert_eq!(RequestData::decode(Some(&request.encode())), Some(request));
         assert_eq!(RequestData::decode(Some(&Bytes::from_static(&[0; 15]))), None);
     }

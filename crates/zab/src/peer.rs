@@ -1,7 +1,9 @@
-//! The state machine of one server among its peers: election, discovery, synchronisation and broadcast.
+//! The state machine of one server among its peers: election, discovery, synchronisation and
+//! broadcast.
 //!
-//! Give [`Peer::handle`] an [`Input`], then carry out each [`Output`] of [`Peer::poll`], in order, before the next input.
-//! The peer has no clock, file or socket; what must be durable first comes back as an input.
+//! Give [`Peer::handle`] an [`Input`], then carry out each [`Output`] of [`Peer::poll`], in order,
+//! before the next input. The peer has no clock, file or socket; what must be durable first comes
+//! back as an input.
 
 mod hand_over;
 mod prospects;
@@ -37,8 +39,9 @@ pub use crate::options::{Durable, PeerOptions};
 pub use crate::views::{ElectionCause, LeaderView, LearnerView, PeerCounts, Role};
 
 enum State {
-    /// The last role has ended. The election begins when everything that the role wrote is durable, so that the vote is what the
-    /// disk holds, and no report about this role comes in during the next (`roles-do-not-overlap`).
+    /// The last role has ended. The election begins when everything that the role wrote is durable,
+    /// so that the vote is what the disk holds, and no report about this role comes in during the
+    /// next (`roles-do-not-overlap`).
     Ending {
         step: u64,
     },
@@ -77,8 +80,9 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns the established leader of an ensemble of one. It has no election, epoch files or timers, keeps the epoch of its
-    /// last zxid, and goes on with the next one after the last counter.
+    /// Returns the established leader of an ensemble of one. It has no election, epoch files or
+    /// timers, keeps the epoch of its last zxid, and goes on with the next one after the last
+    /// counter.
     pub fn standalone(me: Sid, last_zxid: Zxid) -> Self {
         let options = PeerOptions { cache_entries: 0, ..PeerOptions::new(me) };
         let config = Config::majority([(me, Member::participant("localhost", 0, 0))].into());
@@ -112,8 +116,12 @@ impl Peer {
             max_notification_ms: options.max_notification_ms,
         };
         let (me, last_seen) = (options.me, options.last_seen.clone());
-        let mut history = History::new(durable.last_zxid, options.cache_entries, options.cache_bytes);
-        history.reset(&End { at: Milestone { zxid: durable.last_zxid, mark: durable.last_mark }, begins: durable.begins.clone() });
+        let mut history =
+            History::new(durable.last_zxid, options.cache_entries, options.cache_bytes);
+        history.reset(&End {
+            at: Milestone { zxid: durable.last_zxid, mark: durable.last_mark },
+            begins: durable.begins.clone(),
+        });
         history.remember(durable.held);
         let mut shared = Shared::new(options, config, history, durable);
         if let Some(last_seen) = last_seen {
@@ -145,10 +153,13 @@ impl Peer {
     /// Takes in one thing that has happened.
     ///
     /// # Panics
-    /// When a proposal does not carry [`Peer::next_zxid`], or its leader is not established. A proposal that comes after the role
-    /// has ended is ignored.
+    /// When a proposal does not carry [`Peer::next_zxid`], or its leader is not established. A
+    /// proposal that comes after the role has ended is ignored.
     pub fn handle(&mut self, now_ms: u64, input: Input) {
-        if matches!(input, Input::Notification { .. } | Input::Oracle { .. } | Input::ElectionLink { .. }) {
+        if matches!(
+            input,
+            Input::Notification { .. } | Input::Oracle { .. } | Input::ElectionLink { .. }
+        ) {
             return self.handle_for_election(now_ms, input);
         }
         let is_tick = matches!(input, Input::Tick);
@@ -183,8 +194,9 @@ impl Peer {
         }
     }
 
-    /// Does the same as [`Peer::handle`] with [`Input::Propose`]. On a standalone server only [`Output::Append`] can follow from it. To be
-    /// faster there, this returns the payload, and the caller gives it to the log.
+    /// Does the same as [`Peer::handle`] with [`Input::Propose`]. On a standalone server only
+    /// [`Output::Append`] can follow from it. To be faster there, this returns the payload, and the
+    /// caller gives it to the log.
     #[inline]
     #[must_use]
     pub fn propose(&mut self, now_ms: u64, zxid: Zxid, payload: Bytes) -> Option<Bytes> {
@@ -199,9 +211,15 @@ impl Peer {
         None
     }
 
-    /// Does the same as [`Peer::handle`] with [`Input::LogSynced`]. On a standalone server usually only [`Output::Commit`]s follow from
-    /// it. They are then put into `commits`, which is empty and faster.
-    pub fn log_synced(&mut self, now_ms: u64, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
+    /// Does the same as [`Peer::handle`] with [`Input::LogSynced`]. On a standalone server usually
+    /// only [`Output::Commit`]s follow from it. They are then put into `commits`, which is empty
+    /// and faster.
+    pub fn log_synced(
+        &mut self,
+        now_ms: u64,
+        through: Zxid,
+        commits: &mut VecDeque<(Zxid, Bytes)>,
+    ) {
         if let State::Leading(leading) = &self.state
             && leading.only_commits()
             && self.shared.outputs.is_empty()
@@ -244,14 +262,16 @@ impl Peer {
                     election.set_oracle(says);
                 }
             }
-            (Input::ElectionLink { peer, is_up }, Some(election)) => election.set_gone(peer, !is_up),
+            (Input::ElectionLink { peer, is_up }, Some(election)) => {
+                election.set_gone(peer, !is_up)
+            }
             _ => {}
         }
         self.poll_election(now_ms);
     }
 
-    /// Checks again whether the promise of a new server counts, after the election has heard more of the voters
-    /// (`newcomer-waits`).
+    /// Checks again whether the promise of a new server counts, after the election has heard more
+    /// of the voters (`newcomer-waits`).
     fn recheck_promise(&mut self, now_ms: u64) {
         if self.shared.standing != Standing::New {
             return;
@@ -273,9 +293,9 @@ impl Peer {
         }
     }
 
-    /// Returns what the owner of the files is to record now and then: the last transaction that is committed and durable here
-    /// ([`Durable::held`]), and the begins of the epochs ([`Durable::begins`]). `None` while another history is about to replace
-    /// this one.
+    /// Returns what the owner of the files is to record now and then: the last transaction that is
+    /// committed and durable here ([`Durable::held`]), and the begins of the epochs
+    /// ([`Durable::begins`]). `None` while another history is about to replace this one.
     pub fn to_remember(&self) -> Option<(Milestone, Begins)> {
         let history = &self.shared.history;
         // The record of a member with a gap names more than its history holds.
@@ -300,21 +320,35 @@ impl Peer {
             State::Ending { .. } => None,
             State::Pausing { until_ms } => Some(*until_ms),
             State::Looking => self.election.as_ref().and_then(Election::next_timer_ms),
-            State::Leading(leading) => Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX),
+            State::Leading(leading) => {
+                Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX)
+            }
             State::Following(following) => Some(following.next_timer_ms(&self.shared)),
         }
     }
 
-    /// Forwards a request of this learner's client to the leader. Without a leader it is dropped; the client's connection ends,
-    /// too.
-    pub fn request(&mut self, session: SessionId, cxid: i32, op: OpCode, body: Bytes, auth: Option<Vec<AuthId>>) {
+    /// Forwards a request of this learner's client to the leader. Without a leader it is dropped;
+    /// the client's connection ends, too.
+    pub fn request(
+        &mut self,
+        session: SessionId,
+        cxid: i32,
+        op: OpCode,
+        body: Bytes,
+        auth: Option<Vec<AuthId>>,
+    ) {
         let data = RequestData { session, cxid, op, body }.encode();
         if let State::Following(following) = &mut self.state
             && op == OpCode::SYNC
         {
             following.own_sync();
         }
-        self.send_upstream(Packet { kind: PacketKind::REQUEST, zxid: Zxid(-1), data: Some(data), auth });
+        self.send_upstream(Packet {
+            kind: PacketKind::REQUEST,
+            zxid: Zxid(-1),
+            data: Some(data),
+            auth,
+        });
     }
 
     /// Asks the leader whether a session lives; answered by [`crate::ClientEvent::Revalidated`].
@@ -328,7 +362,11 @@ impl Peer {
 
     /// Answers [`crate::ClientEvent::Ping`] with the sessions that were heard from.
     pub fn answer_ping(&mut self, zxid: Zxid, touched: &[(SessionId, i32)]) {
-        self.send_upstream(Packet::with_data(PacketKind::PING, zxid, packet::encode_touched(touched)));
+        self.send_upstream(Packet::with_data(
+            PacketKind::PING,
+            zxid,
+            packet::encode_touched(touched),
+        ));
         if let State::Following(following) = &mut self.state {
             following.end_report(&mut self.shared);
         }
@@ -373,32 +411,38 @@ impl Peer {
         matches!(self.state, State::Looking)
     }
 
-    /// When a leader was last confirmed before the last role ended, milliseconds: by its last word to this learner, or for a leader
-    /// by a quorum's answers to its PINGs. No other leader had a quorum before.
+    /// When a leader was last confirmed before the last role ended, milliseconds: by its last word
+    /// to this learner, or for a leader by a quorum's answers to its PINGs. No other leader had a
+    /// quorum before.
     pub fn confirmed_ms(&self) -> u64 {
         self.shared.confirmed_ms
     }
 
-    /// Whether the history with which the present role has begun decides what became of all requests to earlier leaders
-    /// (`settled-first`). Not for an observer that a follower feeds, nor where an oracle lets one of two voters go on alone.
+    /// Whether the history with which the present role has begun decides what became of all
+    /// requests to earlier leaders (`settled-first`). Not for an observer that a follower feeds,
+    /// nor where an oracle lets one of two voters go on alone.
     pub fn settles_requests(&self) -> bool {
-        self.shared.oracle.is_none() && !matches!(&self.state, State::Following(following) if following.is_fed())
+        self.shared.oracle.is_none()
+            && !matches!(&self.state, State::Following(following) if following.is_fed())
     }
 
-    /// Whether the leader's next answer to a `sync` decides what became of requests that this learner has sent it in the same epoch,
-    /// on an earlier link. A leader of ours reads nothing more from that one; Java's may.
+    /// Whether the leader's next answer to a `sync` decides what became of requests that this
+    /// learner has sent it in the same epoch, on an earlier link. A leader of ours reads nothing
+    /// more from that one; Java's may.
     pub fn settles_by_sync(&self) -> bool {
-        self.settles_requests() && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
+        self.settles_requests()
+            && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
     }
 
-    /// Returns by which link a leader knows the member at the other end of `link`: the first one in this term. What belonged to a
-    /// member that has lost its link still does when it comes back.
+    /// Returns by which link a leader knows the member at the other end of `link`: the first one in
+    /// this term. What belonged to a member that has lost its link still does when it comes back.
     #[inline]
     pub fn first_link(&self, link: LinkId) -> LinkId {
         if let State::Leading(leading) = &self.state { leading.first_link(link) } else { link }
     }
 
-    /// Returns the number of the learner at the other end of a leader's link, unless that has ended.
+    /// Returns the number of the learner at the other end of a leader's link, unless that has
+    /// ended.
     pub fn learner(&self, link: LinkId) -> Option<Sid> {
         if let State::Leading(leading) = &self.state { leading.learner(link) } else { None }
     }
@@ -417,8 +461,8 @@ impl Peer {
         }
     }
 
-    /// The server that this one learns from, or this server if it leads. For an observer that a follower feeds it is that
-    /// follower, as Java shows it.
+    /// The server that this one learns from, or this server if it leads. For an observer that a
+    /// follower feeds it is that follower, as Java shows it.
     pub fn upstream(&self) -> Option<Sid> {
         match &self.state {
             State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
@@ -427,7 +471,8 @@ impl Peer {
         }
     }
 
-    /// The epoch of the history (`currentEpoch`). For a standalone server it is that of the last zxid.
+    /// The epoch of the history (`currentEpoch`). For a standalone server it is that of the last
+    /// zxid.
     pub fn epoch(&self) -> i64 {
         match &self.state {
             State::Leading(leading) if self.election.is_none() => leading.last_proposed().0 >> 32,
@@ -443,7 +488,8 @@ impl Peer {
         }
     }
 
-    /// The last zxid that was proposed, or logged by a learner; (epoch,0) before the first proposal of a leader.
+    /// The last zxid that was proposed, or logged by a learner; (epoch,0) before the first proposal
+    /// of a leader.
     pub fn last_proposed(&self) -> Zxid {
         match &self.state {
             State::Leading(leading) => leading.last_proposed(),
@@ -471,13 +517,14 @@ impl Peer {
         &self.shared.config
     }
 
-    /// The last configuration that was proposed. While it is not the one in force, no other may be proposed.
+    /// The last configuration that was proposed. While it is not the one in force, no other may be
+    /// proposed.
     pub fn last_seen_config(&self) -> &Config {
         self.shared.last_seen()
     }
 
-    /// Returns the configuration that a change makes, with the proposal's zxid as its version. The checks are Java's, in its
-    /// order.
+    /// Returns the configuration that a change makes, with the proposal's zxid as its version. The
+    /// checks are Java's, in its order.
     ///
     /// # Errors
     /// Why it may not be proposed now.
@@ -490,15 +537,24 @@ impl Peer {
             return Err(Refusal::InProgress);
         }
         let options = &self.shared.options;
-        let rules = Rules { standalone_enabled: options.standalone_enabled, multi_address_enabled: options.multi_address_enabled };
-        let config = Config { version: zxid.0.cast_unsigned(), ..reconfig::changed(last_seen, change, rules)? };
+        let rules = Rules {
+            standalone_enabled: options.standalone_enabled,
+            multi_address_enabled: options.multi_address_enabled,
+        };
+        let config = Config {
+            version: zxid.0.cast_unsigned(),
+            ..reconfig::changed(last_seen, change, rules)?
+        };
         if self.is_led(&config) { Ok(config) } else { Err(Refusal::NoQuorum) }
     }
 
-    /// Returns whether a quorum of this configuration follows this leader, which a new configuration needs before it is proposed.
+    /// Returns whether a quorum of this configuration follows this leader, which a new
+    /// configuration needs before it is proposed.
     pub fn is_led(&self, config: &Config) -> bool {
         match &self.state {
-            State::Leading(leading) => leading.is_established() && leading.is_led(&self.shared, &config.quorum()),
+            State::Leading(leading) => {
+                leading.is_established() && leading.is_led(&self.shared, &config.quorum())
+            }
             _ => false,
         }
     }
@@ -517,7 +573,9 @@ impl Peer {
     pub fn learners(&self) -> Vec<LearnerView> {
         match &self.state {
             State::Leading(leading) => leading.views().collect(),
-            State::Following(following) => following.feeding().into_iter().flat_map(Feeding::views).collect(),
+            State::Following(following) => {
+                following.feeding().into_iter().flat_map(Feeding::views).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -563,10 +621,14 @@ impl Peer {
             Input::LogRefused { from } => {
                 self.shared.history.withdraw(from, &mut self.shared.outputs);
             }
-            Input::LinkUp { link } => self.shared.outputs.push_back(Output::Peer(PeerStep::Close { link })),
+            Input::LinkUp { link } => {
+                self.shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
+            }
             // An earlier proposal has ended the role, and the proposer has not been told yet.
             Input::Propose { .. } => {}
-            Input::Tick if matches!(self.state, State::Pausing { until_ms } if now_ms >= until_ms) => self.look(now_ms),
+            Input::Tick if matches!(self.state, State::Pausing { until_ms } if now_ms >= until_ms) => {
+                self.look(now_ms)
+            }
             Input::Tick => {
                 if let (State::Looking, Some(election)) = (&self.state, &mut self.election) {
                     election.tick(now_ms);
@@ -576,7 +638,8 @@ impl Peer {
         }
     }
 
-    /// Draws the pause before the next election: random for observers, so that they do not all reconnect together.
+    /// Draws the pause before the next election: random for observers, so that they do not all
+    /// reconnect together.
     fn draw_pause_ms(&mut self) -> u64 {
         if std::mem::take(&mut self.shared.must_pause) {
             return self.shared.options.tick_ms;
@@ -606,7 +669,11 @@ impl Peer {
         self.shared.counts.lookings += 1;
         self.looking_since_ms.get_or_insert(now_ms);
         let has_gap = !rules::has_vote(self.shared.standing);
-        let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch: self.shared.current, has_gap };
+        let candidate = Candidate {
+            zxid: self.shared.history.last_logged().0,
+            epoch: self.shared.current,
+            has_gap,
+        };
         let successor = self.shared.successor;
         election.designate(self.shared.designated.take().or(successor));
         match successor == Some(self.shared.me()) {
@@ -629,11 +696,19 @@ impl Peer {
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => Vec::new(),
         };
-        self.shared.outputs.extend(links.into_iter().map(|link| Output::Peer(PeerStep::Close { link })));
+        self.shared
+            .outputs
+            .extend(links.into_iter().map(|link| Output::Peer(PeerStep::Close { link })));
         match &self.state {
-            State::Leading(_) => self.shared.outputs.push_back(Output::Peer(PeerStep::Listen { on: false, port: LearnerPort::Quorum })),
+            State::Leading(_) => self
+                .shared
+                .outputs
+                .push_back(Output::Peer(PeerStep::Listen { on: false, port: LearnerPort::Quorum })),
             State::Following(following) if following.feeding().is_some() => {
-                self.shared.outputs.push_back(Output::Peer(PeerStep::Listen { on: false, port: LearnerPort::Observers }));
+                self.shared.outputs.push_back(Output::Peer(PeerStep::Listen {
+                    on: false,
+                    port: LearnerPort::Observers,
+                }));
             }
             _ => {}
         }
@@ -642,7 +717,9 @@ impl Peer {
                 let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
                 Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
             }
-            State::Following(following) if following.is_serving() => Some((following.last_word_ms(&self.shared), following.is_leased())),
+            State::Following(following) if following.is_serving() => {
+                Some((following.last_word_ms(&self.shared), following.is_leased()))
+            }
             _ => None,
         };
         if let Some((confirmed_ms, was_leased)) = served {
@@ -668,7 +745,10 @@ impl Peer {
     /// Begins the role that an election has given.
     fn elected(&mut self, now_ms: u64, leader: Sid) {
         // A new configuration may have restarted the election since.
-        let is_decided = self.election.as_ref().is_some_and(|e| e.state() != PeerState::Looking && e.vote().leader == leader);
+        let is_decided = self
+            .election
+            .as_ref()
+            .is_some_and(|e| e.state() != PeerState::Looking && e.vote().leader == leader);
         if !is_decided || !matches!(self.state, State::Looking) {
             return;
         }
@@ -678,7 +758,11 @@ impl Peer {
         }
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
-            let patience_ms = if is_successor { hand_over::PATIENCE_MS } else { self.shared.ticks_ms(self.shared.options.init_limit) };
+            let patience_ms = if is_successor {
+                hand_over::PATIENCE_MS
+            } else {
+                self.shared.ticks_ms(self.shared.options.init_limit)
+            };
             State::Leading(Leading::begin(now_ms, &mut self.shared, patience_ms))
         } else {
             let is_observer = self.shared.is_observer();
@@ -686,7 +770,13 @@ impl Peer {
                 true => self.masters.next(&mut self.shared, leader),
                 false => Upstream { sid: leader, port: LearnerPort::Quorum },
             };
-            State::Following(Following::begin(now_ms, &mut self.shared, upstream, leader, is_observer))
+            State::Following(Following::begin(
+                now_ms,
+                &mut self.shared,
+                upstream,
+                leader,
+                is_observer,
+            ))
         };
     }
 
@@ -731,12 +821,16 @@ impl Peer {
     fn poll_election(&mut self, now_ms: u64) {
         while let Some(output) = self.election.as_mut().and_then(Election::poll) {
             match output {
-                ElectionOutput::Send { to, message } => self.shared.outputs.push_back(Output::Peer(PeerStep::Notify { to, message })),
+                ElectionOutput::Send { to, message } => {
+                    self.shared.outputs.push_back(Output::Peer(PeerStep::Notify { to, message }))
+                }
                 ElectionOutput::Elected { leader, .. } => self.elected(now_ms, leader),
                 ElectionOutput::VoterLooks { from } => {
                     let patience_ms = self.shared.options.epoch_patience_ms;
                     if let State::Leading(leading) = &self.state
-                        && patience_ms.is_some_and(|patience_ms| leading.has_waited_longer(now_ms, patience_ms))
+                        && patience_ms.is_some_and(|patience_ms| {
+                            leading.has_waited_longer(now_ms, patience_ms)
+                        })
                     {
                         info!("Server {from} has elected us and looks for a leader again");
                         self.shared.counts.disloyal_voters += 1;
@@ -744,7 +838,10 @@ impl Peer {
                     }
                 }
                 ElectionOutput::NewerConfig { config, .. } => {
-                    if matches!(self.state, State::Looking | State::Pausing { .. } | State::Ending { .. }) {
+                    if matches!(
+                        self.state,
+                        State::Looking | State::Pausing { .. } | State::Ending { .. }
+                    ) {
                         let has_changed = self.shared.activate(config);
                         self.update_election_config();
                         if has_changed && matches!(self.state, State::Looking) {
@@ -761,12 +858,14 @@ mod tests {
     use super::*;
     use crate::config::Member;
 
-    /// Several sessions expire at one time, and the epoch's counter is at its end with the first of them.
+    /// Several sessions expire at one time, and the epoch's counter is at its end with the first of
+    /// them.
     #[test]
     fn proposals_behind_the_one_that_ends_a_role_are_lost_with_it() {
         let mut options = PeerOptions::new(Sid(1));
         options.last_counter = 2;
-        let config = Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
+        let config =
+            Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
         let durable = Durable::default();
         let mut peer = Peer::member(options, config, durable, 0);
         let (mut now_ms, mut led) = (0, 0);
@@ -775,7 +874,9 @@ mod tests {
             let outputs: Vec<Output> = std::iter::from_fn(|| peer.poll()).collect();
             for output in outputs {
                 match output {
-                    Output::Disk(DiskStep::Barrier(step)) => peer.handle(now_ms, Input::Done { step }),
+                    Output::Disk(DiskStep::Barrier(step)) => {
+                        peer.handle(now_ms, Input::Done { step })
+                    }
                     Output::Append { zxid, .. } => {
                         appended.push(zxid);
                         peer.handle(now_ms, Input::LogSynced { through: zxid });
@@ -784,7 +885,10 @@ mod tests {
                         led += 1;
                         for _ in 0..3 {
                             let zxid = peer.next_zxid();
-                            peer.handle(now_ms, Input::Propose { zxid, payload: Bytes::from_static(b"payload") });
+                            peer.handle(
+                                now_ms,
+                                Input::Propose { zxid, payload: Bytes::from_static(b"payload") },
+                            );
                         }
                     }
                     _ => {}
@@ -798,12 +902,18 @@ mod tests {
         assert_eq!(appended, expected);
     }
 
-    /// `p` is a proposal, `s` a sync, and a digit the number of transactions that the log reports as durable.
+    /// `p` is a proposal, `s` a sync, and a digit the number of transactions that the log reports
+    /// as durable.
     #[test]
     fn a_standalone_server_does_the_same_in_short() {
-        let proposed = |peer: &Peer| (peer.next_zxid(), Bytes::from(vec![peer.next_zxid().counter() as u8; 40]));
+        let proposed = |peer: &Peer| {
+            (peer.next_zxid(), Bytes::from(vec![peer.next_zxid().counter() as u8; 40]))
+        };
         for steps in ["pp12", "ppp11pp25", "psp12", "pps1sp3", "0p01"] {
-            let mut peers = [Peer::standalone(Sid(1), Zxid::new(1, 7)), Peer::standalone(Sid(1), Zxid::new(1, 7))];
+            let mut peers = [
+                Peer::standalone(Sid(1), Zxid::new(1, 7)),
+                Peer::standalone(Sid(1), Zxid::new(1, 7)),
+            ];
             let mut outputs = [Vec::new(), Vec::new()];
             for step in steps.chars() {
                 let [full, short] = &mut peers;
@@ -812,14 +922,24 @@ mod tests {
                         let (through, mut commits) = (Zxid::new(1, 7 + count), VecDeque::new());
                         full.handle(0, Input::LogSynced { through });
                         short.log_synced(0, through, &mut commits);
-                        outputs[1].extend(commits.into_iter().map(|(zxid, payload)| Output::Commit { zxid, payload }));
+                        outputs[1].extend(
+                            commits
+                                .into_iter()
+                                .map(|(zxid, payload)| Output::Commit { zxid, payload }),
+                        );
                     }
                     None if step == 'p' => {
                         let (zxid, payload) = proposed(full);
                         full.handle(0, Input::Propose { zxid, payload: payload.clone() });
-                        outputs[1].extend(short.propose(0, zxid, payload).map(|payload| Output::Append { zxid, payload }));
+                        outputs[1].extend(
+                            short
+                                .propose(0, zxid, payload)
+                                .map(|payload| Output::Append { zxid, payload }),
+                        );
                     }
-                    None => peers.iter_mut().for_each(|peer| peer.handle(0, Input::Sync { origin: SyncOrigin::Local(1) })),
+                    None => peers.iter_mut().for_each(|peer| {
+                        peer.handle(0, Input::Sync { origin: SyncOrigin::Local(1) })
+                    }),
                 }
                 for (peer, outputs) in peers.iter_mut().zip(&mut outputs) {
                     outputs.extend(std::iter::from_fn(|| peer.poll()));

@@ -32,12 +32,18 @@ pub struct Hierarchy {
 }
 
 impl Hierarchy {
-    /// Builds the rule. A server without a weight has weight 0. A member without a vote may have weight in its group: as in Java,
-    /// it makes the group harder to win and never helps.
-    pub fn new(voters: BTreeSet<Sid>, groups: &[(i64, Vec<Sid>)], weights: &BTreeMap<Sid, i64>) -> Self {
+    /// Builds the rule. A server without a weight has weight 0. A member without a vote may have
+    /// weight in its group: as in Java, it makes the group harder to win and never helps.
+    pub fn new(
+        voters: BTreeSet<Sid>,
+        groups: &[(i64, Vec<Sid>)],
+        weights: &BTreeMap<Sid, i64>,
+    ) -> Self {
         let groups = groups
             .iter()
-            .map(|(_, members)| members.iter().map(|sid| (*sid, weights.get(sid).copied().unwrap_or(0))).collect())
+            .map(|(_, members)| {
+                members.iter().map(|sid| (*sid, weights.get(sid).copied().unwrap_or(0))).collect()
+            })
             .filter(|group: &BTreeMap<Sid, i64>| total(group.values()) != 0)
             .collect();
         Self { voters, groups, weights: weights.clone() }
@@ -45,7 +51,12 @@ impl Hierarchy {
 
     fn is_reached(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         let won = self.groups.iter().filter(|group| {
-            let weight = total(group.iter().filter(|(sid, _)| self.voters.contains(sid) && in_favour(**sid)).map(|(_, weight)| weight));
+            let weight = total(
+                group
+                    .iter()
+                    .filter(|(sid, _)| self.voters.contains(sid) && in_favour(**sid))
+                    .map(|(_, weight)| weight),
+            );
             weight > total(group.values()) / 2
         });
         won.count() > self.groups.len() / 2
@@ -66,7 +77,9 @@ impl Quorum {
     /// Returns whether the voters that are `in_favour` are a quorum.
     pub fn is_reached(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         match self {
-            Quorum::Majority(voters) => voters.iter().filter(|sid| in_favour(**sid)).count() > voters.len() / 2,
+            Quorum::Majority(voters) => {
+                voters.iter().filter(|sid| in_favour(**sid)).count() > voters.len() / 2
+            }
             Quorum::Hierarchical(hierarchy) => hierarchy.is_reached(in_favour),
         }
     }
@@ -118,14 +131,19 @@ mod tests {
             (&[1, 2, 3, 4], &[1, 2], false),
         ] {
             let quorum = Quorum::Majority(sids(voters));
-            assert_eq!(quorum.is_reached(|sid| servers.contains(&sid.0)), enough, "{servers:?} of {voters:?}");
+            assert_eq!(
+                quorum.is_reached(|sid| servers.contains(&sid.0)),
+                enough,
+                "{servers:?} of {voters:?}"
+            );
         }
     }
 
     #[test]
     fn groups_win_by_weight_and_the_ensemble_by_groups() {
-        let groups: Vec<(i64, Vec<Sid>)> =
-            [(1, [1, 2, 3]), (2, [4, 5, 6]), (3, [7, 8, 9])].map(|(group, members)| (group, members.map(Sid).to_vec())).into();
+        let groups: Vec<(i64, Vec<Sid>)> = [(1, [1, 2, 3]), (2, [4, 5, 6]), (3, [7, 8, 9])]
+            .map(|(group, members)| (group, members.map(Sid).to_vec()))
+            .into();
         let all: Vec<i64> = (1..=9).collect();
         let rule = |voters: &[i64], weights: &[(i64, i64)]| {
             let mut all: BTreeMap<Sid, i64> = (1..=9).map(|sid| (Sid(sid), 1)).collect();
@@ -147,7 +165,11 @@ mod tests {
             (&[1, 2, 4, 5, 6, 7, 8, 9], &[(3, i64::MAX), (2, i64::MAX)], &[1, 2, 4, 5], true),
         ] {
             let quorum = rule(voters, weights);
-            assert_eq!(quorum.is_reached(|sid| servers.contains(&sid.0)), enough, "{servers:?} with {weights:?}");
+            assert_eq!(
+                quorum.is_reached(|sid| servers.contains(&sid.0)),
+                enough,
+                "{servers:?} with {weights:?}"
+            );
         }
         assert_eq!(rule(&all, &[(4, 0)]).weight(Sid(4)), 0);
         assert_eq!(rule(&all, &[(4, 0)]).weight(Sid(i64::MIN)), 0);

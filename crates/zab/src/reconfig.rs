@@ -1,20 +1,24 @@
-//! Reconfigurations: the configuration that a client's change makes, or the reason why the change is refused.
+//! Reconfigurations: the configuration that a client's change makes, or the reason why the change
+//! is refused.
 //!
-//! [`crate::Peer::plan`] checks whether it may be proposed now, and the ACL of `/zookeeper/config` who may ask for it.
+//! [`crate::Peer::plan`] checks whether it may be proposed now, and the ACL of `/zookeeper/config`
+//! who may ask for it.
 
 use crate::config::{Config, ConfigError, HostPort, Member};
 use crate::quorum::Sid;
 use core::net::IpAddr;
 use log::warn;
 
-/// A requested change: either a whole new configuration (`members`), or servers that join and leave.
+/// A requested change: either a whole new configuration (`members`), or servers that join and
+/// leave.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Change<'a> {
     /// Servers that join, `server.N=...`, separated by commas. A present member is changed.
     pub joining: Option<&'a str>,
     /// The numbers of servers that leave, separated by commas.
     pub leaving: Option<&'a str>,
-    /// A whole configuration, its lines separated by commas or newlines. `joining` and `leaving` are ignored then.
+    /// A whole configuration, its lines separated by commas or newlines. `joining` and `leaving`
+    /// are ignored then.
     pub members: Option<&'a str>,
     /// The version of the configuration that the client wants to change; -1 for any.
     pub from_version: i64,
@@ -85,7 +89,9 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
     }
     for joiner in change.joining.into_iter().flat_map(words) {
         let (sid, member) = joining(joiner, rules)?;
-        if let Some((other, _)) = config.members.iter().find(|(other, there)| **other != sid && collides(&member, there)) {
+        if let Some((other, _)) =
+            config.members.iter().find(|(other, there)| **other != sid && collides(&member, there))
+        {
             return refuse(&format!("server {sid} has an address of server {other}"));
         }
         config.members.insert(sid, member);
@@ -94,7 +100,8 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
 }
 
 fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
-    let parts: Vec<&str> = joiner.split('=').map(str::trim).filter(|part| !part.is_empty()).collect();
+    let parts: Vec<&str> =
+        joiner.split('=').map(str::trim).filter(|part| !part.is_empty()).collect();
     let [name, value] = parts[..] else {
         return refuse(&format!("{joiner} is not of the form server.N=..."));
     };
@@ -103,7 +110,9 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let member = Member::parse(sid, value).or_else(wrong)?;
     permit(sid, &member, rules)?;
     if member.client.is_none() {
-        return refuse(&format!("server {sid}: a server that joins must name its port for clients"));
+        return refuse(&format!(
+            "server {sid}: a server that joins must name its port for clients"
+        ));
     }
     Ok((sid, member))
 }
@@ -114,7 +123,9 @@ fn permit(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
     }
     if member.secure_client.is_some() {
-        return refuse(&format!("server {sid}: a port for clients with TLS is not for an ensemble of this version"));
+        return refuse(&format!(
+            "server {sid}: a port for clients with TLS is not for an ensemble of this version"
+        ));
     }
     Ok(())
 }
@@ -123,9 +134,11 @@ fn wrong<T>(error: ConfigError) -> Result<T, Refusal> {
     if error.is_unchecked { Err(Refusal::Unreadable) } else { refuse(&error.message) }
 }
 
-/// Returns whether both would listen on one address. Loopback and wildcard addresses are ignored, since every machine has them.
+/// Returns whether both would listen on one address. Loopback and wildcard addresses are ignored,
+/// since every machine has them.
 fn collides(one: &Member, other: &Member) -> bool {
-    let taken: Vec<HostPort> = places(other).into_iter().filter(|place| !is_everywhere(&place.host)).collect();
+    let taken: Vec<HostPort> =
+        places(other).into_iter().filter(|place| !is_everywhere(&place.host)).collect();
     places(one).iter().any(|place| taken.contains(place))
 }
 
@@ -135,7 +148,10 @@ fn places(member: &Member) -> Vec<HostPort> {
 }
 
 fn is_everywhere(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback() || address.is_unspecified())
+    host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback() || address.is_unspecified())
 }
 
 /// Splits like Java: trims blanks around a word and drops empty ones.
@@ -152,10 +168,16 @@ fn refuse<T>(why: &str) -> Result<T, Refusal> {
 mod tests {
     use super::*;
 
-    const FROM: &str = "server.1=10.0.0.1:1:2:participant;10.0.0.1:3\nserver.2=10.0.0.2:1:2:participant\nversion=5";
+    const FROM: &str = "server.1=10.0.0.1:1:2:participant;10.0.0.1:3\nserver.2=10.0.0.2:1:2:\
+                        participant\nversion=5";
 
     fn change<'a>(joining: &'a str, leaving: &'a str) -> Change<'a> {
-        Change { joining: Some(joining).filter(|text| !text.is_empty()), leaving: Some(leaving), members: None, from_version: -1 }
+        Change {
+            joining: Some(joining).filter(|text| !text.is_empty()),
+            leaving: Some(leaving),
+            members: None,
+            from_version: -1,
+        }
     }
 
     #[test]
@@ -170,7 +192,10 @@ mod tests {
             (change("", " 2 ,9,,"), Ok(vec![1])),
             (change("", "1,2"), Err(Refusal::BadArguments)),
             (change("", "x"), Err(Refusal::Unreadable)),
-            (change("server.3=10.0.0.3:1:2;3 , server.4=10.0.0.4:1:2:observer;3", "1"), Ok(vec![2, 3])),
+            (
+                change("server.3=10.0.0.3:1:2;3 , server.4=10.0.0.4:1:2:observer;3", "1"),
+                Ok(vec![2, 3]),
+            ),
             (change("anything.3 = h:1:2;3", ""), Ok(vec![1, 2, 3])),
             (change("server.3=h:1:2;3=", ""), Ok(vec![1, 2, 3])),
             (change("server.3=h:1:2", ""), Err(Refusal::BadArguments)),
@@ -188,7 +213,8 @@ mod tests {
             (change("server.1=10.0.0.1:1:2:observer;3", ""), Ok(vec![2])),
             (change("server.3=127.0.0.1:1:2;3,server.4=127.0.0.1:1:2;3", ""), Ok(vec![1, 2, 3, 4])),
         ] {
-            let voters = changed(&from, &change, rules).map(|config| config.voters().map(|sid| sid.0).collect());
+            let voters = changed(&from, &change, rules)
+                .map(|config| config.voters().map(|sid| sid.0).collect());
             assert_eq!(voters, expected, "{change:?}");
         }
     }
@@ -213,11 +239,18 @@ mod tests {
             ("server.1=h:1:2:observer,server.2=i:1:2:observer", true, Err(Refusal::Unreadable)),
         ] {
             let rules = Rules { standalone_enabled, multi_address_enabled: false };
-            let change = Change { members: Some(members), joining: Some("nonsense"), leaving: Some("x"), from_version: -1 };
-            let voters = changed(&Config::parse(FROM).unwrap(), &change, rules).map(|config| config.voters().count());
+            let change = Change {
+                members: Some(members),
+                joining: Some("nonsense"),
+                leaving: Some("x"),
+                from_version: -1,
+            };
+            let voters = changed(&Config::parse(FROM).unwrap(), &change, rules)
+                .map(|config| config.voters().count());
             assert_eq!(voters, expected, "{members} {standalone_enabled}");
         }
-        let groups = Config::parse("server.1=h:1:2\nserver.2=i:1:2\ngroup.1=1:2\nversion=1").unwrap();
+        let groups =
+            Config::parse("server.1=h:1:2\nserver.2=i:1:2\ngroup.1=1:2\nversion=1").unwrap();
         let rules = Rules { standalone_enabled: true, multi_address_enabled: false };
         assert_eq!(changed(&groups, &change("", "9"), rules), Err(Refusal::BadArguments));
     }

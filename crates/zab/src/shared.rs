@@ -41,7 +41,8 @@ pub(crate) struct Shared {
     pub oracle: Option<bool>,
     /// The configuration has changed, and the election does not know it yet.
     pub config_has_changed: bool,
-    /// The next leader, which the last one has named with the configuration that ended its own role.
+    /// The next leader, which the last one has named with the configuration that ended its own
+    /// role.
     pub designated: Option<Sid>,
     /// The server that leads next without an election, since the last leader has handed over to it.
     pub successor: Option<Sid>,
@@ -59,15 +60,19 @@ pub(crate) struct Shared {
     replaced: Option<End>,
     /// The last barrier before a truncation that is on its way to the disk, and the history then.
     before_cut: Option<(u64, History)>,
-    /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server, which has no epoch files.
+    /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
+    /// which has no epoch files.
     announced: Option<i64>,
-    /// Whether the history is complete, which decides what this server's vote and promise are worth.
+    /// Whether the history is complete, which decides what this server's vote and promise are
+    /// worth.
     pub standing: Standing,
-    /// The operator has confirmed that the promise of a new server counts although a voter is missing.
+    /// The operator has confirmed that the promise of a new server counts although a voter is
+    /// missing.
     pub is_counted: bool,
     /// What the election has heard of other voters, for a new server.
     pub heard: Heard,
-    /// The role ends because the leader lacks what is committed here: the election must not choose it again.
+    /// The role ends because the leader lacks what is committed here: the election must not choose
+    /// it again.
     pub refuses_leader: bool,
     /// The leader cannot be followed now, so the next election begins after a pause.
     pub must_pause: bool,
@@ -75,9 +80,11 @@ pub(crate) struct Shared {
     pub has_diverged: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub left_for_snapshot: Option<i64>,
-    /// A member has promised this epoch, which the quorum did not know. A new leader takes a later one.
+    /// A member has promised this epoch, which the quorum did not know. A new leader takes a later
+    /// one.
     pub epoch_floor: i64,
-    /// When a leader was last confirmed here, before the last role ended, milliseconds. See [`crate::Peer::confirmed_ms`].
+    /// When a leader was last confirmed here, before the last role ended, milliseconds. See
+    /// [`crate::Peer::confirmed_ms`].
     pub confirmed_ms: u64,
     /// Counters since the start.
     pub counts: PeerCounts,
@@ -132,17 +139,19 @@ impl Shared {
         u64::from(ticks) * self.options.tick_ms
     }
 
-    /// Whether this member takes part in leases. Observers without a number cannot be told apart by their beats.
+    /// Whether this member takes part in leases. Observers without a number cannot be told apart by
+    /// their beats.
     pub fn takes_leases(&self) -> bool {
         self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
     }
 
-    /// Returns the silence after which another server is doubted. A round trip is added, since TCP needs that much longer to
-    /// repeat a lost beat.
+    /// Returns the silence after which another server is doubted. A round trip is added, since TCP
+    /// needs that much longer to repeat a lost beat.
     pub fn patience_ms(&self, now_ms: u64) -> u64 {
         let usual_ms = self.options.silence_ms;
         let round_trip_ms = self.vitals.lock().round_trip_ms().min(usual_ms);
-        (self.patience.ms(now_ms, usual_ms) + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
+        (self.patience.ms(now_ms, usual_ms) + round_trip_ms)
+            .min(self.ticks_ms(self.options.sync_limit))
     }
 
     /// Tells the vitals by which rules a quorum is counted.
@@ -186,8 +195,8 @@ impl Shared {
         self.replaced.is_some()
     }
 
-    /// Drops an installed snapshot at the end of a role. Without [`Shared::commit_epoch`] the old history counts, as after a
-    /// restart.
+    /// Drops an installed snapshot at the end of a role. Without [`Shared::commit_epoch`] the old
+    /// history counts, as after a restart.
     pub fn abandon_snapshot(&mut self) {
         if let Some(end) = self.replaced.take() {
             self.history.reset(&end);
@@ -195,12 +204,15 @@ impl Shared {
         }
     }
 
-    /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it, since Java does not start if the log is
-    /// ahead of `currentEpoch`. The leader's epoch would claim too much: others would truncate what is committed
-    /// (`epoch-claimed-as-proven`).
+    /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it, since Java
+    /// does not start if the log is ahead of `currentEpoch`. The leader's epoch would claim too
+    /// much: others would truncate what is committed (`epoch-claimed-as-proven`).
     fn announce(&mut self, epoch: i64) {
         let current = self.committing.map_or(self.current, |(_, epoch)| epoch);
-        if epoch > current && self.replaced.is_none() && self.announced.is_some_and(|announced| announced != epoch) {
+        if epoch > current
+            && self.replaced.is_none()
+            && self.announced.is_some_and(|announced| announced != epoch)
+        {
             self.announced = Some(epoch);
             self.outputs.push_back(Output::Disk(DiskStep::AnnounceEpoch(epoch)));
         }
@@ -244,7 +256,12 @@ impl Shared {
             self.current = epoch;
         }
         // `epochs-in-order`: the promised epoch is never below that of the history.
-        assert!(self.accepted >= self.current, "accepted {} and current {}", self.accepted, self.current);
+        assert!(
+            self.accepted >= self.current,
+            "accepted {} and current {}",
+            self.accepted,
+            self.current
+        );
     }
 
     /// The last proposed configuration, or the committed one if none is later.
@@ -252,9 +269,11 @@ impl Shared {
         self.seen.as_ref().map_or(&self.config, |(config, _)| config)
     }
 
-    /// Returns whether the servers `in_favour` are a quorum, by the committed configuration and by a proposed one.
+    /// Returns whether the servers `in_favour` are a quorum, by the committed configuration and by
+    /// a proposed one.
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
-        self.quorum.is_reached(&in_favour) && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
+        self.quorum.is_reached(&in_favour)
+            && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
     }
 
     /// Notes a proposed configuration. From now on its quorums are needed, too.
@@ -268,8 +287,8 @@ impl Shared {
         self.config_has_changed = true;
     }
 
-    /// Takes over the last proposed configuration of a leader. A later one that only this server has seen was never committed,
-    /// and is no longer in the history.
+    /// Takes over the last proposed configuration of a leader. A later one that only this server
+    /// has seen was never committed, and is no longer in the history.
     pub fn adopt_proposed(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version == self.last_seen().version {
             return;
@@ -279,7 +298,8 @@ impl Shared {
             true => self.note_proposed(config),
             false => {
                 self.config_has_changed = true;
-                self.outputs.push_back(Output::Config(ConfigStep::Propose(Box::new(self.config.clone()))));
+                self.outputs
+                    .push_back(Output::Config(ConfigStep::Propose(Box::new(self.config.clone()))));
             }
         }
     }
@@ -294,7 +314,8 @@ impl Shared {
         self.quorum = config.quorum();
         self.config = config;
         if !self.config.members.contains_key(&self.me()) {
-            // Like Java, a server that the configuration does not name follows as long as the leader takes it.
+            // Like Java, a server that the configuration does not name follows as long as the
+            // leader takes it.
             self.options.is_observer = false;
         }
         self.seen.take_if(|(seen, _)| seen.version <= self.config.version);
@@ -303,26 +324,33 @@ impl Shared {
         has_changed
     }
 
-    /// Whether this server is an observer, by the configuration or, if that does not name it, by its options.
+    /// Whether this server is an observer, by the configuration or, if that does not name it, by
+    /// its options.
     pub fn is_observer(&self) -> bool {
         let member = self.config.members.get(&self.me());
         member.map_or(self.options.is_observer, |member| member.role == MemberRole::Observer)
     }
 
-    /// Returns the configuration that a transaction proposes, if it is a reconfiguration. The type in the header tells that
-    /// without decoding the others.
+    /// Returns the configuration that a transaction proposes, if it is a reconfiguration. The type
+    /// in the header tells that without decoding the others.
     pub fn reconfiguration(&self, payload: &[u8]) -> Option<Config> {
         const TYPE: std::ops::Range<usize> = txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH;
-        if !self.options.reconfig_enabled || payload.get(TYPE) != Some(&OpCode::RECONFIG.0.to_be_bytes()) {
+        if !self.options.reconfig_enabled
+            || payload.get(TYPE) != Some(&OpCode::RECONFIG.0.to_be_bytes())
+        {
             return None;
         }
-        let Ok(LoggedTxn { txn: Txn::Reconfig(change), .. }) = LoggedTxn::read(payload) else { return None };
+        let Ok(LoggedTxn { txn: Txn::Reconfig(change), .. }) = LoggedTxn::read(payload) else {
+            return None;
+        };
         let text = String::from_utf8(change.data?.to_vec()).ok()?;
-        Config::parse(&text).inspect_err(|error| warn!("A reconfiguration that cannot be read: {error}")).ok()
+        Config::parse(&text)
+            .inspect_err(|error| warn!("A reconfiguration that cannot be read: {error}"))
+            .ok()
     }
 
-    /// Restores the history after a refused truncation, behind which no step was carried out. What is not committed has to be there as
-    /// well: it may still be committed, and is not in the tree.
+    /// Restores the history after a refused truncation, behind which no step was carried out. What
+    /// is not committed has to be there as well: it may still be committed, and is not in the tree.
     pub fn cut_refused(&mut self) {
         self.replaced = None;
         if let Some((_, history)) = self.before_cut.take() {
@@ -334,21 +362,23 @@ impl Shared {
         self.announced = self.announced.map(|_| 0);
     }
 
-    /// Draws a random number below `bound`, or 0 for 0. Seeded, so that runs can be repeated: a linear congruential generator
-    /// with the constants of Knuth's MMIX.
+    /// Draws a random number below `bound`, or 0 for 0. Seeded, so that runs can be repeated: a
+    /// linear congruential generator with the constants of Knuth's MMIX.
     pub fn random_below(&mut self, bound: u64) -> u64 {
         let seed = &mut self.options.seed;
-        *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        *seed =
+            seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         if bound == 0 { 0 } else { (*seed >> 33) % bound }
     }
 
-    /// Returns whether the promise of this server counts, or its own vote if it leads. `is_other_full`: the leader, or a follower
-    /// of this leader, has been part of an ensemble.
+    /// Returns whether the promise of this server counts, or its own vote if it leads.
+    /// `is_other_full`: the leader, or a follower of this leader, has been part of an ensemble.
     pub fn promise_counts(&self, is_other_full: bool) -> bool {
         rules::promise_counts(self.standing, is_other_full, self.is_counted, &self.heard)
     }
 
-    /// Whether this server has been part of an ensemble: it has led, or was synchronised by a leader.
+    /// Whether this server has been part of an ensemble: it has led, or was synchronised by a
+    /// leader.
     pub fn is_full(&self) -> bool {
         self.standing == Standing::Whole && self.current > 0
     }
@@ -363,7 +393,8 @@ impl Shared {
         Past { is_full: self.is_full(), current: self.current, last, held, begin }
     }
 
-    /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its past.
+    /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
+    /// past.
     pub fn leader_info(&self, past: Option<&Past>, is_established: bool) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(past) = past else { return Bytes::from_static(&VERSION) };
@@ -389,7 +420,8 @@ pub(crate) struct Heard {
     pub leader_epoch: i64,
 }
 
-/// Returns the zxid that stands for an epoch in FOLLOWERINFO, LEADERINFO and NEWLEADER. Epochs are at most `i32::MAX`.
+/// Returns the zxid that stands for an epoch in FOLLOWERINFO, LEADERINFO and NEWLEADER. Epochs are
+/// at most `i32::MAX`.
 pub(crate) fn epoch_zxid(epoch: i64) -> Zxid {
     Zxid(epoch << 32)
 }

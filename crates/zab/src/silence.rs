@@ -9,7 +9,8 @@ const STANDSTILL_MS: u64 = 250;
 /// An election within this time of the last one doubles the patience, milliseconds.
 const CALM_MS: u64 = 60_000;
 
-/// Since when this process has run without a standstill. What came in during one is still unread, so it is no silence of others.
+/// Since when this process has run without a standstill. What came in during one is still unread,
+/// so it is no silence of others.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Awake {
     ticked_ms: Option<u64>,
@@ -36,8 +37,9 @@ impl Awake {
     }
 }
 
-/// How much silence is tolerated: twice as much while elections follow each other quickly. It grows no further, since a silent
-/// leader has to be replaced before the leases of the shortest usual sessions run out.
+/// How much silence is tolerated: twice as much while elections follow each other quickly. It grows
+/// no further, since a silent leader has to be replaced before the leases of the shortest usual
+/// sessions run out.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Patience {
     /// When the last leader was found.
@@ -49,7 +51,8 @@ pub(crate) struct Patience {
 }
 
 impl Patience {
-    /// Notes that the leader of an epoch was found. A server that only comes back to it has held no election.
+    /// Notes that the leader of an epoch was found. A server that only comes back to it has held no
+    /// election.
     pub fn found(&mut self, now_ms: u64, epoch: i64) {
         if std::mem::replace(&mut self.epoch, epoch) == epoch {
             return;

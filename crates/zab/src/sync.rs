@@ -1,5 +1,5 @@
-//! How a learner is synchronised: with the transactions behind its history (DIFF), after truncating that (TRUNC), or with a
-//! snapshot (SNAP). `rules.rs` decides which.
+//! How a learner is synchronised: with the transactions behind its history (DIFF), after truncating
+//! that (TRUNC), or with a snapshot (SNAP). `rules.rs` decides which.
 
 use crate::history::Lookup;
 use crate::learner::Learner;
@@ -13,20 +13,24 @@ use log::info;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 
-/// The synchronisation of a learner from the files, because the leader's memory does not reach back far enough.
+/// The synchronisation of a learner from the files, because the leader's memory does not reach back
+/// far enough.
 ///
-/// The owner of the files sends DIFF{through}, TRUNC{to} or SNAP{zxid} with a body, then all transactions behind it up to
-/// `through` as [`committed_packets`]: from the log up to `files_through`, and behind it from `cached`. A snapshot must not be
-/// newer than `through`, and transactions that it holds are left out.
+/// The owner of the files sends DIFF{through}, TRUNC{to} or SNAP{zxid} with a body, then all
+/// transactions behind it up to `through` as [`committed_packets`]: from the log up to
+/// `files_through`, and behind it from `cached`. A snapshot must not be newer than `through`, and
+/// transactions that it holds are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncJob {
     /// The last transaction of the learner.
     pub peer_last: Zxid,
     /// Whether the learner is an Oxkeeper server, see [`plan_from_log`](crate::plan_from_log).
     pub is_ours: bool,
-    /// The mark of its last transaction: with another one at that zxid only a snapshot will do (`one-history`).
+    /// The mark of its last transaction: with another one at that zxid only a snapshot will do
+    /// (`one-history`).
     pub peer_mark: Mark,
-    /// The data of the SNAP packet for a learner that reads it: the first transaction of each epoch.
+    /// The data of the SNAP packet for a learner that reads it: the first transaction of each
+    /// epoch.
     pub begins: Option<Bytes>,
     /// Whether only a snapshot will do. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
     pub must_snap: bool,
@@ -81,14 +85,20 @@ impl Source {
     }
 }
 
-/// Plans the synchronisation of a learner with the history up to `through`; `None` if only the files can tell.
+/// Plans the synchronisation of a learner with the history up to `through`; `None` if only the
+/// files can tell.
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
     let theirs = last_mark(learner);
-    let ours = match (shared.history.seek(learner.last), shared.history.begins().of_epoch(learner.last.epoch())) {
+    let ours = match (
+        shared.history.seek(learner.last),
+        shared.history.begins().of_epoch(learner.last.epoch()),
+    ) {
         (Lookup::At(mark), _) if mark != Mark::UNKNOWN => mark,
         (_, EpochBegin::At(begin)) if begin.zxid == learner.last => begin.mark,
         // A snapshot ends here, and only the log may tell what its last transaction was.
-        (Lookup::At(_), _) if theirs != Mark::UNKNOWN && !shared.options.force_snapshot_sync => return None,
+        (Lookup::At(_), _) if theirs != Mark::UNKNOWN && !shared.options.force_snapshot_sync => {
+            return None;
+        }
         _ => Mark::UNKNOWN,
     };
     match shared.options.force_snapshot_sync || rules::are_two_histories(ours, theirs) {
@@ -99,7 +109,10 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
 
 /// The mark of a learner's last transaction, if the learner has said it.
 fn last_mark(learner: &Learner) -> Mark {
-    learner.past.filter(|past| past.last.zxid == learner.last).map_or(Mark::UNKNOWN, |past| past.last.mark)
+    learner
+        .past
+        .filter(|past| past.last.zxid == learner.last)
+        .map_or(Mark::UNKNOWN, |past| past.last.mark)
 }
 
 /// Sends a learner the history up to `through`, or asks for a [`SyncJob`] that does.
@@ -111,7 +124,10 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
         Some(SyncPlan::Diff { after }) => (PacketKind::DIFF, through, after),
         Some(SyncPlan::Trunc { to }) => (PacketKind::TRUNC, to, to),
         Some(SyncPlan::Snap) | None => {
-            info!("Synchronising learner {sid} from the files: its history ends with {last}, the committed one with {through}");
+            info!(
+                "Synchronising learner {sid} from the files: its history ends with {last}, the \
+                 committed one with {through}"
+            );
             let job = SyncJob {
                 peer_last: last,
                 is_ours,
@@ -137,7 +153,10 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
     }
     outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
     for (zxid, payload) in rules::missing(history, after, through) {
-        outputs.extend(committed_packets(*zxid, payload.clone()).map(|packet| Output::Peer(PeerStep::Send { link, packet })));
+        outputs.extend(
+            committed_packets(*zxid, payload.clone())
+                .map(|packet| Output::Peer(PeerStep::Send { link, packet })),
+        );
     }
 }
 

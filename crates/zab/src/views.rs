@@ -2,7 +2,9 @@
 
 use crate::input::LinkId;
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, LEADER_SILENT, LEADER_TIMED_OUT, LINK_BROKEN, NO_ANSWER, NOT_FOLLOWED, Reason};
+use crate::shared::{
+    HANDED_OVER, LEADER_SILENT, LEADER_TIMED_OUT, LINK_BROKEN, NO_ANSWER, NOT_FOLLOWED, Reason,
+};
 use oxkeeper_proto::Zxid;
 
 /// The role of a server.
@@ -37,7 +39,8 @@ pub enum ElectionCause {
 
 impl ElectionCause {
     /// All causes, in the order of [`PeerCounts::found_after`].
-    pub const ALL: [Self; 5] = [Self::Start, Self::LinkLost, Self::Silence, Self::HandOver, Self::Other];
+    pub const ALL: [Self; 5] =
+        [Self::Start, Self::LinkLost, Self::Silence, Self::HandOver, Self::Other];
 
     pub(crate) fn of(reason: Reason) -> Self {
         match reason {
@@ -122,8 +125,10 @@ pub struct LearnerView {
     pub is_synced: bool,
     /// When something came in from it last, milliseconds on the clock of [`crate::Peer::handle`].
     pub heard_ms: u64,
-    /// The last transaction that it has acknowledged on this link, -1 before the first. Observers acknowledge none.
+    /// The last transaction that it has acknowledged on this link, -1 before the first. Observers
+    /// acknowledge none.
     pub acknowledged: Zxid,
-    /// When the oldest proposal that it has not acknowledged was sent, milliseconds on the same clock.
+    /// When the oldest proposal that it has not acknowledged was sent, milliseconds on the same
+    /// clock.
     pub lags_since_ms: Option<u64>,
 }

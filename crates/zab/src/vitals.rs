@@ -1,13 +1,16 @@
-//! A member's signs of life, and the leases that rest on them (`life-does-not-queue`, `told-before-expiry`).
+//! A member's signs of life, and the leases that rest on them (`life-does-not-queue`,
+//! `told-before-expiry`).
 //!
-//! [`crate::Peer`] shares its lock with the work for clients, and its links with their data. Either can take seconds, and must not
-//! make the member look dead. So this state machine has a lock of its own, which nobody holds for long, and a second caller: the
-//! owner of the election connections gives it each [`Beat`] ([`Vitals::hear`]) and sends those that are due ([`Vitals::tick`]). The
+//! [`crate::Peer`] shares its lock with the work for clients, and its links with their data. Either
+//! can take seconds, and must not make the member look dead. So this state machine has a lock of
+//! its own, which nobody holds for long, and a second caller: the owner of the election connections
+//! gives it each [`Beat`] ([`Vitals::hear`]) and sends those that are due ([`Vitals::tick`]). The
 //! peer tells it the role, and asks it who was heard.
 //!
-//! A learner asks its leader for a renewal ten times a second. The grant echoes the learner's time and says how long ago a quorum
-//! has confirmed the leader; the difference is the new base of the [`lease`]. The next request echoes the leader's time, which
-//! confirms the leader. No time of one clock is ever compared with a time of another.
+//! A learner asks its leader for a renewal ten times a second. The grant echoes the learner's time
+//! and says how long ago a quorum has confirmed the leader; the difference is the new base of the
+//! [`lease`]. The next request echoes the leader's time, which confirms the leader. No time of one
+//! clock is ever compared with a time of another.
 
 mod grants;
 
@@ -19,7 +22,8 @@ use grants::Grants;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// An observer that takes no lease counts as present for so long after the last word of it, milliseconds.
+/// An observer that takes no lease counts as present for so long after the last word of it,
+/// milliseconds.
 const UNLEASED_MS: u64 = 1000;
 
 /// The signs of life of one member, see the [module](self).
@@ -30,7 +34,8 @@ pub(crate) struct State {
     /// The rule of the configuration in force, and that of a proposed one.
     quorums: Vec<Quorum>,
     part: Part,
-    /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives the role.
+    /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
+    /// the role.
     base_ms: u64,
     readers: Vec<Arc<Lease>>,
     /// When the next beats are due.
@@ -112,7 +117,8 @@ impl Vitals {
         self.lock().next_ms
     }
 
-    /// Returns the beats that are due, for the election connections. One that cannot be sent at once may be dropped.
+    /// Returns the beats that are due, for the election connections. One that cannot be sent at
+    /// once may be dropped.
     pub fn tick(&self, now_ms: u64) -> Vec<Beat> {
         let mut state = self.lock();
         if now_ms < state.next_ms {
@@ -120,13 +126,18 @@ impl Vitals {
         }
         state.next_ms = now_ms + HEARTBEAT_MS;
         state.confirm(now_ms);
-        let voters = state.quorums.iter().flat_map(Quorum::voters).filter(|sid| **sid != state.me && now_ms < state.probes_until_ms);
-        let probes = voters.map(|to| Beat { from: state.me, to: *to, epoch: 0, meaning: Meaning::Probe });
+        let voters = state
+            .quorums
+            .iter()
+            .flat_map(Quorum::voters)
+            .filter(|sid| **sid != state.me && now_ms < state.probes_until_ms);
+        let probes =
+            voters.map(|to| Beat { from: state.me, to: *to, epoch: 0, meaning: Meaning::Probe });
         probes.chain(state.renewal(now_ms)).collect()
     }
 
-    /// Returns when the leader may end a session at the earliest: when each member that may still answer its client has surely
-    /// closed the connection.
+    /// Returns when the leader may end a session at the earliest: when each member that may still
+    /// answer its client has surely closed the connection.
     pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
         match &self.lock().part {
             Part::Granting(grants) => grants.earliest_expiry_ms(session),
@@ -141,12 +152,14 @@ impl State {
         self.quorums = quorums;
     }
 
-    /// Begins to grant leases. The quorum has promised the epoch after `elected_ms`, so no later leader can be older than that.
+    /// Begins to grant leases. The quorum has promised the epoch after `elected_ms`, so no later
+    /// leader can be older than that.
     pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
         self.part = Part::Granting(Grants::new(epoch, elected_ms));
     }
 
-    /// Tells a leader which learners are up to date. Only these, and the observers that they feed, get leases.
+    /// Tells a leader which learners are up to date. Only these, and the observers that they feed,
+    /// get leases.
     pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
         if let Part::Granting(grants) = &mut self.part {
             grants.set_learners(learners);
@@ -156,11 +169,19 @@ impl State {
     /// Begins to ask a leader for leases, unless this member does already.
     pub fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
         if !matches!(self.part, Part::Holding(_)) {
-            self.part = Part::Holding(Holding { leader, epoch, via, since_ms: now_ms, echo_ms: 0, heard_ms: now_ms });
+            self.part = Part::Holding(Holding {
+                leader,
+                epoch,
+                via,
+                since_ms: now_ms,
+                echo_ms: 0,
+                heard_ms: now_ms,
+            });
         }
     }
 
-    /// Stops to grant or to ask for leases. It must precede every promise to another leader, since each beat confirms the last one.
+    /// Stops to grant or to ask for leases. It must precede every promise to another leader, since
+    /// each beat confirms the last one.
     pub fn resign(&mut self) {
         (self.part, self.has_unleased) = (Part::None, false);
     }
@@ -185,7 +206,8 @@ impl State {
 
 /// The lease.
 impl State {
-    /// Switches the lease on or off. One that is switched on begins now: until then the member has served as ZooKeeper does.
+    /// Switches the lease on or off. One that is switched on begins now: until then the member has
+    /// served as ZooKeeper does.
     pub fn set_limited(&mut self, now_ms: u64, is_limited: bool) {
         if is_limited == (self.base_ms == UNLIMITED) {
             self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
@@ -199,7 +221,8 @@ impl State {
         }
     }
 
-    /// Ends the lease, so that all clients are disconnected and new ones refused until it is renewed.
+    /// Ends the lease, so that all clients are disconnected and new ones refused until it is
+    /// renewed.
     pub fn revoke(&mut self, now_ms: u64) -> bool {
         let had_one = self.base_ms != 0;
         self.set_base(now_ms, 0);
@@ -218,17 +241,27 @@ impl State {
         }
     }
 
-    /// Returns when a quorum has last confirmed this leader, if it and `present` count as doing so now. No later leader can have
-    /// been established before.
+    /// Returns when a quorum has last confirmed this leader, if it and `present` count as doing so
+    /// now. No later leader can have been established before.
     pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
         let Part::Granting(grants) = &self.part else { return None };
-        Some(self.latest_quorum_ms(|sid| if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }))
+        Some(self.latest_quorum_ms(|sid| {
+            if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }
+        }))
     }
 
     /// Returns the latest time that the voters of a quorum have all reached.
     fn latest_quorum_ms(&self, time_ms: impl Fn(Sid) -> u64) -> u64 {
-        let is_reached = |at_ms: &u64| self.quorums.iter().all(|quorum| quorum.is_reached(|sid| time_ms(sid) >= *at_ms));
-        self.quorums.iter().flat_map(Quorum::voters).map(|sid| time_ms(*sid)).filter(is_reached).max().unwrap_or(0)
+        let is_reached = |at_ms: &u64| {
+            self.quorums.iter().all(|quorum| quorum.is_reached(|sid| time_ms(sid) >= *at_ms))
+        };
+        self.quorums
+            .iter()
+            .flat_map(Quorum::voters)
+            .map(|sid| time_ms(*sid))
+            .filter(is_reached)
+            .max()
+            .unwrap_or(0)
     }
 }
 
@@ -240,9 +273,10 @@ impl State {
         let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
         let answer = match (meaning, &mut self.part) {
             _ if to != self.me => return None,
-            (Meaning::Renew { since_ms, sent_ms, echo_ms, round_trip_ms, via, has_unleased }, Part::Granting(grants))
-                if grants.epoch == epoch =>
-            {
+            (
+                Meaning::Renew { since_ms, sent_ms, echo_ms, round_trip_ms, via, has_unleased },
+                Part::Granting(grants),
+            ) if grants.epoch == epoch => {
                 if echo_ms > now_ms || !grants.grant(now_ms, from, via, since_ms, echo_ms) {
                     return None;
                 }
@@ -251,14 +285,18 @@ impl State {
                 }
                 self.note_unleased(now_ms, has_unleased);
                 self.confirm(now_ms);
-                let age_ms = crate::rules::age_of_grant(now_ms.saturating_sub(self.confirmed_ms(now_ms, from)?));
-                let has_unleased = self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
+                let age_ms = crate::rules::age_of_grant(
+                    now_ms.saturating_sub(self.confirmed_ms(now_ms, from)?),
+                );
+                let has_unleased =
+                    self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
                 Meaning::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }
             }
             (Meaning::Grant { sent_ms, echo_ms, age_ms, has_unleased }, Part::Holding(holding))
                 if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms =>
             {
-                (holding.echo_ms, holding.heard_ms) = (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
+                (holding.echo_ms, holding.heard_ms) =
+                    (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
                 if is_direct {
                     self.round_trip_ms = now_ms - echo_ms;
                 }
@@ -266,7 +304,9 @@ impl State {
                 self.renew(now_ms, echo_ms.saturating_sub(age_ms));
                 return None;
             }
-            (Meaning::Reported { since_ms, through_ms }, Part::Granting(grants)) if grants.epoch == epoch => {
+            (Meaning::Reported { since_ms, through_ms }, Part::Granting(grants))
+                if grants.epoch == epoch =>
+            {
                 grants.reported(from, since_ms, through_ms);
                 return None;
             }
@@ -275,14 +315,21 @@ impl State {
                 self.reach(now_ms, from, is_adrift);
                 return None;
             }
-            (Meaning::Renew { .. } | Meaning::Grant { .. } | Meaning::Reported { .. }, _) => return None,
+            (Meaning::Renew { .. } | Meaning::Grant { .. } | Meaning::Reported { .. }, _) => {
+                return None;
+            }
         };
         Some(Beat { from: self.me, to: from, epoch, meaning: answer })
     }
 
     fn to_leader(&self, meaning: impl FnOnce(&Holding) -> Meaning) -> Option<Beat> {
         let Part::Holding(holding) = &self.part else { return None };
-        Some(Beat { from: self.me, to: holding.leader, epoch: holding.epoch, meaning: meaning(holding) })
+        Some(Beat {
+            from: self.me,
+            to: holding.leader,
+            epoch: holding.epoch,
+            meaning: meaning(holding),
+        })
     }
 
     /// Returns the request of a learner.
@@ -300,10 +347,14 @@ impl State {
 
     /// Returns what follows a report that is made now.
     pub fn end_of_report(&self) -> Option<Beat> {
-        self.to_leader(|holding| Meaning::Reported { since_ms: holding.since_ms, through_ms: holding.echo_ms })
+        self.to_leader(|holding| Meaning::Reported {
+            since_ms: holding.since_ms,
+            through_ms: holding.echo_ms,
+        })
     }
 
-    /// When the last beat has come in from a learner of this leader, or from the leader of this learner.
+    /// When the last beat has come in from a learner of this leader, or from the leader of this
+    /// learner.
     pub fn heard_ms(&self, sid: Sid) -> u64 {
         match &self.part {
             Part::None => 0,
@@ -334,9 +385,12 @@ impl State {
         }
     }
 
-    /// Returns when a quorum was last in reach. With `only_adrift`, voters that have a leader do not count.
+    /// Returns when a quorum was last in reach. With `only_adrift`, voters that have a leader do
+    /// not count.
     pub fn quorum_reached_ms(&self, now_ms: u64, only_adrift: bool) -> u64 {
         let heard_ms = if only_adrift { &self.adrift_ms } else { &self.reached_ms };
-        self.latest_quorum_ms(|sid| if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) })
+        self.latest_quorum_ms(|sid| {
+            if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) }
+        })
     }
 }

@@ -43,7 +43,8 @@ impl fmt::Display for PeerState {
 pub struct Vote {
     /// The proposed leader; `i64::MIN` for none.
     pub leader: Sid,
-    /// The last zxid of the proposed leader; -1 if its history has a gap, `i64::MIN` in an observer's own vote.
+    /// The last zxid of the proposed leader; -1 if its history has a gap, `i64::MIN` in an
+    /// observer's own vote.
     pub zxid: i64,
     /// The round of the election.
     pub election_epoch: i64,
@@ -56,14 +57,15 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// Returns whether both are for the same leader, by the rules of Java's `Vote.equals`. Votes of looking servers must be
-    /// equal. Those of servers that lead or follow may differ in zxid and round, and a server before 3.4.6 (version 0) keeps the
-    /// epoch from before the election.
+    /// Returns whether both are for the same leader, by the rules of Java's `Vote.equals`. Votes of
+    /// looking servers must be equal. Those of servers that lead or follow may differ in zxid and
+    /// round, and a server before 3.4.6 (version 0) keeps the epoch from before the election.
     pub fn agrees_with(&self, other: &Vote) -> bool {
         if self.state == PeerState::Looking || other.state == PeerState::Looking {
             return self.rank() == other.rank() && self.election_epoch == other.election_epoch;
         }
-        self.leader == other.leader && ((self.version > 0) != (other.version > 0) || self.peer_epoch == other.peer_epoch)
+        self.leader == other.leader
+            && ((self.version > 0) != (other.version > 0) || self.peer_epoch == other.peer_epoch)
     }
 
     /// The key by which votes are ordered.
@@ -102,7 +104,11 @@ mod tests {
             (vote(3, 10, 1, 5, Following, 2), vote(3, 10, 1, 6, Leading, 0), true),
             (vote(3, 10, 1, 5, Following, 2), vote(2, 10, 1, 5, Leading, 0), false),
         ] {
-            assert_eq!((one.agrees_with(&other), other.agrees_with(&one)), (agree, agree), "{one:?} {other:?}");
+            assert_eq!(
+                (one.agrees_with(&other), other.agrees_with(&one)),
+                (agree, agree),
+                "{one:?} {other:?}"
+            );
         }
         assert!(vote(1, 0, 0, 1, Looking, 0).rank() > vote(3, 99, 9, 0, Looking, 0).rank());
         assert!(vote(3, 1, 0, 1, Looking, 0).rank() > vote(1, 1, 9, 1, Looking, 0).rank());

@@ -1,6 +1,7 @@
-//! Whole ensembles of peers in virtual time: real elections, links that stall and break, disks that lose what was not synced,
-//! crashes, pauses and partitions, all drawn from one seed. The invariants of Zab are checked for all servers at every step. What
-//! a server does besides its peer is minimal: a tree is the list of applied transactions, and a snapshot a copy of it.
+//! Whole ensembles of peers in virtual time: real elections, links that stall and break, disks that
+//! lose what was not synced, crashes, pauses and partitions, all drawn from one seed. The
+//! invariants of Zab are checked for all servers at every step. What a server does besides its peer
+//! is minimal: a tree is the list of applied transactions, and a snapshot a copy of it.
 //!
 //! `ZAB_SEEDS=from..to` runs other seeds, and `ZAB_TRACE=1` prints what happens.
 
@@ -11,8 +12,9 @@ use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn as Transaction};
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Standing, Zxid};
 use oxkeeper_zab::{
-    ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LinkId, Member, MemberRole, Output, Packet, PacketKind, Peer, PeerOptions,
-    PeerStep, Role, RoleChange, Sid, SyncJob, SyncOrigin, SyncPlan, committed_packets, plan_from_log,
+    ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LinkId, Member, MemberRole, Output,
+    Packet, PacketKind, Peer, PeerOptions, PeerStep, Role, RoleChange, Sid, SyncJob, SyncOrigin,
+    SyncPlan, committed_packets, plan_from_log,
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -88,7 +90,9 @@ impl Files {
     }
 
     fn contains(&self, txn: &Txn) -> bool {
-        self.history.binary_search_by_key(&txn.0, |(zxid, _)| *zxid).is_ok_and(|at| self.history[at].1 == txn.1)
+        self.history
+            .binary_search_by_key(&txn.0, |(zxid, _)| *zxid)
+            .is_ok_and(|at| self.history[at].1 == txn.1)
     }
 }
 
@@ -106,7 +110,8 @@ struct Node {
     applied: Vec<Txn>,
     received: Option<Vec<Txn>>,
     was_serving: bool,
-    /// The pending syncs of this learner's clients, each with the number of transactions committed before.
+    /// The pending syncs of this learner's clients, each with the number of transactions committed
+    /// before.
     syncs: VecDeque<usize>,
 }
 
@@ -255,7 +260,11 @@ impl World {
             ..PeerOptions::new(Sid(0))
         };
         // In some runs the servers have an earlier life, and the counter is about to overflow.
-        let origin = if random.one_in(4) { Zxid::new(3, u32::MAX - 1 - random.between(0, 40) as u32) } else { Zxid::ZERO };
+        let origin = if random.one_in(4) {
+            Zxid::new(3, u32::MAX - 1 - random.between(0, 40) as u32)
+        } else {
+            Zxid::ZERO
+        };
         let fault_pace_ms = [150, 600, 1500, 4000][random.below(4) as usize];
         let client_pace_ms = [10, 60, 500][random.below(3) as usize];
         let snapshot_pace = [5, 30, 200][random.below(3) as usize];
@@ -312,7 +321,8 @@ impl World {
                 return true;
             }
             let event_ms = self.events.peek().map_or(u64::MAX, |Reverse((at, _, _))| *at);
-            let timer = (0..self.nodes.len()).filter_map(|n| self.timer_of(n).map(|at| (at, n))).min();
+            let timer =
+                (0..self.nodes.len()).filter_map(|n| self.timer_of(n).map(|at| (at, n))).min();
             let timer_ms = timer.map_or(u64::MAX, |(at, _)| at);
             let next_ms = event_ms.min(timer_ms).max(self.now_ms);
             if next_ms > until_ms {
@@ -378,7 +388,8 @@ impl World {
             return;
         }
         let now_ms = self.now_ms;
-        let config = self.nodes[n].files.config.clone().unwrap_or_else(|| self.first_config.clone());
+        let config =
+            self.nodes[n].files.config.clone().unwrap_or_else(|| self.first_config.clone());
         let node = &mut self.nodes[n];
         let files = &mut node.files;
         // Like `store`, takes the highest promise.
@@ -389,9 +400,20 @@ impl World {
         }
         files.announced = None;
         files.staged = None;
-        assert!(files.accepted >= files.current, "accepted {} and current {}", files.accepted, files.current);
+        assert!(
+            files.accepted >= files.current,
+            "accepted {} and current {}",
+            files.accepted,
+            files.current
+        );
         let standing = if files.has_gap { Standing::Gap } else { Standing::Whole };
-        let durable = Durable { last_zxid: files.last(), accepted: files.accepted, current: files.current, standing, ..Durable::default() };
+        let durable = Durable {
+            last_zxid: files.last(),
+            accepted: files.accepted,
+            current: files.current,
+            standing,
+            ..Durable::default()
+        };
         node.applied = files.history.clone();
         // A starting server may write a snapshot of its whole log, and purge the log.
         if self.random.one_in(4) {
@@ -399,7 +421,8 @@ impl World {
             files.log = if self.random.one_in(3) { files.snapshot } else { files.log };
         }
         let last_seen = files.last_seen.clone();
-        let options = PeerOptions { me: node.sid, seed: self.seed, last_seen, ..self.options.clone() };
+        let options =
+            PeerOptions { me: node.sid, seed: self.seed, last_seen, ..self.options.clone() };
         node.peer = Some(Peer::member(options, config, durable.clone(), now_ms));
         tell!(self, "{} starts with {durable:?}", n + 1);
         self.drain(n);
@@ -470,8 +493,12 @@ impl World {
             Output::Append { zxid, payload } => self.queue(n, Op::Append((zxid, payload))),
             Output::Disk(step) => self.carry_disk(n, step),
             Output::Commit { zxid, payload } => self.commit(n, (zxid, payload)),
-            Output::Config(ConfigStep::Propose(config)) => self.nodes[n].files.last_seen = Some(config),
-            Output::Config(ConfigStep::Activate(config)) => self.nodes[n].files.config = Some(*config),
+            Output::Config(ConfigStep::Propose(config)) => {
+                self.nodes[n].files.last_seen = Some(config)
+            }
+            Output::Config(ConfigStep::Activate(config)) => {
+                self.nodes[n].files.config = Some(*config)
+            }
             Output::Withdrawn { .. } => unreachable!("no disk is full here"),
             Output::Peer(step) => self.carry_peer(n, step),
             Output::Role(RoleChange::Look { .. }) => {
@@ -496,7 +523,11 @@ impl World {
                 self.queue(n, Op::Truncate(zxid));
             }
             DiskStep::InstallSnapshot(zxid) => {
-                let body = if zxid == Zxid::ZERO { Vec::new() } else { self.nodes[n].received.take().expect("a body that has come in") };
+                let body = if zxid == Zxid::ZERO {
+                    Vec::new()
+                } else {
+                    self.nodes[n].received.take().expect("a body that has come in")
+                };
                 self.nodes[n].applied = body.clone();
                 self.queue(n, Op::Install(zxid, body));
             }
@@ -546,7 +577,9 @@ impl World {
                 assert_eq!(op, OpCode::SYNC);
                 self.give(n, Input::Sync { origin: SyncOrigin::Link(link) });
             }
-            ClientEvent::Touched { sessions, .. } => assert_eq!(sessions, [(SessionId(n as i64), 1)].map(|_| sessions[0])),
+            ClientEvent::Touched { sessions, .. } => {
+                assert_eq!(sessions, [(SessionId(n as i64), 1)].map(|_| sessions[0]))
+            }
             ClientEvent::Revalidate { link, session, .. } => {
                 if let Some(peer) = &mut self.nodes[n].peer {
                     peer.answer_revalidate(link, session, true);
@@ -561,12 +594,20 @@ impl World {
             ClientEvent::Synced => {
                 self.counts.syncs += 1;
                 let committed = self.nodes[n].syncs.pop_front().expect("a sync was asked for");
-                assert!(self.nodes[n].applied.len() >= committed, "{}: a sync that does not show what was committed", n + 1);
+                assert!(
+                    self.nodes[n].applied.len() >= committed,
+                    "{}: a sync that does not show what was committed",
+                    n + 1
+                );
             }
             ClientEvent::SyncDone { ticket } => {
                 self.counts.syncs += 1;
                 let (_, committed) = self.tickets.remove(&ticket).expect("a ticket of ours");
-                assert!(self.nodes[n].applied.len() >= committed, "{}: a sync that does not show what was committed", n + 1);
+                assert!(
+                    self.nodes[n].applied.len() >= committed,
+                    "{}: a sync that does not show what was committed",
+                    n + 1
+                );
             }
         }
     }
@@ -583,7 +624,11 @@ impl World {
             return;
         }
         self.nodes[n].disk_is_scheduled = true;
-        let delay = if self.nodes[n].disk_is_slow { self.random.between(50, 800) } else { self.random.below(8) };
+        let delay = if self.nodes[n].disk_is_slow {
+            self.random.between(50, 800)
+        } else {
+            self.random.below(8)
+        };
         let incarnation = self.nodes[n].incarnation;
         self.at(delay, Event::Disk { node: n, incarnation });
     }
@@ -603,8 +648,13 @@ impl World {
                         let node = &mut self.nodes[n];
                         node.applied = node.files.history.clone();
                         // The steps behind a refused truncation are dropped.
-                        let barriers: Vec<u64> =
-                            node.ops.drain(..).filter_map(|op| if let Op::Barrier(step) = op { Some(step) } else { None }).collect();
+                        let barriers: Vec<u64> = node
+                            .ops
+                            .drain(..)
+                            .filter_map(
+                                |op| if let Op::Barrier(step) = op { Some(step) } else { None },
+                            )
+                            .collect();
                         self.give(n, Input::CutRefused);
                         for step in barriers {
                             self.give(n, Input::Done { step });
@@ -636,24 +686,48 @@ impl World {
         let files = &mut self.nodes[n].files;
         match op {
             Op::Append(txn) => {
-                let files = if files.staged.is_some() { files.staged.as_deref_mut().expect("just seen") } else { &mut *files };
+                let files = if files.staged.is_some() {
+                    files.staged.as_deref_mut().expect("just seen")
+                } else {
+                    &mut *files
+                };
                 let last = files.last();
-                assert!(txn.0 == last.next() || (txn.0.counter() == 1 && txn.0.epoch() > last.epoch()), "{} behind {last}", txn.0);
+                assert!(
+                    txn.0 == last.next() || (txn.0.counter() == 1 && txn.0.epoch() > last.epoch()),
+                    "{} behind {last}",
+                    txn.0
+                );
                 files.history.push(txn);
             }
             Op::SaveAccepted(epoch) => {
-                assert!(epoch > files.accepted, "(epochs-in-order) accepted {} after {}", epoch, files.accepted);
+                assert!(
+                    epoch > files.accepted,
+                    "(epochs-in-order) accepted {} after {}",
+                    epoch,
+                    files.accepted
+                );
                 files.accepted = epoch;
             }
             Op::Announce(epoch) => files.announced = Some(epoch),
             Op::CommitEpoch(epoch) => {
                 if let Some(staged) = files.staged.take() {
                     let (config, last_seen) = (files.config.take(), files.last_seen.take());
-                    *files = Files { accepted: files.accepted, current: files.current, config, last_seen, ..*staged };
+                    *files = Files {
+                        accepted: files.accepted,
+                        current: files.current,
+                        config,
+                        last_seen,
+                        ..*staged
+                    };
                 }
                 files.announced = None;
                 files.staged = None;
-                assert!(epoch >= files.current, "(epochs-in-order) current {} after {}", epoch, files.current);
+                assert!(
+                    epoch >= files.current,
+                    "(epochs-in-order) current {} after {}",
+                    epoch,
+                    files.current
+                );
                 files.current = epoch;
                 files.has_gap = false;
             }
@@ -666,7 +740,13 @@ impl World {
             }
             Op::Install(zxid, body) => {
                 let origin = if body.is_empty() { zxid } else { Zxid::ZERO };
-                let staged = Files { origin, snapshot: body.len(), log: body.len(), history: body, ..Files::default() };
+                let staged = Files {
+                    origin,
+                    snapshot: body.len(),
+                    log: body.len(),
+                    history: body,
+                    ..Files::default()
+                };
                 assert_eq!(staged.last(), zxid);
                 files.staged = Some(Box::new(staged));
             }
@@ -674,9 +754,19 @@ impl World {
             Op::Barrier(_) => {}
         }
         let epoch = i64::from(files.last().epoch());
-        assert!(files.accepted >= files.current, "(epochs-in-order) accepted {}, current {}", files.accepted, files.current);
-        let is_bootable = files.current >= epoch || files.announced.is_some_and(|announced| announced >= epoch);
-        assert!(is_bootable, "(epochs-in-order) a history of epoch {epoch}, current {}, announced {:?}", files.current, files.announced);
+        assert!(
+            files.accepted >= files.current,
+            "(epochs-in-order) accepted {}, current {}",
+            files.accepted,
+            files.current
+        );
+        let is_bootable =
+            files.current >= epoch || files.announced.is_some_and(|announced| announced >= epoch);
+        assert!(
+            is_bootable,
+            "(epochs-in-order) a history of epoch {epoch}, current {}, announced {:?}",
+            files.current, files.announced
+        );
     }
 
     // --- Links ---
@@ -704,8 +794,14 @@ impl World {
         let end = End { node: n, incarnation: self.nodes[n].incarnation, link };
         assert_ne!(leader, n);
         self.next_link += 1;
-        let other = End { node: leader, incarnation: self.nodes[leader].incarnation, link: LinkId(self.next_link) };
-        let is_up = !self.is_blocked(n, leader) && self.nodes[leader].peer.is_some() && self.nodes[leader].is_listening;
+        let other = End {
+            node: leader,
+            incarnation: self.nodes[leader].incarnation,
+            link: LinkId(self.next_link),
+        };
+        let is_up = !self.is_blocked(n, leader)
+            && self.nodes[leader].peer.is_some()
+            && self.nodes[leader].is_listening;
         let link = Link {
             ends: [end, other],
             closed: [false, !is_up],
@@ -753,7 +849,9 @@ impl World {
             if self.nodes[from.node].files.last() < job.files_through {
                 return self.at(5, Event::Deliver { link: index, to });
             }
-            let Some(Item::Job(job)) = self.links[index].queues[to].pop_front() else { unreachable!("looked at") };
+            let Some(Item::Job(job)) = self.links[index].queues[to].pop_front() else {
+                unreachable!("looked at")
+            };
             let items = self.read(from.node, &job);
             for item in items.into_iter().rev() {
                 self.links[index].queues[to].push_front(item);
@@ -774,7 +872,14 @@ impl World {
                     PacketKind::INFORM => self.counts.informs += 1,
                     _ => {}
                 }
-                tell!(self, "{} -> {}: {} {}", from.node + 1, end.node + 1, packet.kind, packet.zxid);
+                tell!(
+                    self,
+                    "{} -> {}: {} {}",
+                    from.node + 1,
+                    end.node + 1,
+                    packet.kind,
+                    packet.zxid
+                );
                 self.give(end.node, Input::Packet { link: end.link, packet });
             }
             Item::Body(body) => {
@@ -797,13 +902,21 @@ impl World {
             false => plan_from_log(job.peer_last, job.is_ours, on_disk().map(|(zxid, _)| *zxid)),
         };
         let (mut items, after) = match plan {
-            SyncPlan::Diff { after } => (vec![Item::Packet(Packet::new(PacketKind::DIFF, job.through))], after),
+            SyncPlan::Diff { after } => {
+                (vec![Item::Packet(Packet::new(PacketKind::DIFF, job.through))], after)
+            }
             SyncPlan::Trunc { to } => (vec![Item::Packet(Packet::new(PacketKind::TRUNC, to))], to),
             SyncPlan::Snap => {
                 // The newest snapshot without uncommitted transactions.
                 let at = if files.snapshot <= through { files.snapshot.max(log) } else { log };
                 let zxid = files.zxid_before(at);
-                (vec![Item::Packet(Packet::new(PacketKind::SNAP, zxid)), Item::Body(files.history[..at].to_vec())], zxid)
+                (
+                    vec![
+                        Item::Packet(Packet::new(PacketKind::SNAP, zxid)),
+                        Item::Body(files.history[..at].to_vec()),
+                    ],
+                    zxid,
+                )
             }
         };
         for (zxid, payload) in on_disk().chain(&job.cached).filter(|(zxid, _)| *zxid > after) {
@@ -832,7 +945,8 @@ impl World {
                 assert_eq!(
                     files.current,
                     i64::from(packet.zxid.epoch()),
-                    "(durable-before-acknowledged) NEWLEADER was acknowledged before its epoch was durable"
+                    "(durable-before-acknowledged) NEWLEADER was acknowledged before its epoch \
+                     was durable"
                 );
             }
             PacketKind::ACK => {
@@ -843,10 +957,15 @@ impl World {
                 );
             }
             PacketKind::ACKEPOCH => {
-                let current = i32::from_be_bytes(packet.data.as_deref().expect("an epoch").try_into().expect("four bytes"));
+                let current = i32::from_be_bytes(
+                    packet.data.as_deref().expect("an epoch").try_into().expect("four bytes"),
+                );
                 if current != -1 {
                     let accepted = files.accepted;
-                    assert!(self.promises.insert((sid, accepted)), "(epoch-promised-once) {sid} has promised epoch {accepted} twice");
+                    assert!(
+                        self.promises.insert((sid, accepted)),
+                        "(epoch-promised-once) {sid} has promised epoch {accepted} twice"
+                    );
                 }
             }
             _ => {}
@@ -858,18 +977,24 @@ impl World {
 
     fn commit(&mut self, n: usize, txn: Txn) {
         self.nodes[n].applied.push(txn);
-        let is_leader = self.nodes[n].peer.as_ref().is_some_and(|peer| peer.role() == Role::Leading);
+        let is_leader =
+            self.nodes[n].peer.as_ref().is_some_and(|peer| peer.role() == Role::Leading);
         self.agree(n, is_leader);
     }
 
-    /// Checks that a serving server has applied a prefix of the committed transactions. Only a leader may add to them, when a
-    /// quorum has them durably.
+    /// Checks that a serving server has applied a prefix of the committed transactions. Only a
+    /// leader may add to them, when a quorum has them durably.
     fn agree(&mut self, n: usize, may_add: bool) {
         let applied = &self.nodes[n].applied;
         let common = applied.len().min(self.canonical.len());
         // Compares everything when a role begins (`lead`, `serve`), and otherwise the last ones.
         let from = common.saturating_sub(3);
-        assert_eq!(applied[from..common], self.canonical[from..common], "{}: different transactions were committed", n + 1);
+        assert_eq!(
+            applied[from..common],
+            self.canonical[from..common],
+            "{}: different transactions were committed",
+            n + 1
+        );
         // Transactions beyond the list are committed by a leader now.
         let new: Vec<Txn> = applied[common..].to_vec();
         for txn in new {
@@ -877,10 +1002,20 @@ impl World {
             let last = self.canonical.last().map_or(self.origin, |(zxid, _)| *zxid);
             assert!(txn.0 > last, "committed {} after {last}", txn.0);
             let has_it = |sid: Sid| self.nodes[sid.0 as usize - 1].files.contains(&txn);
-            assert!(self.config.quorum().is_reached(has_it), "(I5) {}: {} is committed and not durable on a quorum", n + 1, txn.0);
+            assert!(
+                self.config.quorum().is_reached(has_it),
+                "(I5) {}: {} is committed and not durable on a quorum",
+                n + 1,
+                txn.0
+            );
             if let Some(config) = configuration(&txn.1) {
                 let is_reached = config.quorum().is_reached(has_it);
-                assert!(is_reached, "(I5) {}: {} is committed and not durable on a new quorum", n + 1, txn.0);
+                assert!(
+                    is_reached,
+                    "(I5) {}: {} is committed and not durable on a new quorum",
+                    n + 1,
+                    txn.0
+                );
                 tell!(self, "{} committed: {}", txn.0, config.to_text().replace('\n', " "));
                 self.counts.reconfigurations += 1;
                 self.config = config;
@@ -900,9 +1035,14 @@ impl World {
         let (own, later) = self.canonical.split_at(self.nodes[n].applied.len());
         assert!(self.nodes[n].applied == own, "{}: leads with another history", n + 1);
         let is_later = |(zxid, _): &Txn| i64::from(zxid.epoch()) > epoch;
-        assert!(later.iter().all(is_later), "{}: leads without something that was committed", n + 1);
+        assert!(
+            later.iter().all(is_later),
+            "{}: leads without something that was committed",
+            n + 1
+        );
         assert_eq!(self.nodes[n].files.current, epoch);
-        // A proposed configuration, even if only this server has it, is committed with the epoch, as in Java.
+        // A proposed configuration, even if only this server has it, is committed with the epoch,
+        // as in Java.
         let config = self.nodes[n].peer.as_ref().expect("it leads").config();
         if config.version > self.config.version {
             self.config = config.clone();
@@ -913,7 +1053,11 @@ impl World {
     fn serve(&mut self, n: usize) {
         self.agree(n, false);
         let applied = &self.nodes[n].applied;
-        assert!(*applied == self.canonical[..applied.len()], "{}: serves what was not committed", n + 1);
+        assert!(
+            *applied == self.canonical[..applied.len()],
+            "{}: serves what was not committed",
+            n + 1
+        );
         self.nodes[n].was_serving = true;
     }
 
@@ -941,7 +1085,11 @@ impl World {
             match peer.role() {
                 Role::Leading => {
                     for _ in 0..self.random.between(0, 4) {
-                        let Some(peer) = self.nodes[n].peer.as_ref().filter(|peer| peer.is_serving()) else { break };
+                        let Some(peer) =
+                            self.nodes[n].peer.as_ref().filter(|peer| peer.is_serving())
+                        else {
+                            break;
+                        };
                         let zxid = peer.next_zxid();
                         self.next_payload += 1;
                         let payload = Bytes::copy_from_slice(&self.next_payload.to_be_bytes());
@@ -966,7 +1114,10 @@ impl World {
                 let files = &mut node.files;
                 files.snapshot = files.snapshot.max(node.applied.len().min(files.history.len()));
                 if self.random.one_in(2) {
-                    files.log = files.snapshot.saturating_sub(self.random.below(10) as usize).max(files.log);
+                    files.log = files
+                        .snapshot
+                        .saturating_sub(self.random.below(10) as usize)
+                        .max(files.log);
                 }
             }
         }
@@ -982,13 +1133,25 @@ impl World {
         let mut config = peer.config().clone();
         config.version = zxid.0 as u64;
         let role = &mut config.members.get_mut(&sid).expect("a member").role;
-        *role = if *role == MemberRole::Observer { MemberRole::Participant } else { MemberRole::Observer };
-        if config.voters().count() < 2 || peer.last_seen_config().version != peer.config().version || !peer.is_led(&config) {
+        *role = if *role == MemberRole::Observer {
+            MemberRole::Participant
+        } else {
+            MemberRole::Observer
+        };
+        if config.voters().count() < 2
+            || peer.last_seen_config().version != peer.config().version
+            || !peer.is_led(&config)
+        {
             return None;
         }
         let text = config.to_text();
-        let header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 0, kind: OpCode::RECONFIG.0 };
-        let change = SetDataTxn { path: Some("/zookeeper/config".into()), data: Some(text.as_bytes()), version: -1 };
+        let header =
+            TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 0, kind: OpCode::RECONFIG.0 };
+        let change = SetDataTxn {
+            path: Some("/zookeeper/config".into()),
+            data: Some(text.as_bytes()),
+            version: -1,
+        };
         Some(txn::encode(&header, &Transaction::Reconfig(change), None).into())
     }
 
@@ -1098,7 +1261,9 @@ impl World {
 /// Returns the configuration that a transaction makes.
 fn configuration(payload: &[u8]) -> Option<Config> {
     match LoggedTxn::read(payload).ok()?.txn {
-        Transaction::Reconfig(change) => Config::parse(std::str::from_utf8(change.data?).ok()?).ok(),
+        Transaction::Reconfig(change) => {
+            Config::parse(std::str::from_utf8(change.data?).ok()?).ok()
+        }
         _ => None,
     }
 }
@@ -1117,7 +1282,11 @@ fn run(seed: u64, trace: bool) -> Counts {
         world.nodes.iter().map(|n| n.applied.len()).collect::<Vec<_>>()
     );
     for node in &world.nodes {
-        assert!(node.applied[..] == world.canonical[..node.applied.len()], "{}: another history", node.sid);
+        assert!(
+            node.applied[..] == world.canonical[..node.applied.len()],
+            "{}: another history",
+            node.sid
+        );
     }
     world.counts
 }

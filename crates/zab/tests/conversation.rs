@@ -1,4 +1,5 @@
-//! Conversations of one server with the others, packet by packet. Server 1 learns from server 3, or server 3 leads.
+//! Conversations of one server with the others, packet by packet. Server 1 learns from server 3, or
+//! server 3 leads.
 //!
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
@@ -6,10 +7,13 @@ use bytes::Bytes;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{Mark, Milestone, Mutant, OpCode, SessionId, Standing, Zxid, mutant};
-use oxkeeper_zab::packet::{self, Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Past, RequestData, encode_milestones};
+use oxkeeper_zab::packet::{
+    self, Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Past, RequestData, encode_milestones,
+};
 use oxkeeper_zab::{
-    ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LearnerPort, LinkId, Member, MemberRole, Output, Packet, PacketKind, Peer,
-    PeerOptions, PeerState, PeerStep, Role, RoleChange, Sid, SyncOrigin, encode_notification,
+    ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LearnerPort, LinkId, Member,
+    MemberRole, Output, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role,
+    RoleChange, Sid, SyncOrigin, encode_notification,
 };
 
 const TICK_MS: u64 = 1000;
@@ -39,14 +43,28 @@ struct Server {
 
 impl Server {
     fn member(me: i64, config: &Config, durable: Durable, cache_entries: usize) -> Self {
-        Self::member_with(config, durable, PeerOptions { cache_entries, ..PeerOptions::new(Sid(me)) })
+        Self::member_with(
+            config,
+            durable,
+            PeerOptions { cache_entries, ..PeerOptions::new(Sid(me)) },
+        )
     }
 
     /// Returns a member with the ticks and limits of these tests.
     fn member_with(config: &Config, durable: Durable, options: PeerOptions) -> Self {
-        let options = PeerOptions { tick_ms: TICK_MS, init_limit: INIT_LIMIT, sync_limit: SYNC_LIMIT, ..options };
+        let options = PeerOptions {
+            tick_ms: TICK_MS,
+            init_limit: INIT_LIMIT,
+            sync_limit: SYNC_LIMIT,
+            ..options
+        };
         let now_ms = 10_000;
-        Self { peer: Peer::member(options, config.clone(), durable, now_ms), now_ms, step: 0, dialled: LinkId(0) }
+        Self {
+            peer: Peer::member(options, config.clone(), durable, now_ms),
+            now_ms,
+            step: 0,
+            dialled: LinkId(0),
+        }
     }
 
     /// Returns its outputs as lines, without notifications.
@@ -61,7 +79,8 @@ impl Server {
                 }
                 Output::Peer(PeerStep::Dial { link, leader, port }) => {
                     self.dialled = link;
-                    let of_master = if port == LearnerPort::Observers { " as an observer" } else { "" };
+                    let of_master =
+                        if port == LearnerPort::Observers { " as an observer" } else { "" };
                     format!("dial {leader}{of_master}")
                 }
                 Output::Append { zxid, payload: bytes } => {
@@ -75,17 +94,27 @@ impl Server {
                 Output::Disk(DiskStep::SaveAccepted(epoch)) => format!("accept {epoch}"),
                 Output::Disk(DiskStep::AnnounceEpoch(epoch)) => format!("announce {epoch}"),
                 Output::Disk(DiskStep::CommitEpoch(epoch)) => format!("commit epoch {epoch}"),
-                Output::Disk(DiskStep::Truncate(Milestone { zxid, mark: Mark::UNKNOWN })) => format!("truncate {}", text(zxid)),
-                Output::Disk(DiskStep::Truncate(to)) => format!("truncate {} mark={}", text(to.zxid), to.mark.0),
+                Output::Disk(DiskStep::Truncate(Milestone { zxid, mark: Mark::UNKNOWN })) => {
+                    format!("truncate {}", text(zxid))
+                }
+                Output::Disk(DiskStep::Truncate(to)) => {
+                    format!("truncate {} mark={}", text(to.zxid), to.mark.0)
+                }
                 Output::Disk(DiskStep::InstallSnapshot(zxid)) => format!("install {}", text(zxid)),
                 Output::Disk(DiskStep::AbandonSnapshot) => "abandon".to_owned(),
                 Output::Disk(DiskStep::Resume) => "resume".to_owned(),
                 Output::Config(ConfigStep::Propose(config)) => format!("seen {}", config.version),
-                Output::Config(ConfigStep::Activate(config)) => format!("active {}", config.version),
+                Output::Config(ConfigStep::Activate(config)) => {
+                    format!("active {}", config.version)
+                }
                 Output::Withdrawn { zxid } => format!("withdrawn {}", text(zxid)),
-                Output::Peer(PeerStep::Listen { on, port: LearnerPort::Quorum }) => format!("listen {on}"),
+                Output::Peer(PeerStep::Listen { on, port: LearnerPort::Quorum }) => {
+                    format!("listen {on}")
+                }
                 Output::Peer(PeerStep::Listen { on, port }) => format!("listen {on} {port:?}"),
-                Output::Peer(PeerStep::Send { link, packet }) => format!("{}{}", self.link_text(link), packet_text(&packet)),
+                Output::Peer(PeerStep::Send { link, packet }) => {
+                    format!("{}{}", self.link_text(link), packet_text(&packet))
+                }
                 Output::Peer(PeerStep::Close { link }) => format!("{}close", self.link_text(link)),
                 Output::Peer(PeerStep::Synchronise { link, job }) => format!(
                     "{}job {} snap={} files={} cached={:?} through={}",
@@ -100,14 +129,23 @@ impl Server {
                 Output::Role(RoleChange::Lead { epoch }) => format!("lead {epoch}"),
                 Output::Role(RoleChange::Serve) => "serve".to_owned(),
                 Output::Client(ClientEvent::Request { link, session, cxid, op, body, auth }) => {
-                    format!("{}request {} {cxid} {} {body:?} {auth:?}", self.link_text(link), session.0, op.0)
+                    format!(
+                        "{}request {} {cxid} {} {body:?} {auth:?}",
+                        self.link_text(link),
+                        session.0,
+                        op.0
+                    )
                 }
-                Output::Client(ClientEvent::Touched { sessions, .. }) => format!("touched {sessions:?}"),
+                Output::Client(ClientEvent::Touched { sessions, .. }) => {
+                    format!("touched {sessions:?}")
+                }
                 Output::Client(ClientEvent::Revalidate { link, session, timeout_ms }) => {
                     format!("{}revalidate {} {timeout_ms}", self.link_text(link), session.0)
                 }
                 Output::Client(ClientEvent::Ping { zxid }) => format!("ping {}", text(zxid)),
-                Output::Client(ClientEvent::Revalidated { session, is_valid }) => format!("revalidated {} {is_valid}", session.0),
+                Output::Client(ClientEvent::Revalidated { session, is_valid }) => {
+                    format!("revalidated {} {is_valid}", session.0)
+                }
                 Output::Client(ClientEvent::Moved { session }) => format!("moved {}", session.0),
                 Output::Client(ClientEvent::Synced) => "synced".to_owned(),
                 Output::Client(ClientEvent::SyncDone { ticket }) => format!("sync {ticket} done"),
@@ -158,7 +196,14 @@ impl Server {
         self.give(Input::Tick)
     }
 
-    fn notification(&mut self, from: i64, state: PeerState, leader: i64, zxid: Zxid, epoch: i64) -> Vec<String> {
+    fn notification(
+        &mut self,
+        from: i64,
+        state: PeerState,
+        leader: i64,
+        zxid: Zxid,
+        epoch: i64,
+    ) -> Vec<String> {
         let message = encode_notification(state, Sid(leader), zxid.0, 1, epoch, "version=0");
         self.give(Input::Notification { from: Sid(from), message })
     }
@@ -173,15 +218,21 @@ fn packet_text(packet: &Packet) -> String {
     let mut line = format!("{} {}", packet.kind, text(packet.zxid));
     match (packet.kind, packet.data.as_deref()) {
         (_, None) => {}
-        (PacketKind::ACKEPOCH, Some(data)) => line += &format!(" {}", i32::from_be_bytes(data.try_into().unwrap())),
-        (PacketKind::PROPOSAL | PacketKind::INFORM, Some(data)) => assert_eq!(data, payload(packet.zxid)),
+        (PacketKind::ACKEPOCH, Some(data)) => {
+            line += &format!(" {}", i32::from_be_bytes(data.try_into().unwrap()))
+        }
+        (PacketKind::PROPOSAL | PacketKind::INFORM, Some(data)) => {
+            assert_eq!(data, payload(packet.zxid))
+        }
         (_, Some(data)) => line += &format!(" {} bytes", data.len()),
     }
     line
 }
 
 fn three() -> Config {
-    Config::majority((1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect())
+    Config::majority(
+        (1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
+    )
 }
 
 fn durable(last_zxid: Zxid, accepted: i64, current: i64) -> Durable {
@@ -237,20 +288,43 @@ fn a_follower_is_brought_up_by_diff() {
     assert_eq!(server.done(), ["ACKEPOCH 2:3 2"]);
     assert_eq!(server.hears_plain(PacketKind::DIFF, z(4, 1)), [""; 0]);
     assert_eq!(server.proposed(z(2, 4)), ["append 2:4"]);
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(2, 4)), [""; 0], "nothing reaches the tree before UPTODATE");
-    assert_eq!(server.proposed(z(2, 4)), [""; 0], "a proposal that the synchronisation held already");
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(2, 4)),
+        [""; 0],
+        "nothing reaches the tree before UPTODATE"
+    );
+    assert_eq!(
+        server.proposed(z(2, 4)),
+        [""; 0],
+        "a proposal that the synchronisation held already"
+    );
     assert_eq!(server.proposed(z(4, 1)), ["announce 4", "append 4:1"]);
     assert_eq!(server.hears_plain(PacketKind::COMMIT, z(4, 1)), [""; 0]);
     assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.proposed(z(5, 1)), ["append 5:1"], "the epoch is announced by then");
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 1) }), [""; 0], "no proposal is acknowledged before NEWLEADER");
+    assert_eq!(
+        server.give(Input::LogSynced { through: z(5, 1) }),
+        [""; 0],
+        "no proposal is acknowledged before NEWLEADER"
+    );
     assert_eq!(server.peer.epoch(), 2, "not before it is durable");
     assert_eq!(server.done(), ["ACK 5:0", "ACK 5:1"]);
     assert_eq!(server.peer.epoch(), 5);
-    assert_eq!(server.hears_plain(PacketKind::PING, z(5, 1)), [""; 0], "Java does not answer it yet");
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 1)), [""; 0], "newleader-first: it finds its place");
+    assert_eq!(
+        server.hears_plain(PacketKind::PING, z(5, 1)),
+        [""; 0],
+        "Java does not answer it yet"
+    );
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(5, 1)),
+        [""; 0],
+        "newleader-first: it finds its place"
+    );
     assert!(!server.peer.is_serving());
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "commit 2:4", "commit 4:1", "commit 5:1", "serve"]);
+    assert_eq!(
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        ["ACK 5:0", "commit 2:4", "commit 4:1", "commit 5:1", "serve"]
+    );
     assert!(server.peer.is_serving());
     assert_eq!((server.peer.upstream(), server.peer.last_committed()), (Some(Sid(3)), z(5, 1)));
 }
@@ -261,11 +335,19 @@ fn a_follower_acknowledges_each_proposal_once_it_is_durable() {
     for counter in 1..=3 {
         assert_eq!(server.proposed(z(5, counter)), [format!("append 5:{counter}")]);
     }
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 1)), ["commit 5:1"], "a quorum of others was faster");
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(5, 1)),
+        ["commit 5:1"],
+        "a quorum of others was faster"
+    );
     assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), ["ACK 5:1", "ACK 5:2"]);
     assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), [""; 0]);
     assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2)), ["commit 5:2"]);
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2)), [""; 0], "nothing of it is pending");
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(5, 2)),
+        [""; 0],
+        "nothing of it is pending"
+    );
     assert_eq!(server.give(Input::LogSynced { through: z(5, 3) }), ["ACK 5:3"]);
     assert_eq!(server.peer.outstanding(), 1);
 }
@@ -281,7 +363,11 @@ fn life_signs_syncs_and_requests_of_a_follower() {
     assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), ["synced"]);
     server.peer.revalidate(SessionId(7), 4000);
     assert_eq!(server.wants(), ["REVALIDATE -1:4294967295 12 bytes"]);
-    let answer = Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidated(SessionId(7), true));
+    let answer = Packet::with_data(
+        PacketKind::REVALIDATE,
+        Zxid(-1),
+        packet::encode_revalidated(SessionId(7), true),
+    );
     assert_eq!(server.hears(answer), ["revalidated 7 true"]);
 }
 
@@ -301,7 +387,10 @@ fn a_follower_leaves_a_leader_that_it_cannot_follow() {
     let mut server = serving();
     server.proposed(z(5, 1));
     server.proposed(z(5, 2));
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2))[1], "look: a commit that does not match the proposals");
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(5, 2))[1],
+        "look: a commit that does not match the proposals"
+    );
 }
 
 #[test]
@@ -309,9 +398,16 @@ fn the_next_election_waits_for_the_disk() {
     let mut server = serving();
     server.proposed(z(5, 1));
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkDown { link }), ["look: the link to the leader is broken", "barrier"]);
+    assert_eq!(
+        server.give(Input::LinkDown { link }),
+        ["look: the link to the leader is broken", "barrier"]
+    );
     server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), [""; 0], "nothing before the log is durable");
+    assert_eq!(
+        server.notification(2, PeerState::Following, 3, z(9, 9), 9),
+        [""; 0],
+        "nothing before the log is durable"
+    );
     assert_eq!(server.peer.next_timer_ms(), None);
     assert_eq!(server.done(), ["dial 3"]);
     assert_eq!(server.peer.last_logged(), z(5, 1), "what was appended counts, committed or not");
@@ -319,17 +415,30 @@ fn the_next_election_waits_for_the_disk() {
 
 #[test]
 fn a_follower_answers_each_epoch_by_its_promises() {
-    // The promised epoch, that of the history, whether it has a gap; the leader's epoch; the answer.
+    // The promised epoch, that of the history, whether it has a gap; the leader's epoch; the
+    // answer.
     for (accepted, current, has_gap, epoch, answer) in [
         (2, 2, false, 5, vec!["accept 5", "barrier", "ACKEPOCH 2:3 2"]),
         (4, 2, false, 5, vec!["accept 5", "barrier", "ACKEPOCH 2:3 2"]),
         // The epoch was promised before, perhaps to another leader (`epoch-promised-once`).
         (5, 2, false, 5, vec!["ACKEPOCH 2:3 -1"]),
-        (6, 2, false, 5, vec!["close", "look: the leader's epoch is lower than one that was promised", "barrier"]),
+        (
+            6,
+            2,
+            false,
+            5,
+            vec![
+                "close",
+                "look: the leader's epoch is lower than one that was promised",
+                "barrier",
+            ],
+        ),
         (2, 2, true, 5, vec!["accept 5", "barrier", "ACKEPOCH 2:3 -1"]),
     ] {
-        let mut server =
-            learner(Durable { standing: if has_gap { Standing::Gap } else { Standing::Whole }, ..durable(z(2, 3), accepted, current) });
+        let mut server = learner(Durable {
+            standing: if has_gap { Standing::Gap } else { Standing::Whole },
+            ..durable(z(2, 3), accepted, current)
+        });
         let mut heard = server.hears(leader_info(epoch));
         if heard.last().is_some_and(|last| last == "barrier") && heard.len() == 2 {
             heard.extend(server.done());
@@ -349,12 +458,18 @@ fn a_follower_truncates_its_own_tail() {
     server.hears_plain(PacketKind::COMMIT, z(3, 1));
     assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "commit 3:1", "serve"]);
+    assert_eq!(
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        ["ACK 5:0", "commit 3:1", "serve"]
+    );
 
     let mut server = learner(durable(z(2, 3), 2, 2));
     server.hears(leader_info(5));
     server.done();
-    assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 4))[1], "look: the leader cuts what we do not have");
+    assert_eq!(
+        server.hears_plain(PacketKind::TRUNC, z(2, 4))[1],
+        "look: the leader cuts what we do not have"
+    );
 }
 
 #[test]
@@ -368,8 +483,16 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     assert_eq!(server.peer.last_logged(), z(2, 3));
     let link = server.dialled;
     assert_eq!(server.give(Input::LinkUp { link }), ["FOLLOWERINFO 5:0 86 bytes"]);
-    assert_eq!(server.hears(leader_info(5)), ["ACKEPOCH 0:0 -1"], "the promise was made; now only a snapshot will do");
-    assert_eq!(server.hears_plain(PacketKind::DIFF, z(3, 1)), ["install 0:0"], "everything there is, instead");
+    assert_eq!(
+        server.hears(leader_info(5)),
+        ["ACKEPOCH 0:0 -1"],
+        "the promise was made; now only a snapshot will do"
+    );
+    assert_eq!(
+        server.hears_plain(PacketKind::DIFF, z(3, 1)),
+        ["install 0:0"],
+        "everything there is, instead"
+    );
     assert_eq!(server.proposed(z(1, 1)), ["append 1:1"]);
     let link = server.dialled;
     let lost = server.give(Input::LinkDown { link });
@@ -385,13 +508,24 @@ fn a_follower_is_brought_up_by_a_snapshot() {
     assert_eq!(server.hears_plain(PacketKind::SNAP, z(4, 7)), [""; 0]);
     let link = server.dialled;
     assert_eq!(server.give(Input::SnapshotReceived { link }), ["install 4:7"]);
-    assert_eq!(server.proposed(z(4, 8)), ["append 4:8"], "the old history is what a restart begins with: its epoch stays");
+    assert_eq!(
+        server.proposed(z(4, 8)),
+        ["append 4:8"],
+        "the old history is what a restart begins with: its epoch stays"
+    );
     server.hears_plain(PacketKind::COMMIT, z(4, 8));
     assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "commit 4:8", "serve"]);
+    assert_eq!(
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        ["ACK 5:0", "commit 4:8", "serve"]
+    );
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkDown { link }).first().unwrap(), "look: the link to the leader is broken", "nothing to abandon");
+    assert_eq!(
+        server.give(Input::LinkDown { link }).first().unwrap(),
+        "look: the link to the leader is broken",
+        "nothing to abandon"
+    );
 }
 
 #[test]
@@ -422,28 +556,40 @@ fn a_leader_that_cannot_be_reached_is_tried_soon_and_then_less_often() {
         assert_eq!(server.now_ms, before_ms + pause_ms);
     }
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkDown { link }), ["look: the leader cannot be reached", "barrier"]);
+    assert_eq!(
+        server.give(Input::LinkDown { link }),
+        ["look: the leader cannot be reached", "barrier"]
+    );
 }
 
 #[test]
 fn a_silent_leader_is_left() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     let started_ms = server.now_ms;
-    assert_eq!(server.sleep(), ["close", "look: the leader has not synchronised us in time", "barrier"]);
+    assert_eq!(
+        server.sleep(),
+        ["close", "look: the leader has not synchronised us in time", "barrier"]
+    );
     assert_eq!(server.now_ms, started_ms + u64::from(INIT_LIMIT) * TICK_MS);
 
     let mut server = serving();
     server.now_ms += 3000;
     server.hears_plain(PacketKind::PING, z(5, 0));
     let heard_ms = server.now_ms;
-    assert_eq!(server.sleep(), ["close", "look: nothing was heard from the leader for syncLimit ticks", "barrier"]);
+    assert_eq!(
+        server.sleep(),
+        ["close", "look: nothing was heard from the leader for syncLimit ticks", "barrier"]
+    );
     assert_eq!(server.now_ms, heard_ms + u64::from(SYNC_LIMIT) * TICK_MS);
 }
 
 #[test]
 fn an_observer_logs_and_commits_what_it_is_informed_of() {
     let mut config = three();
-    config.members.insert(Sid(4), Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) });
+    config.members.insert(
+        Sid(4),
+        Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
+    );
     let mut server = Server::member(4, &config, durable(z(2, 3), 2, 2), 500);
     server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
     assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), ["dial 3"]);
@@ -457,13 +603,24 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
     let informed = Packet::with_data(PacketKind::INFORM, z(5, 1), payload(z(5, 1)));
     assert_eq!(server.hears(informed), ["append 5:1"]);
     assert_eq!(server.done(), ["ACK 5:0"]);
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "commit 5:1", "serve"]);
+    assert_eq!(
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        ["ACK 5:0", "commit 5:1", "serve"]
+    );
     let informed = Packet::with_data(PacketKind::INFORM, z(5, 2), payload(z(5, 2)));
     assert_eq!(server.hears(informed), ["append 5:2", "commit 5:2"]);
     let counts = server.peer.counts();
-    assert_eq!((counts.proposals_received, counts.commits_received), (0, 1), "what came before UPTODATE is not counted");
+    assert_eq!(
+        (counts.proposals_received, counts.commits_received),
+        (0, 1),
+        "what came before UPTODATE is not counted"
+    );
     assert_eq!((counts.elections, counts.follower_syncs, counts.observer_syncs), (0, 0, 1));
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), [""; 0], "an observer acknowledges nothing");
+    assert_eq!(
+        server.give(Input::LogSynced { through: z(5, 2) }),
+        [""; 0],
+        "an observer acknowledges nothing"
+    );
     // It pauses, so that the voters find each other first.
     server.give(Input::LinkDown { link });
     let ended_ms = server.now_ms;
@@ -478,7 +635,10 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
 #[test]
 fn an_observer_follows_below_its_promise_but_not_below_its_history() {
     let mut config = three();
-    config.members.insert(Sid(4), Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) });
+    config.members.insert(
+        Sid(4),
+        Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
+    );
     let registered = |current: i64| {
         let mut server = Server::member(4, &config, durable(z(2, 3), 7, current), 500);
         server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
@@ -496,7 +656,10 @@ fn an_observer_follows_below_its_promise_but_not_below_its_history() {
 
     let mut server = registered(6);
     let said = server.hears(leader_info(5));
-    assert_eq!(said, ["close", "look: the leader's epoch is lower than one that was promised", "barrier"]);
+    assert_eq!(
+        said,
+        ["close", "look: the leader's epoch is lower than one that was promised", "barrier"]
+    );
 }
 
 // --- The leader ---
@@ -549,7 +712,11 @@ fn established_in(config: &Config, cache_entries: usize) -> Server {
     let synchronised = server.from(1, ack_epoch(z(2, 3), 2));
     assert_eq!(synchronised[..3], ["commit epoch 3", "barrier", "1> DIFF 2:3"]);
     assert!(synchronised[3].starts_with("1> NEWLEADER 3:0 "), "{synchronised:?}");
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0)), [""; 0], "our own epoch is not durable");
+    assert_eq!(
+        server.plain_from(1, PacketKind::ACK, z(3, 0)),
+        [""; 0],
+        "our own epoch is not durable"
+    );
     assert_eq!(server.done(), ["lead 3", "1> UPTODATE -1:4294967295"]);
     assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0)), [""; 0]);
     server
@@ -559,10 +726,17 @@ fn established_in(config: &Config, cache_entries: usize) -> Server {
 fn a_leader_is_established_by_a_quorum() {
     let mut server = established(500);
     assert!(server.peer.is_serving());
-    assert_eq!((server.peer.epoch(), server.peer.last_proposed(), server.peer.next_zxid()), (3, z(3, 0), z(3, 1)));
+    assert_eq!(
+        (server.peer.epoch(), server.peer.last_proposed(), server.peer.next_zxid()),
+        (3, z(3, 0), z(3, 1))
+    );
     assert_eq!(server.propose(), ["1> PROPOSAL 3:1", "append 3:1"]);
     assert_eq!(server.propose(), ["1> PROPOSAL 3:2", "append 3:2"]);
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 1)), [""; 0], "its own log is not durable");
+    assert_eq!(
+        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        [""; 0],
+        "its own log is not durable"
+    );
     assert_eq!(server.give(Input::LogSynced { through: z(3, 2) }), ["commit 3:1", "1> COMMIT 3:1"]);
     assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 2)), ["commit 3:2", "1> COMMIT 3:2"]);
     assert_eq!(server.peer.outstanding(), 0);
@@ -574,21 +748,35 @@ fn a_leader_reports_its_counters_and_its_state() {
     let view = server.peer.leading().expect("it leads");
     assert_eq!((view.since_ms, view.pending_syncs, view.proposal_sizes), (server.now_ms, 0, None));
     let counts = server.peer.counts();
-    assert_eq!((counts.lookings, counts.elections, counts.diffs, counts.proposals, counts.commits), (1, 1, 1, 0, 0));
+    assert_eq!(
+        (counts.lookings, counts.elections, counts.diffs, counts.proposals, counts.commits),
+        (1, 1, 1, 0, 0)
+    );
     assert_eq!(counts.last_election_ms, 200, "a winning vote stands for so long");
     server.propose();
     assert_eq!(server.peer.leading().and_then(|view| view.proposal_sizes), Some([3; 3]), "\"3:1\"");
     for _ in 2..=10 {
         server.propose();
     }
-    assert_eq!(server.peer.leading().and_then(|view| view.proposal_sizes), Some([4, 3, 4]), "\"3:10\"");
+    assert_eq!(
+        server.peer.leading().and_then(|view| view.proposal_sizes),
+        Some([4, 3, 4]),
+        "\"3:10\""
+    );
     server.give(Input::Sync { origin: SyncOrigin::Local(1) });
     assert_eq!(server.peer.leading().map(|view| view.pending_syncs), Some(1));
     server.give(Input::LogSynced { through: z(3, 10) });
     server.plain_from(1, PacketKind::ACK, z(3, 2));
     let counts = server.peer.counts();
     assert_eq!((counts.proposals, counts.commits, counts.revalidations), (10, 2, 0));
-    server.from(1, Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidate(SessionId(7), 4000)));
+    server.from(
+        1,
+        Packet::with_data(
+            PacketKind::REVALIDATE,
+            Zxid(-1),
+            packet::encode_revalidate(SessionId(7), 4000),
+        ),
+    );
     assert_eq!(server.peer.counts().revalidations, 1);
     server.peer.forget_proposal_sizes();
     assert_eq!(server.peer.leading().and_then(|view| view.proposal_sizes), None);
@@ -623,7 +811,10 @@ fn an_uncommitted_tail_is_committed_with_the_new_epoch() {
     // A Java follower logs before NEWLEADER only what is followed by COMMIT.
     assert_eq!(synchronised[2..5], ["2> DIFF 3:1", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]);
     server.done();
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(4, 0)), ["commit 3:1", "lead 4", "2> UPTODATE -1:4294967295"]);
+    assert_eq!(
+        server.plain_from(2, PacketKind::ACK, z(4, 0)),
+        ["commit 3:1", "lead 4", "2> UPTODATE -1:4294967295"]
+    );
 }
 
 #[test]
@@ -640,21 +831,41 @@ fn a_late_learner_gets_what_is_committed_then_newleader_then_what_is_not() {
         // It has an uncommitted transaction, and is truncated to the committed ones.
         (PacketKind::FOLLOWERINFO, 2, z(3, 2), vec!["TRUNC 3:1"]),
         // Java's server may keep what it should truncate, once a later epoch has begun.
-        (PacketKind::FOLLOWERINFO, 2, z(2, 9), vec!["job 2:9 snap=true files=2:3 cached=[\"3:1\"] through=3:1"]),
-        (PacketKind::FOLLOWERINFO, 2, z(2, 1), vec!["job 2:1 snap=false files=2:3 cached=[\"3:1\"] through=3:1"]),
-        (PacketKind::FOLLOWERINFO, 2, z(0, 0), vec!["job 0:0 snap=true files=2:3 cached=[\"3:1\"] through=3:1"]),
+        (
+            PacketKind::FOLLOWERINFO,
+            2,
+            z(2, 9),
+            vec!["job 2:9 snap=true files=2:3 cached=[\"3:1\"] through=3:1"],
+        ),
+        (
+            PacketKind::FOLLOWERINFO,
+            2,
+            z(2, 1),
+            vec!["job 2:1 snap=false files=2:3 cached=[\"3:1\"] through=3:1"],
+        ),
+        (
+            PacketKind::FOLLOWERINFO,
+            2,
+            z(0, 0),
+            vec!["job 0:0 snap=true files=2:3 cached=[\"3:1\"] through=3:1"],
+        ),
         (PacketKind::OBSERVERINFO, 7, z(3, 1), vec!["DIFF 3:1"]),
     ];
     for (number, (kind, sid, last, first)) in (10..).zip(cases) {
         server.give(Input::LinkUp { link: LinkId(number) });
-        assert_eq!(server.from(number, info(kind, sid, 2)), [format!("{number}> LEADERINFO 3:0 4 bytes")]);
+        assert_eq!(
+            server.from(number, info(kind, sid, 2)),
+            [format!("{number}> LEADERINFO 3:0 4 bytes")]
+        );
         let mut lines = server.from(number, ack_epoch(last, -1));
         lines.retain(|line| !line.ends_with("close"));
-        let lines: Vec<String> = lines.iter().map(|line| line.replace(&format!("{number}> "), "")).collect();
+        let lines: Vec<String> =
+            lines.iter().map(|line| line.replace(&format!("{number}> "), "")).collect();
         let (sent, rest) = lines.split_at(first.len());
         assert_eq!(sent, first, "from {last}");
         assert!(rest[0].starts_with("NEWLEADER 3:0 "), "{rest:?}");
-        let outstanding: &[&str] = if kind == PacketKind::OBSERVERINFO { &[] } else { &["PROPOSAL 3:2", "PROPOSAL 3:3"] };
+        let outstanding: &[&str] =
+            if kind == PacketKind::OBSERVERINFO { &[] } else { &["PROPOSAL 3:2", "PROPOSAL 3:3"] };
         assert_eq!(rest[1..], *outstanding);
     }
     assert_eq!(server.plain_from(16, PacketKind::ACK, z(3, 0)), ["16> UPTODATE -1:4294967295"]);
@@ -662,14 +873,23 @@ fn a_late_learner_gets_what_is_committed_then_newleader_then_what_is_not() {
     assert_eq!(committed, ["commit 3:2", "1> COMMIT 3:2", "15> COMMIT 3:2", "16> INFORM 3:2"]);
 }
 
-/// Once a Java leader has proposed something, it sends a snapshot to whoever has a tail of an earlier epoch. What comes instead if the
-/// learner leaves that tail out: each row has the packets and what they cause.
+/// Once a Java leader has proposed something, it sends a snapshot to whoever has a tail of an
+/// earlier epoch. What comes instead if the learner leaves that tail out: each row has the packets
+/// and what they cause.
 #[test]
 fn a_learner_cuts_the_tail_itself_that_a_java_leader_would_replace_by_a_snapshot() {
     let rows: [(&[Zxid], &[&str], &[&str]); 4] = [
         (&[z(6, 1)], &["truncate 5:1", "announce 6", "append 6:1"], &["commit epoch 7", "barrier"]),
-        (&[z(5, 2), z(6, 1)], &["truncate 5:2", "announce 6", "append 6:1"], &["commit epoch 7", "barrier"]),
-        (&[z(5, 2), z(5, 3), z(6, 1)], &["announce 6", "append 6:1"], &["commit epoch 7", "barrier"]),
+        (
+            &[z(5, 2), z(6, 1)],
+            &["truncate 5:2", "announce 6", "append 6:1"],
+            &["commit epoch 7", "barrier"],
+        ),
+        (
+            &[z(5, 2), z(5, 3), z(6, 1)],
+            &["announce 6", "append 6:1"],
+            &["commit epoch 7", "barrier"],
+        ),
         (&[z(5, 2)], &[], &["truncate 5:2", "commit epoch 7", "barrier"]),
     ];
     for (history, early, late) in rows {
@@ -685,7 +905,10 @@ fn a_learner_cuts_the_tail_itself_that_a_java_leader_would_replace_by_a_snapshot
         server.give(Input::LinkUp { link });
         server.hears(leader_info(7));
         assert_eq!(server.done(), ["ACKEPOCH 5:3 5"]);
-        assert_eq!(server.hears_plain(PacketKind::SNAP, z(6, 1)).last().map(String::as_str), Some("dial 3"));
+        assert_eq!(
+            server.hears_plain(PacketKind::SNAP, z(6, 1)).last().map(String::as_str),
+            Some("dial 3")
+        );
         let link = server.dialled;
         server.give(Input::LinkUp { link });
         assert_eq!(server.hears(leader_info(7)), ["ACKEPOCH 5:1 -1"]);
@@ -698,7 +921,8 @@ fn a_learner_cuts_the_tail_itself_that_a_java_leader_would_replace_by_a_snapshot
         assert_eq!(caused, early);
         assert_eq!(server.hears(new_leader(7)), late);
         assert_eq!(server.done(), ["ACK 7:0"]);
-        let committed: Vec<String> = history.iter().map(|zxid| format!("commit {}", text(*zxid))).collect();
+        let committed: Vec<String> =
+            history.iter().map(|zxid| format!("commit {}", text(*zxid))).collect();
         assert_eq!(
             server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
             [&["ACK 7:0".to_owned()], &committed[..], &["serve".to_owned()]].concat()
@@ -722,7 +946,10 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         takes_leases: false,
     };
     server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
-    assert_eq!(server.from(2, ack_epoch(z(2, 9), 2))[..3], ["2> TRUNC 2:3", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]);
+    assert_eq!(
+        server.from(2, ack_epoch(z(2, 9), 2))[..3],
+        ["2> TRUNC 2:3", "2> PROPOSAL 3:1", "2> COMMIT 3:1"]
+    );
 }
 
 /// The same zxid with another mark means another history.
@@ -735,7 +962,12 @@ fn another_history_is_replaced_and_not_continued() {
         (Mark::UNKNOWN, Mark(7), "1> job 2:3 snap=false files=2:3 cached=[] through=2:3"),
     ] {
         let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
-        let past = Past { is_full: true, current: 2, last: Milestone { zxid: z(2, 3), mark }, ..Past::default() };
+        let past = Past {
+            is_full: true,
+            current: 2,
+            last: Milestone { zxid: z(2, 3), mark },
+            ..Past::default()
+        };
         let info = LearnerInfo {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
@@ -763,7 +995,15 @@ fn a_cut_names_the_transaction_that_stays() {
         let mut server = learner(Durable { last_mark: Mark(7), ..durable(z(2, 3), 2, 2) });
         server.hears(leader_info(5));
         server.done();
-        assert_eq!(server.hears(Packet::with_data(PacketKind::TRUNC, z(2, 1), encode_milestones(&[at_cut]))), expected, "{at_cut:?}");
+        assert_eq!(
+            server.hears(Packet::with_data(
+                PacketKind::TRUNC,
+                z(2, 1),
+                encode_milestones(&[at_cut])
+            )),
+            expected,
+            "{at_cut:?}"
+        );
     }
 }
 
@@ -776,7 +1016,10 @@ fn each_mutant_of_histories_is_found() {
         (Mutant::HistoriesMixed, another_history_is_replaced_and_not_continued),
         (Mutant::StrangerDeposes, a_member_that_has_promised_a_later_epoch_is_worth_an_election),
     ];
-    assert_eq!(tests.map(|(bug, _)| bug), [Mutant::OF_HISTORIES[0].0, Mutant::OF_HISTORIES[1].0, Mutant::OF_HISTORIES[2].0]);
+    assert_eq!(
+        tests.map(|(bug, _)| bug),
+        [Mutant::OF_HISTORIES[0].0, Mutant::OF_HISTORIES[1].0, Mutant::OF_HISTORIES[2].0]
+    );
     for (bug, test) in tests {
         mutant::select(Some(bug));
         let outcome = std::panic::catch_unwind(test);
@@ -804,7 +1047,10 @@ fn a_follower_may_acknowledge_what_it_was_synchronised_with() {
     }
     server.propose();
     server.give(Input::LogSynced { through: z(3, 2) });
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 2)), ["commit 3:2", "1> COMMIT 3:2", "2> COMMIT 3:2"]);
+    assert_eq!(
+        server.plain_from(2, PacketKind::ACK, z(3, 2)),
+        ["commit 3:2", "1> COMMIT 3:2", "2> COMMIT 3:2"]
+    );
 }
 
 #[test]
@@ -846,7 +1092,11 @@ fn acknowledgements_on_an_older_link_do_not_count() {
     joins(&mut server, 3, 1, 3);
     let lines = server.from(3, ack_epoch(z(3, 1), -1));
     assert_eq!(lines[..2], ["1> close", "3> TRUNC 2:3"]);
-    assert_eq!(server.give(Input::LogSynced { through: z(3, 1) }), [""; 0], "server 1 may have cut it off");
+    assert_eq!(
+        server.give(Input::LogSynced { through: z(3, 1) }),
+        [""; 0],
+        "server 1 may have cut it off"
+    );
     server.plain_from(3, PacketKind::ACK, z(3, 0));
     assert_eq!(server.plain_from(3, PacketKind::ACK, z(3, 1)), ["commit 3:1", "3> COMMIT 3:1"]);
 }
@@ -861,26 +1111,50 @@ fn learners_that_cannot_be_led_are_dropped() {
         past: None,
         takes_leases: false,
     };
-    let old_protocol =
-        LearnerInfo { sid: Some(2), protocol_version: 1, config_version: Some(0), is_ours: false, past: None, takes_leases: false };
+    let old_protocol = LearnerInfo {
+        sid: Some(2),
+        protocol_version: 1,
+        config_version: Some(0),
+        is_ours: false,
+        past: None,
+        takes_leases: false,
+    };
     let cases: [(&str, Vec<Packet>); 5] = [
-        ("a later configuration", vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), later_config.encode())]),
-        ("an old protocol", vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), old_protocol.encode())]),
+        (
+            "a later configuration",
+            vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), later_config.encode())],
+        ),
+        (
+            "an old protocol",
+            vec![Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), old_protocol.encode())],
+        ),
         ("something else first", vec![Packet::new(PacketKind::ACK, z(3, 0))]),
-        ("no ACKEPOCH", vec![info(PacketKind::FOLLOWERINFO, 2, 2), Packet::new(PacketKind::ACK, z(3, 0))]),
+        (
+            "no ACKEPOCH",
+            vec![info(PacketKind::FOLLOWERINFO, 2, 2), Packet::new(PacketKind::ACK, z(3, 0))],
+        ),
         (
             "another epoch's acknowledgement",
-            vec![info(PacketKind::FOLLOWERINFO, 2, 2), ack_epoch(z(2, 3), 2), Packet::new(PacketKind::ACK, z(2, 0))],
+            vec![
+                info(PacketKind::FOLLOWERINFO, 2, 2),
+                ack_epoch(z(2, 3), 2),
+                Packet::new(PacketKind::ACK, z(2, 0)),
+            ],
         ),
     ];
     for (what, packets) in cases {
         let mut server = established(500);
         server.give(Input::LinkUp { link: LinkId(2) });
-        let last = packets.into_iter().map(|packet| server.from(2, packet)).last().expect("one at least");
+        let last =
+            packets.into_iter().map(|packet| server.from(2, packet)).last().expect("one at least");
         assert_eq!(last, ["2> close"], "{what}");
     }
     let mut server = established(500);
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 1)), ["1> close"], "it acknowledges what was not proposed");
+    assert_eq!(
+        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        ["1> close"],
+        "it acknowledges what was not proposed"
+    );
 }
 
 #[test]
@@ -917,18 +1191,40 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
         server.give(Input::LinkUp { link: LinkId(2) });
         server.from(2, packet)
     };
-    let member = Past { is_full: true, current: 2, last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN }, ..Past::default() };
+    let member = Past {
+        is_full: true,
+        current: 2,
+        last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
+        ..Past::default()
+    };
     // A server with an unknown or later history deposes no leader (`stranger-deposes-nobody`).
     let mut server = established(500);
-    assert_eq!(comes(&mut server, info(PacketKind::FOLLOWERINFO, 2, 6)), ["2> LEADERINFO 3:0 4 bytes"], "as Java");
+    assert_eq!(
+        comes(&mut server, info(PacketKind::FOLLOWERINFO, 2, 6)),
+        ["2> LEADERINFO 3:0 4 bytes"],
+        "as Java"
+    );
     let mut server = established(500);
-    assert_eq!(comes(&mut server, promised(2, None)), ["2> LEADERINFO 3:0 4 bytes"], "of version e6b81e1");
+    assert_eq!(
+        comes(&mut server, promised(2, None)),
+        ["2> LEADERINFO 3:0 4 bytes"],
+        "of version e6b81e1"
+    );
     let mut server = established(500);
-    assert_eq!(comes(&mut server, promised(2, Some(Past { current: 6, ..member }))), ["2> LEADERINFO 3:0 15 bytes"]);
+    assert_eq!(
+        comes(&mut server, promised(2, Some(Past { current: 6, ..member }))),
+        ["2> LEADERINFO 3:0 15 bytes"]
+    );
     let mut server = established(500);
     assert_eq!(
         comes(&mut server, promised(2, Some(member))),
-        ["1> close", "2> close", "listen false", "look: a member has promised a later epoch", "barrier"]
+        [
+            "1> close",
+            "2> close",
+            "listen false",
+            "look: a member has promised a later epoch",
+            "barrier"
+        ]
     );
     server.done();
     let message = encode_notification(PeerState::Looking, Sid(3), z(2, 3).0, 2, 3, "version=0");
@@ -937,10 +1233,16 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
     assert_eq!(joins(&mut server, 3, 1, 3), ["accept 7", "barrier", "3> LEADERINFO 7:0 4 bytes"]);
     // No election is held for an observer.
     let mut config = three();
-    config.members.insert(Sid(9), Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) });
+    config.members.insert(
+        Sid(9),
+        Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
+    );
     let mut server = established_in(&config, 500);
     server.give(Input::LinkUp { link: LinkId(2) });
-    assert_eq!(server.from(2, info(PacketKind::OBSERVERINFO, 9, 6))[0], "2> LEADERINFO 3:0 4 bytes");
+    assert_eq!(
+        server.from(2, info(PacketKind::OBSERVERINFO, 9, 6))[0],
+        "2> LEADERINFO 3:0 4 bytes"
+    );
     // An epoch that would use up all others is ignored.
     let mut server = established(500);
     assert_eq!(joins(&mut server, 2, 2, i32::MAX as u32), ["2> LEADERINFO 3:0 4 bytes"]);
@@ -952,7 +1254,11 @@ fn leader_says(epoch: u32, said: LeaderInfo) -> Packet {
 
 /// Returns server 1, which is new and has elected server 3 before it has heard of server 2.
 fn newcomer(of_leader: (Zxid, i64)) -> Server {
-    let mut server = Server::member_with(&three(), Durable { standing: Standing::New, ..Durable::default() }, PeerOptions::new(Sid(1)));
+    let mut server = Server::member_with(
+        &three(),
+        Durable { standing: Standing::New, ..Durable::default() },
+        PeerOptions::new(Sid(1)),
+    );
     server.notification(3, PeerState::Looking, 3, of_leader.0, of_leader.1);
     assert_eq!(server.sleep(), ["dial 3"]);
     let link = server.dialled;
@@ -965,11 +1271,16 @@ const LEFT: [&str; 3] = ["close", "look: a voter has a later history than the le
 
 #[test]
 fn a_new_server_waits_for_voters_that_may_have_more() {
-    // In a new ensemble nobody has a history. A server that becomes an ensemble has one, and may be heard late.
+    // In a new ensemble nobody has a history. A server that becomes an ensemble has one, and may be
+    // heard late.
     let mut server = newcomer((Zxid::ZERO, 0));
     assert_eq!(server.hears(leader_info(1)), ["accept 1", "barrier"]);
     assert_eq!(server.done(), [""; 0]);
-    assert_eq!(server.notification(2, PeerState::Looking, 2, Zxid::ZERO, 0), ["ACKEPOCH 0:0 0"], "nobody has anything");
+    assert_eq!(
+        server.notification(2, PeerState::Looking, 2, Zxid::ZERO, 0),
+        ["ACKEPOCH 0:0 0"],
+        "nobody has anything"
+    );
     let mut server = newcomer((Zxid::ZERO, 0));
     server.hears(leader_info(1));
     server.done();
@@ -977,12 +1288,21 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     let mut server = newcomer((Zxid::ZERO, 0));
     server.hears(leader_info(1));
     server.done();
-    assert_eq!(server.notification(2, PeerState::Looking, 2, z(0, 7), 0), LEFT, "server 2 has served alone");
-    // The leader has been part of an ensemble, and server 2 may hold what only those two have acknowledged.
+    assert_eq!(
+        server.notification(2, PeerState::Looking, 2, z(0, 7), 0),
+        LEFT,
+        "server 2 has served alone"
+    );
+    // The leader has been part of an ensemble, and server 2 may hold what only those two have
+    // acknowledged.
     let mut server = newcomer((z(2, 3), 2));
     server.hears(leader_info(5));
     assert_eq!(server.done(), [""; 0]);
-    assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 1), 2), ["ACKEPOCH 0:0 0"], "it has not");
+    assert_eq!(
+        server.notification(2, PeerState::Looking, 2, z(2, 1), 2),
+        ["ACKEPOCH 0:0 0"],
+        "it has not"
+    );
     let mut server = newcomer((z(2, 3), 2));
     server.hears(leader_info(5));
     server.done();
@@ -992,7 +1312,9 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     server.done();
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
-    let says = |is_full, is_established| leader_says(5, LeaderInfo { is_full, is_established, answer: Answer::Unknown });
+    let says = |is_full, is_established| {
+        leader_says(5, LeaderInfo { is_full, is_established, answer: Answer::Unknown })
+    };
     let mut server = newcomer((z(2, 3), 2));
     server.hears(says(false, false));
     assert_eq!(server.done(), [""; 0]);
@@ -1016,7 +1338,12 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (is_full, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
-        let past = Past { is_full, current: 2, last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN }, ..Past::default() };
+        let past = Past {
+            is_full,
+            current: 2,
+            last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
+            ..Past::default()
+        };
         let info = LearnerInfo {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
@@ -1029,9 +1356,17 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
         server.done();
         let lines = server.from(1, ack_epoch(z(2, 3), 2));
-        assert_eq!(lines.first().is_some_and(|line| line == "commit epoch 3"), established, "{lines:?}");
+        assert_eq!(
+            lines.first().is_some_and(|line| line == "commit epoch 3"),
+            established,
+            "{lines:?}"
+        );
         if !established {
-            assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 1), 2)[0], "commit epoch 3", "all are known now");
+            assert_eq!(
+                server.notification(2, PeerState::Looking, 2, z(2, 1), 2)[0],
+                "commit epoch 3",
+                "all are known now"
+            );
         }
     }
 }
@@ -1068,9 +1403,13 @@ fn a_learner_keeps_what_is_committed() {
 #[test]
 fn a_tree_that_differs_is_replaced_once() {
     let mut server = serving();
-    let asks = ["close", "look: the tree differs from the leader's: a snapshot is needed", "barrier"];
-    // Java's leaders announce wrong digests now and then: single ones, or several that are wrong by different numbers.
-    for (counter, by) in [(7, 1), (9, 1), (10, 1), (11, 2), (12, 3), (13, 4), (14, 4), (16, 4), (17, 4)] {
+    let asks =
+        ["close", "look: the tree differs from the leader's: a snapshot is needed", "barrier"];
+    // Java's leaders announce wrong digests now and then: single ones, or several that are wrong by
+    // different numbers.
+    for (counter, by) in
+        [(7, 1), (9, 1), (10, 1), (11, 2), (12, 3), (13, 4), (14, 4), (16, 4), (17, 4)]
+    {
         assert_eq!(server.give(Input::Diverged { zxid: z(5, counter), by }), [""; 0], "{counter}");
     }
     assert_eq!(server.give(Input::Diverged { zxid: z(5, 18), by: 4 }), asks);
@@ -1086,11 +1425,16 @@ fn a_tree_that_differs_is_replaced_once() {
     server.done();
     assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "serve"]);
     for counter in 1..=3 {
-        assert_eq!(server.give(Input::Diverged { zxid: z(5, counter), by: 1 }), [""; 0], "the leader's digests are wrong");
+        assert_eq!(
+            server.give(Input::Diverged { zxid: z(5, counter), by: 1 }),
+            [""; 0],
+            "the leader's digests are wrong"
+        );
     }
 }
 
-/// What is not committed is in the log and not in the tree. It has to be committed later if no snapshot comes after all.
+/// What is not committed is in the log and not in the tree. It has to be committed later if no
+/// snapshot comes after all.
 #[test]
 fn a_refused_truncation_forgets_no_proposal() {
     let returns = |server: &mut Server| {
@@ -1114,14 +1458,20 @@ fn a_refused_truncation_forgets_no_proposal() {
     server.hears_plain(PacketKind::DIFF, z(5, 1));
     server.hears(new_leader(5));
     server.done();
-    assert_eq!(server.hears_plain(PacketKind::UPTODATE, Zxid(-1)), ["ACK 5:0", "commit 5:1", "serve"]);
+    assert_eq!(
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1)),
+        ["ACK 5:0", "commit 5:1", "serve"]
+    );
 }
 
 #[test]
 fn there_is_no_epoch_beyond_the_last() {
     let last = i64::from(i32::MAX);
     let mut server = elected(durable(z(2, 3), last, 2), 500);
-    assert_eq!(joins(&mut server, 1, 1, 2), ["1> close", "listen false", "look: there is no later epoch", "barrier"]);
+    assert_eq!(
+        joins(&mut server, 1, 1, 2),
+        ["1> close", "listen false", "look: there is no later epoch", "barrier"]
+    );
 }
 
 #[test]
@@ -1140,7 +1490,11 @@ fn a_leader_without_a_quorum_gives_up() {
         lines.extend(server.sleep());
     }
     let pings = lines.iter().filter(|line| *line == "1> PING 3:0").count();
-    assert_eq!(pings as u64, 2 * u64::from(SYNC_LIMIT) - 1, "twice a tick, until the follower was given up: {lines:?}");
+    assert_eq!(
+        pings as u64,
+        2 * u64::from(SYNC_LIMIT) - 1,
+        "twice a tick, until the follower was given up: {lines:?}"
+    );
     assert!(server.now_ms <= started_ms + u64::from(SYNC_LIMIT + 1) * TICK_MS);
 }
 
@@ -1154,8 +1508,10 @@ fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
         assert_eq!(server.sleep(), ["listen true"]);
         server
     };
-    let looks = |server: &mut Server, sid| server.notification(sid, PeerState::Looking, sid, z(2, 3), 2);
-    let gives_up = ["listen false", "look: a voter that elected us looks for a leader again", "barrier"];
+    let looks =
+        |server: &mut Server, sid| server.notification(sid, PeerState::Looking, sid, z(2, 3), 2);
+    let gives_up =
+        ["listen false", "look: a voter that elected us looks for a leader again", "barrier"];
 
     let mut server = impatient(Some(300));
     server.now_ms += 300;
@@ -1196,7 +1552,11 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
     let mut server = established(500);
     // Without pending proposals a PING confirms the leader.
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), ["1> PING 3:0"]);
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), [""; 0], "it joins the next round");
+    assert_eq!(
+        server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }),
+        [""; 0],
+        "it joins the next round"
+    );
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 0)), ["sync 1 done", "1> PING 3:0"]);
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 0)), ["1> SYNC 0:0"]);
     // Everything that was proposed before must be committed, too.
@@ -1204,7 +1564,10 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), [""; 0]);
     server.give(Input::LogSynced { through: z(3, 1) });
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 1)), ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0"]);
+    assert_eq!(
+        server.plain_from(1, PacketKind::ACK, z(3, 1)),
+        ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0"]
+    );
 }
 
 #[test]
@@ -1232,11 +1595,21 @@ fn a_later_proposal_confirms_a_sync_whose_answer_comes_before_its_commit() {
 #[test]
 fn requests_of_learners_are_passed_on() {
     let mut server = established(500);
-    let data = RequestData { session: SessionId(7), cxid: 2, op: OpCode::CREATE, body: Bytes::from_static(b"body") }.encode();
+    let data = RequestData {
+        session: SessionId(7),
+        cxid: 2,
+        op: OpCode::CREATE,
+        body: Bytes::from_static(b"body"),
+    }
+    .encode();
     let auth = Some(vec![("ip".to_owned(), "127.0.0.1".to_owned())]);
     let request = Packet { kind: PacketKind::REQUEST, zxid: Zxid(-1), data: Some(data), auth };
     assert_eq!(server.from(1, request), ["1> request 7 2 1 b\"body\" [(\"ip\", \"127.0.0.1\")]"]);
-    let question = Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidate(SessionId(7), 4000));
+    let question = Packet::with_data(
+        PacketKind::REVALIDATE,
+        Zxid(-1),
+        packet::encode_revalidate(SessionId(7), 4000),
+    );
     assert_eq!(server.from(1, question), ["1> revalidate 7 4000"]);
     server.peer.answer_revalidate(LinkId(1), SessionId(7), false);
     server.peer.answer_revalidate(LinkId(2), SessionId(7), false);
@@ -1249,7 +1622,10 @@ fn requests_of_learners_are_passed_on() {
 
 /// Returns a follower that feeds observers. The first one, number 9, is up to date on link 7.
 fn feeding() -> Server {
-    let mut server = learner_with(durable(z(2, 3), 2, 2), PeerOptions { observer_masters: true, ..PeerOptions::new(Sid(1)) });
+    let mut server = learner_with(
+        durable(z(2, 3), 2, 2),
+        PeerOptions { observer_masters: true, ..PeerOptions::new(Sid(1)) },
+    );
     assert_eq!(brought_up(&mut server), ["ACK 5:0", "serve", "listen true Observers"]);
     server.proposed(z(5, 1));
     assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 1)), ["commit 5:1"]);
@@ -1260,7 +1636,11 @@ fn feeding() -> Server {
     let given = server.from(7, ack_epoch(z(2, 3), 2));
     assert_eq!(given[..3], history, "no more than what is committed");
     assert!(given[3].starts_with("7> NEWLEADER 5:0 ") && given.len() == 4, "{given:?}");
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2)), ["commit 5:2", "7> INFORM 5:2"], "before NEWLEADER is acknowledged, too");
+    assert_eq!(
+        server.hears_plain(PacketKind::COMMIT, z(5, 2)),
+        ["commit 5:2", "7> INFORM 5:2"],
+        "before NEWLEADER is acknowledged, too"
+    );
     assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), ["7> UPTODATE -1:4294967295"]);
     assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), [""; 0], "Java sends it twice");
     server
@@ -1270,7 +1650,8 @@ fn feeding() -> Server {
 fn an_observer_master_feeds_observers_and_relays_their_requests() {
     let mut server = feeding();
     let request = |op, cxid| {
-        let data = RequestData { session: SessionId(70), cxid, op, body: Bytes::from_static(b"body") };
+        let data =
+            RequestData { session: SessionId(70), cxid, op, body: Bytes::from_static(b"body") };
         Packet::with_data(PacketKind::REQUEST, Zxid(-1), data.encode())
     };
     assert_eq!(server.from(7, request(OpCode::CREATE, 1)), ["REQUEST -1:4294967295 20 bytes"]);
@@ -1283,15 +1664,29 @@ fn an_observer_master_feeds_observers_and_relays_their_requests() {
         assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), [answer]);
     }
     // So do answers about sessions. A live session is touched here, and has moved to the observer.
-    let ask = |session| Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidate(SessionId(session), 4000));
-    let answer =
-        |session, lives| Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), packet::encode_revalidated(SessionId(session), lives));
+    let ask = |session| {
+        Packet::with_data(
+            PacketKind::REVALIDATE,
+            Zxid(-1),
+            packet::encode_revalidate(SessionId(session), 4000),
+        )
+    };
+    let answer = |session, lives| {
+        Packet::with_data(
+            PacketKind::REVALIDATE,
+            Zxid(-1),
+            packet::encode_revalidated(SessionId(session), lives),
+        )
+    };
     assert_eq!(server.from(7, ask(70)), ["REVALIDATE -1:4294967295 12 bytes"]);
     server.peer.revalidate(SessionId(71), 4000);
     server.wants();
     server.from(7, ask(72));
     let touched = format!("touched {:?}", [(SessionId(70), 4000)]);
-    assert_eq!(server.hears(answer(70, true)), [&touched, "moved 70", "7> REVALIDATE -1:4294967295 9 bytes"]);
+    assert_eq!(
+        server.hears(answer(70, true)),
+        [&touched, "moved 70", "7> REVALIDATE -1:4294967295 9 bytes"]
+    );
     assert_eq!(server.hears(answer(71, true)), ["revalidated 71 true"]);
     assert_eq!(server.hears(answer(72, false)), ["7> REVALIDATE -1:4294967295 9 bytes"]);
     let sessions = [(SessionId(70), 4000)];
@@ -1309,11 +1704,16 @@ fn an_observer_master_feeds_observers_and_relays_their_requests() {
 fn an_observer_master_refuses_and_drops_observers() {
     let mut server = feeding();
     let fed = server.peer.learners();
-    assert_eq!((fed.len(), fed[0].sid, fed[0].is_observer, fed[0].is_synced), (1, Sid(9), true, true));
+    assert_eq!(
+        (fed.len(), fed[0].sid, fed[0].is_observer, fed[0].is_synced),
+        (1, Sid(9), true, true)
+    );
     // A follower, and packets out of order.
-    for (link, packet) in
-        [(8, info(PacketKind::FOLLOWERINFO, 2, 2)), (9, ack_epoch(z(2, 3), 2)), (10, Packet::new(PacketKind::PING, z(5, 2)))]
-    {
+    for (link, packet) in [
+        (8, info(PacketKind::FOLLOWERINFO, 2, 2)),
+        (9, ack_epoch(z(2, 3), 2)),
+        (10, Packet::new(PacketKind::PING, z(5, 2))),
+    ] {
         server.give(Input::LinkUp { link: LinkId(link) });
         assert_eq!(server.from(link, packet), [format!("{link}> close")]);
     }
@@ -1338,21 +1738,36 @@ fn an_observer_master_refuses_and_drops_observers() {
         }
         assert_eq!(closed, ["11> PING 5:2"]);
     }
-    assert_eq!((closed, server.now_ms - begun_ms), (vec!["11> close".to_owned()], u64::from(SYNC_LIMIT) * TICK_MS));
+    assert_eq!(
+        (closed, server.now_ms - begun_ms),
+        (vec!["11> close".to_owned()], u64::from(SYNC_LIMIT) * TICK_MS)
+    );
     // The end of the role closes all links.
     server.give(Input::LinkUp { link: LinkId(12) });
     let link = server.dialled;
     let ended = server.give(Input::LinkDown { link });
-    assert!(ended.contains(&"12> close".to_owned()) && ended.contains(&"listen false Observers".to_owned()), "{ended:?}");
+    assert!(
+        ended.contains(&"12> close".to_owned())
+            && ended.contains(&"listen false Observers".to_owned()),
+        "{ended:?}"
+    );
 }
 
 #[test]
 fn an_observer_tries_each_master_and_then_the_leader() {
     let mut config = three();
-    config.members.insert(Sid(4), Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) });
+    config.members.insert(
+        Sid(4),
+        Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
+    );
     let mut asked = Vec::new();
     for seed in 0..20 {
-        let options = PeerOptions { observer_masters: true, seed, observer_delay_ms: 0, ..PeerOptions::new(Sid(4)) };
+        let options = PeerOptions {
+            observer_masters: true,
+            seed,
+            observer_delay_ms: 0,
+            ..PeerOptions::new(Sid(4))
+        };
         let mut server = Server::member_with(&config, durable(z(2, 3), 2, 2), options);
         server.wants();
         let mut turns = Vec::new();
@@ -1369,13 +1784,23 @@ fn an_observer_tries_each_master_and_then_the_leader() {
             }
             server.done();
         }
-        assert_eq!(turns[4], "dial 3", "who leads is asked when all others have been asked twice: {turns:?}");
-        assert!(turns[0] != turns[1] && turns[..2] == turns[2..4] && turns[5] == turns[0], "{turns:?}");
+        assert_eq!(
+            turns[4], "dial 3",
+            "who leads is asked when all others have been asked twice: {turns:?}"
+        );
+        assert!(
+            turns[0] != turns[1] && turns[..2] == turns[2..4] && turns[5] == turns[0],
+            "{turns:?}"
+        );
         asked.push(turns[0].clone());
     }
     asked.sort();
     asked.dedup();
-    assert_eq!(asked, ["dial 1 as an observer", "dial 2 as an observer"], "chance decides who is first");
+    assert_eq!(
+        asked,
+        ["dial 1 as an observer", "dial 2 as an observer"],
+        "chance decides who is first"
+    );
 }
 
 #[test]
@@ -1386,7 +1811,12 @@ fn synchronisations_of_observers_are_limited() {
         server.from(link, ack_epoch(last, 5))[0].clone()
     };
     let first = |line: String| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
-    let options = PeerOptions { observer_masters: true, max_diff_syncs: 1, max_snap_syncs: 1, ..PeerOptions::new(Sid(1)) };
+    let options = PeerOptions {
+        observer_masters: true,
+        max_diff_syncs: 1,
+        max_snap_syncs: 1,
+        ..PeerOptions::new(Sid(1))
+    };
     let mut server = learner_with(durable(z(2, 3), 2, 2), options);
     brought_up(&mut server);
     // One of each kind is synchronised at a time.
@@ -1397,7 +1827,11 @@ fn synchronisations_of_observers_are_limited() {
     server.plain_from(7, PacketKind::ACK, z(5, 0));
     assert_eq!(first(join(&mut server, 11, PacketKind::OBSERVERINFO, z(2, 3))), "11> DIFF");
     // Every learner gets a snapshot.
-    let options = PeerOptions { observer_masters: true, force_snapshot_sync: true, ..PeerOptions::new(Sid(1)) };
+    let options = PeerOptions {
+        observer_masters: true,
+        force_snapshot_sync: true,
+        ..PeerOptions::new(Sid(1))
+    };
     let mut server = learner_with(durable(z(2, 3), 2, 2), options);
     brought_up(&mut server);
     assert!(join(&mut server, 7, PacketKind::OBSERVERINFO, z(2, 3)).contains("snap=true"));
@@ -1417,7 +1851,9 @@ fn an_ensemble_of_one_member_elects_itself() {
 
 #[test]
 fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
-    let two = Config::majority((1..=2).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect());
+    let two = Config::majority(
+        (1..=2).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
+    );
     for says in [None, Some(false), Some(true)] {
         let mut server = Server::member(2, &two, durable(z(2, 3), 2, 2), 500);
         server.notification(1, PeerState::Looking, 2, z(2, 3), 2);
@@ -1429,7 +1865,11 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
         assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0))[0], "lead 3");
         server.give(Input::Oracle { says });
         server.propose();
-        assert_eq!(server.give(Input::LogSynced { through: z(3, 1) }), [""; 0], "the other is there");
+        assert_eq!(
+            server.give(Input::LogSynced { through: z(3, 1) }),
+            [""; 0],
+            "the other is there"
+        );
         let mut lines = server.give(Input::LinkDown { link: LinkId(1) });
         for _ in 0..2 {
             if server.peer.role() == Role::Leading {
@@ -1438,7 +1878,10 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
         }
         match says {
             Some(true) => assert_eq!(lines, ["commit 3:1"]),
-            _ => assert_eq!(lines, ["listen false", "look: not enough followers are synchronised", "barrier"]),
+            _ => assert_eq!(
+                lines,
+                ["listen false", "look: not enough followers are synchronised", "barrier"]
+            ),
         }
     }
 }
@@ -1448,8 +1891,11 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
 /// The others could otherwise form a quorum without what one server has committed alone.
 #[test]
 fn the_oracle_does_not_speak_for_a_proposed_configuration() {
-    let mut server =
-        Server::member_with(&four(&[2, 3]), durable(z(2, 3), 2, 2), PeerOptions { reconfig_enabled: true, ..PeerOptions::new(Sid(3)) });
+    let mut server = Server::member_with(
+        &four(&[2, 3]),
+        durable(z(2, 3), 2, 2),
+        PeerOptions { reconfig_enabled: true, ..PeerOptions::new(Sid(3)) },
+    );
     server.notification(2, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
     joins(&mut server, 2, 2, 2);
@@ -1458,7 +1904,10 @@ fn the_oracle_does_not_speak_for_a_proposed_configuration() {
     server.done();
     assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 0))[0], "lead 3");
     server.peer.handle(server.now_ms, Input::Propose { zxid: z(3, 1), payload: payload(z(3, 1)) });
-    server.peer.handle(server.now_ms, Input::Propose { zxid: z(3, 2), payload: reconfiguration(z(3, 2), &[2, 3, 4]) });
+    server.peer.handle(
+        server.now_ms,
+        Input::Propose { zxid: z(3, 2), payload: reconfiguration(z(3, 2), &[2, 3, 4]) },
+    );
     kinds(&mut server.peer);
     server.give(Input::Oracle { says: Some(true) });
     server.give(Input::LogSynced { through: z(3, 2) });
@@ -1469,19 +1918,28 @@ fn the_oracle_does_not_speak_for_a_proposed_configuration() {
     assert_eq!((server.peer.role(), server.peer.outstanding()), (Role::Leading, 1));
 }
 
-/// Returns the transaction that makes these servers the voters among servers 1 to 4. The others are observers.
+/// Returns the transaction that makes these servers the voters among servers 1 to 4. The others are
+/// observers.
 fn reconfiguration(zxid: Zxid, voters: &[i64]) -> Bytes {
     let mut config = four(voters);
     config.version = zxid.0 as u64;
     let text = config.to_text();
-    let header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 0, kind: OpCode::RECONFIG.0 };
-    let change = SetDataTxn { path: Some("/zookeeper/config".into()), data: Some(text.as_bytes()), version: -1 };
+    let header =
+        TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 0, kind: OpCode::RECONFIG.0 };
+    let change = SetDataTxn {
+        path: Some("/zookeeper/config".into()),
+        data: Some(text.as_bytes()),
+        version: -1,
+    };
     txn::encode(&header, &Txn::Reconfig(change), None).into()
 }
 
 fn four(voters: &[i64]) -> Config {
-    let role = |sid: &i64| if voters.contains(sid) { MemberRole::Participant } else { MemberRole::Observer };
-    let member = |sid: i64| Member { role: role(&sid), ..Member::participant("localhost", 2888, 3888) };
+    let role = |sid: &i64| {
+        if voters.contains(sid) { MemberRole::Participant } else { MemberRole::Observer }
+    };
+    let member =
+        |sid: i64| Member { role: role(&sid), ..Member::participant("localhost", 2888, 3888) };
     Config { version: 1, ..Config::majority((1..=4).map(|sid| (Sid(sid), member(sid))).collect()) }
 }
 
@@ -1490,7 +1948,9 @@ fn kinds(peer: &mut Peer) -> Vec<String> {
     let mut lines = Vec::new();
     while let Some(output) = peer.poll() {
         lines.push(match output {
-            Output::Peer(PeerStep::Send { link, packet }) => format!("{}> {} {}", link.0, packet.kind, text(packet.zxid)),
+            Output::Peer(PeerStep::Send { link, packet }) => {
+                format!("{}> {} {}", link.0, packet.kind, text(packet.zxid))
+            }
             Output::Append { zxid, .. } => format!("append {}", text(zxid)),
             Output::Commit { zxid, .. } => format!("commit {}", text(zxid)),
             Output::Config(ConfigStep::Propose(config)) => format!("seen {:x}", config.version),
@@ -1499,7 +1959,9 @@ fn kinds(peer: &mut Peer) -> Vec<String> {
             Output::Peer(PeerStep::Close { .. }) => "close".to_owned(),
             Output::Role(RoleChange::Lead { epoch }) => format!("lead {epoch}"),
             Output::Peer(PeerStep::Listen { .. } | PeerStep::Notify { .. })
-            | Output::Disk(DiskStep::Barrier(_) | DiskStep::CommitEpoch(_) | DiskStep::SaveAccepted(_)) => {
+            | Output::Disk(
+                DiskStep::Barrier(_) | DiskStep::CommitEpoch(_) | DiskStep::SaveAccepted(_),
+            ) => {
                 continue;
             }
             other => format!("{other:?}"),
@@ -1508,16 +1970,26 @@ fn kinds(peer: &mut Peer) -> Vec<String> {
     lines
 }
 
-/// Returns server 3, which leads epoch 3 with voters 1 to 3. Servers 1 and 2 follow on links 1 and 2, observer 4 on link 4.
+/// Returns server 3, which leads epoch 3 with voters 1 to 3. Servers 1 and 2 follow on links 1 and
+/// 2, observer 4 on link 4.
 fn dynamic() -> Server {
-    let options = PeerOptions { reconfig_enabled: true, tick_ms: TICK_MS, init_limit: INIT_LIMIT, ..PeerOptions::new(Sid(3)) };
+    let options = PeerOptions {
+        reconfig_enabled: true,
+        tick_ms: TICK_MS,
+        init_limit: INIT_LIMIT,
+        ..PeerOptions::new(Sid(3))
+    };
     let now_ms = 10_000;
     let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), now_ms);
     let mut server = Server { peer, now_ms, step: 0, dialled: LinkId(0) };
     server.wants();
     server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
-    for (link, kind) in [(1, PacketKind::FOLLOWERINFO), (2, PacketKind::FOLLOWERINFO), (4, PacketKind::OBSERVERINFO)] {
+    for (link, kind) in [
+        (1, PacketKind::FOLLOWERINFO),
+        (2, PacketKind::FOLLOWERINFO),
+        (4, PacketKind::OBSERVERINFO),
+    ] {
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, info(kind, link as i64, 2));
         if link == 1 {
@@ -1539,15 +2011,30 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
     assert!(server.peer.is_led(&four(&[1, 2, 3, 4])), "three of the four, and they follow");
     assert!(!server.peer.is_led(&four(&[3, 4])), "an observer acknowledges nothing");
     assert_eq!((server.peer.config().version, server.peer.last_seen_config().version), (1, 1));
-    server.peer.handle(server.now_ms, Input::Propose { zxid: z(3, 1), payload: reconfiguration(z(3, 1), &[1, 2, 3, 4]) });
+    server.peer.handle(
+        server.now_ms,
+        Input::Propose { zxid: z(3, 1), payload: reconfiguration(z(3, 1), &[1, 2, 3, 4]) },
+    );
     let proposed = ["seen 300000001", "1> PROPOSAL 3:1", "2> PROPOSAL 3:1", "append 3:1"];
     assert_eq!(kinds(&mut server.peer), proposed);
-    assert_eq!((server.peer.config().version, server.peer.last_seen_config().version), (1, 0x3_0000_0001));
+    assert_eq!(
+        (server.peer.config().version, server.peer.last_seen_config().version),
+        (1, 0x3_0000_0001)
+    );
     server.peer.handle(server.now_ms, Input::LogSynced { through: z(3, 1) });
     server.plain_from(1, PacketKind::ACK, z(3, 1));
     assert_eq!(server.peer.outstanding(), 1, "two are a quorum of the three, and not of the four");
-    server.peer.handle(server.now_ms, Input::Packet { link: LinkId(2), packet: Packet::new(PacketKind::ACK, z(3, 1)) });
-    let activated = ["commit 3:1", "1> COMMITANDACTIVATE 3:1", "2> COMMITANDACTIVATE 3:1", "4> INFORMANDACTIVATE 3:1", "active 300000001"];
+    server.peer.handle(
+        server.now_ms,
+        Input::Packet { link: LinkId(2), packet: Packet::new(PacketKind::ACK, z(3, 1)) },
+    );
+    let activated = [
+        "commit 3:1",
+        "1> COMMITANDACTIVATE 3:1",
+        "2> COMMITANDACTIVATE 3:1",
+        "4> INFORMANDACTIVATE 3:1",
+        "active 300000001",
+    ];
     assert_eq!(kinds(&mut server.peer), activated);
     assert_eq!(server.peer.config().version, 0x3_0000_0001);
     // From now on the new quorum counts.
@@ -1560,14 +2047,24 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
 #[test]
 fn a_leader_outside_the_new_configuration_hands_over() {
     let mut server = dynamic();
-    server.peer.handle(server.now_ms, Input::Propose { zxid: z(3, 1), payload: reconfiguration(z(3, 1), &[1, 2]) });
+    server.peer.handle(
+        server.now_ms,
+        Input::Propose { zxid: z(3, 1), payload: reconfiguration(z(3, 1), &[1, 2]) },
+    );
     server.peer.handle(server.now_ms, Input::LogSynced { through: z(3, 1) });
     kinds(&mut server.peer);
     server.plain_from(1, PacketKind::ACK, z(3, 1));
-    server.peer.handle(server.now_ms, Input::Packet { link: LinkId(2), packet: Packet::new(PacketKind::ACK, z(3, 1)) });
+    server.peer.handle(
+        server.now_ms,
+        Input::Packet { link: LinkId(2), packet: Packet::new(PacketKind::ACK, z(3, 1)) },
+    );
     let mut designated = None;
     while let Some(output) = server.peer.poll() {
-        if let Output::Peer(PeerStep::Send { packet: Packet { kind: PacketKind::COMMITANDACTIVATE, data: Some(data), .. }, .. }) = output {
+        if let Output::Peer(PeerStep::Send {
+            packet: Packet { kind: PacketKind::COMMITANDACTIVATE, data: Some(data), .. },
+            ..
+        }) = output
+        {
             designated = Some(i64::from_be_bytes(data[..].try_into().unwrap()));
         }
     }
@@ -1575,14 +2072,23 @@ fn a_leader_outside_the_new_configuration_hands_over() {
     server.propose();
     server.give(Input::LogSynced { through: z(3, 2) });
     server.plain_from(1, PacketKind::ACK, z(3, 2));
-    assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 2)), [""; 0], "its successor commits that");
+    assert_eq!(
+        server.plain_from(2, PacketKind::ACK, z(3, 2)),
+        [""; 0],
+        "its successor commits that"
+    );
     let lines = server.sleep();
-    assert!(lines.contains(&"look: the new configuration has another leader".to_owned()), "{lines:?}");
+    assert!(
+        lines.contains(&"look: the new configuration has another leader".to_owned()),
+        "{lines:?}"
+    );
 }
 
 #[test]
 fn a_follower_activates_a_configuration() {
-    for (voters, designated, goes_on) in [(&[1, 2, 3, 4][..], 3, true), (&[1, 2], 2, false), (&[2, 3], 3, false)] {
+    for (voters, designated, goes_on) in
+        [(&[1, 2, 3, 4][..], 3, true), (&[1, 2], 2, false), (&[2, 3], 3, false)]
+    {
         let options = PeerOptions { reconfig_enabled: true, ..PeerOptions::new(Sid(1)) };
         let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), 10_000);
         let mut server = Server { peer, now_ms: 10_000, step: 0, dialled: LinkId(0) };
@@ -1594,13 +2100,18 @@ fn a_follower_activates_a_configuration() {
         server.done();
         server.hears_plain(PacketKind::DIFF, z(2, 3));
         let numbered = Config { version: 0x5_0000_0000, ..four(&[1, 2, 3]) };
-        let new_leader = Packet::with_data(PacketKind::NEWLEADER, z(5, 0), numbered.to_text().into());
+        let new_leader =
+            Packet::with_data(PacketKind::NEWLEADER, z(5, 0), numbered.to_text().into());
         assert_eq!(server.hears(new_leader)[0], format!("seen {}", 0x5_0000_0000_u64));
         server.done();
         let up = server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
-        assert_eq!(up, [format!("active {}", 0x5_0000_0000_u64), "ACK 5:0".to_owned(), "serve".to_owned()]);
+        assert_eq!(
+            up,
+            [format!("active {}", 0x5_0000_0000_u64), "ACK 5:0".to_owned(), "serve".to_owned()]
+        );
 
-        let packet = Packet::with_data(PacketKind::PROPOSAL, z(5, 1), reconfiguration(z(5, 1), voters));
+        let packet =
+            Packet::with_data(PacketKind::PROPOSAL, z(5, 1), reconfiguration(z(5, 1), voters));
         server.peer.handle(server.now_ms, Input::Packet { link, packet });
         assert_eq!(kinds(&mut server.peer), ["seen 500000001", "append 5:1"]);
         let leader = Bytes::copy_from_slice(&i64::to_be_bytes(designated));
@@ -1617,7 +2128,12 @@ fn a_follower_activates_a_configuration() {
 #[test]
 fn an_observer_that_is_fed_goes_on_as_long_as_the_leader_does() {
     for (designated, goes_on) in [(3, true), (2, false)] {
-        let options = PeerOptions { reconfig_enabled: true, observer_masters: true, observer_delay_ms: 0, ..PeerOptions::new(Sid(4)) };
+        let options = PeerOptions {
+            reconfig_enabled: true,
+            observer_masters: true,
+            observer_delay_ms: 0,
+            ..PeerOptions::new(Sid(4))
+        };
         let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), 10_000);
         let mut server = Server { peer, now_ms: 10_000, step: 0, dialled: LinkId(0) };
         server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
@@ -1628,7 +2144,11 @@ fn an_observer_that_is_fed_goes_on_as_long_as_the_leader_does() {
         server.hears(leader_info(5));
         server.done();
         server.hears_plain(PacketKind::DIFF, z(2, 3));
-        server.hears(Packet::with_data(PacketKind::NEWLEADER, z(5, 0), four(&[1, 2, 3]).to_text().into()));
+        server.hears(Packet::with_data(
+            PacketKind::NEWLEADER,
+            z(5, 0),
+            four(&[1, 2, 3]).to_text().into(),
+        ));
         server.done();
         server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
         let data = [&i64::to_be_bytes(designated)[..], &reconfiguration(z(5, 1), &[2, 3])].concat();
@@ -1667,7 +2187,11 @@ fn zxids_of_refused_transactions_are_used_again() {
     server.give(Input::Sync { origin: SyncOrigin::Local(1) });
     assert_eq!(server.give(Input::LogRefused { from: z(0, 2) }), ["withdrawn 0:2"]);
     assert_eq!(server.peer.next_zxid(), z(0, 2));
-    assert_eq!(server.give(Input::LogSynced { through: z(0, 1) }), ["commit 0:1", "sync 1 done"], "nothing else is left to wait for");
+    assert_eq!(
+        server.give(Input::LogSynced { through: z(0, 1) }),
+        ["commit 0:1", "sync 1 done"],
+        "nothing else is left to wait for"
+    );
     server.propose();
     server.give(Input::Sync { origin: SyncOrigin::Local(2) });
     assert_eq!(server.give(Input::LogRefused { from: z(0, 2) }), ["withdrawn 0:2", "sync 2 done"]);

@@ -1,11 +1,14 @@
-//! Whole elections of many servers over links that delay, break and lose messages. Whatever has happened before, a connected
-//! majority ends up with one leader.
+//! Whole elections of many servers over links that delay, break and lose messages. Whatever has
+//! happened before, a connected majority ends up with one leader.
 //!
-//! A link behaves like the election port: one connection for each pair, messages in order, a queue of one message in each
-//! direction, and the last message again after a reconnect. What follows an election is only sketched: a leader that enough
-//! servers follow for a while is established, and all others look again.
+//! A link behaves like the election port: one connection for each pair, messages in order, a queue
+//! of one message in each direction, and the last message again after a reconnect. What follows an
+//! election is only sketched: a leader that enough servers follow for a while is established, and
+//! all others look again.
 
-use oxkeeper_zab::{Candidate, Config, Election, ElectionOptions, ElectionOutput, PeerState, Quorum, Sid};
+use oxkeeper_zab::{
+    Candidate, Config, Election, ElectionOptions, ElectionOutput, PeerState, Quorum, Sid,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The time in which a leader needs followers (Java's initLimit and tickTime).
@@ -47,7 +50,8 @@ struct Direction {
 struct Server {
     election: Election,
     candidate: Candidate,
-    /// It announces the epoch from before the election, in messages of 40 bytes, like servers before 3.4.6.
+    /// It announces the epoch from before the election, in messages of 40 bytes, like servers
+    /// before 3.4.6.
     is_old: bool,
     /// When it checks its role, once elected.
     review_at_ms: Option<u64>,
@@ -88,15 +92,32 @@ impl World {
         }
         let config = Config::parse(&text).expect("a configuration");
         let quorum = config.quorum();
-        let fast = ElectionOptions { finalize_wait_ms: 20, min_notification_ms: 50, max_notification_ms: 5000 };
+        let fast = ElectionOptions {
+            finalize_wait_ms: 20,
+            min_notification_ms: 50,
+            max_notification_ms: 5000,
+        };
         let options = if random.one_in(2) { ElectionOptions::default() } else { fast };
         let mut servers = BTreeMap::new();
         for sid in config.members.keys() {
             let epoch = random.below(3) as i64;
-            let candidate = Candidate { zxid: epoch << 32 | random.below(3) as i64, epoch: epoch + random.below(2) as i64, has_gap: false };
+            let candidate = Candidate {
+                zxid: epoch << 32 | random.below(3) as i64,
+                epoch: epoch + random.below(2) as i64,
+                has_gap: false,
+            };
             let election = Election::new(*sid, !config.is_voter(*sid), options, &config);
-            servers
-                .insert(*sid, Server { election, candidate, is_old: random.one_in(6), review_at_ms: None, established: false, up: true });
+            servers.insert(
+                *sid,
+                Server {
+                    election,
+                    candidate,
+                    is_old: random.one_in(6),
+                    review_at_ms: None,
+                    established: false,
+                    up: true,
+                },
+            );
         }
         let mut world = Self {
             random,
@@ -118,7 +139,9 @@ impl World {
         // Some voters may stay down or have a gap, as long as the others are a quorum.
         for sid in sids.iter().filter(|sid| world.quorum.is_voter(**sid)) {
             let others = |world: &World, gone: Sid| {
-                world.quorum.is_reached(|sid| sid != gone && world.servers[&sid].up && !world.servers[&sid].candidate.has_gap)
+                world.quorum.is_reached(|sid| {
+                    sid != gone && world.servers[&sid].up && !world.servers[&sid].candidate.has_gap
+                })
             };
             if others(&world, *sid) && world.random.one_in(4) {
                 let server = world.servers.get_mut(sid).expect("a server");
@@ -149,10 +172,13 @@ impl World {
         while let Some(output) = server.election.poll() {
             match output {
                 ElectionOutput::Send { to, message } => {
-                    let message = if server.is_old { message[..40].to_vec() } else { message.to_vec() };
+                    let message =
+                        if server.is_old { message[..40].to_vec() } else { message.to_vec() };
                     sent.push((to, message));
                 }
-                ElectionOutput::Elected { .. } => server.review_at_ms = Some(self.now_ms + GATHER_MS),
+                ElectionOutput::Elected { .. } => {
+                    server.review_at_ms = Some(self.now_ms + GATHER_MS)
+                }
                 // This test has no leaders' time limits.
                 ElectionOutput::VoterLooks { .. } => {}
                 ElectionOutput::NewerConfig { .. } => panic!("there is only one configuration"),
@@ -168,10 +194,12 @@ impl World {
         if !self.connected[&pair(from, to)] {
             return;
         }
-        let delay = if self.random.one_in(20) { self.random.below(900) } else { self.random.below(15) };
+        let delay =
+            if self.random.one_in(20) { self.random.below(900) } else { self.random.below(15) };
         let direction = self.directions.get_mut(&(from, to)).expect("a link");
         if let Some(message) = direction.slot.take() {
-            let at_ms = direction.flying.back().map_or(0, |(at_ms, _)| *at_ms).max(self.now_ms + delay);
+            let at_ms =
+                direction.flying.back().map_or(0, |(at_ms, _)| *at_ms).max(self.now_ms + delay);
             direction.last = Some(message.clone());
             direction.flying.push_back((at_ms, message));
         }
@@ -215,19 +243,38 @@ impl World {
             let connected = self.connected[&ends];
             if calm {
                 if connected == self.cut.contains(&ends) {
-                    if connected { self.disconnect(ends.0, ends.1) } else { self.connect(ends.0, ends.1) }
+                    if connected {
+                        self.disconnect(ends.0, ends.1)
+                    } else {
+                        self.connect(ends.0, ends.1)
+                    }
                 }
             } else if self.random.one_in(if connected { 300 } else { 60 }) {
-                if connected { self.disconnect(ends.0, ends.1) } else { self.connect(ends.0, ends.1) }
+                if connected {
+                    self.disconnect(ends.0, ends.1)
+                } else {
+                    self.connect(ends.0, ends.1)
+                }
             }
         }
         for ends in self.directions.keys().copied().collect::<Vec<_>>() {
             while let Some((at_ms, _)) = self.directions[&ends].flying.front()
                 && *at_ms <= self.now_ms
             {
-                let (_, message) = self.directions.get_mut(&ends).expect("a link").flying.pop_front().expect("a message");
+                let (_, message) = self
+                    .directions
+                    .get_mut(&ends)
+                    .expect("a link")
+                    .flying
+                    .pop_front()
+                    .expect("a message");
                 let now_ms = self.now_ms;
-                self.servers.get_mut(&ends.1).expect("a server").election.receive(now_ms, ends.0, &message).expect("our own bytes");
+                self.servers
+                    .get_mut(&ends.1)
+                    .expect("a server")
+                    .election
+                    .receive(now_ms, ends.0, &message)
+                    .expect("our own bytes");
                 self.carry_out(ends.1);
             }
         }
@@ -253,9 +300,12 @@ impl World {
         let follows = |sid: Sid| {
             let election = &self.servers[&sid].election;
             let reached = sid == leader || self.connected[&pair(sid, leader)];
-            reached && election.vote().leader == leader && matches!(election.state(), PeerState::Following | PeerState::Leading)
+            reached
+                && election.vote().leader == leader
+                && matches!(election.state(), PeerState::Following | PeerState::Leading)
         };
-        self.servers[&leader].election.state() == PeerState::Leading && self.quorum.is_reached(follows)
+        self.servers[&leader].election.state() == PeerState::Leading
+            && self.quorum.is_reached(follows)
     }
 
     fn review(&mut self, sid: Sid) {
@@ -290,9 +340,17 @@ impl World {
     /// A quorum had no better history than the leader.
     fn check_leader(&self, leader: Sid) {
         assert!(!self.servers[&leader].candidate.has_gap, "{leader} is in doubt");
-        assert!(self.quorum.is_voter(leader) && self.quorum.weight(leader) > 0, "{leader} cannot lead");
-        let rank = |sid: Sid| (self.servers[&sid].candidate.epoch, self.servers[&sid].candidate.zxid);
-        assert!(self.quorum.is_reached(|sid| rank(sid) <= rank(leader)), "{leader} leads with {:?}", rank(leader));
+        assert!(
+            self.quorum.is_voter(leader) && self.quorum.weight(leader) > 0,
+            "{leader} cannot lead"
+        );
+        let rank =
+            |sid: Sid| (self.servers[&sid].candidate.epoch, self.servers[&sid].candidate.zxid);
+        assert!(
+            self.quorum.is_reached(|sid| rank(sid) <= rank(leader)),
+            "{leader} leads with {:?}",
+            rank(leader)
+        );
     }
 
     fn is_settled(&self) -> bool {
@@ -300,9 +358,16 @@ impl World {
             .servers
             .iter()
             .filter(|(_, server)| server.up)
-            .map(|(_, server)| if server.election.state() == PeerState::Looking { Sid(i64::MIN) } else { server.election.vote().leader })
+            .map(|(_, server)| {
+                if server.election.state() == PeerState::Looking {
+                    Sid(i64::MIN)
+                } else {
+                    server.election.vote().leader
+                }
+            })
             .collect();
-        leaders.len() == 1 && leaders.first().is_some_and(|leader| leader.0 != i64::MIN && self.is_led_by(*leader))
+        leaders.len() == 1
+            && leaders.first().is_some_and(|leader| leader.0 != i64::MIN && self.is_led_by(*leader))
     }
 }
 
@@ -319,7 +384,9 @@ fn a_connected_majority_always_ends_with_one_leader() {
                 world
                     .servers
                     .iter()
-                    .map(|(sid, server)| (sid, server.up, server.election.state(), server.election.vote()))
+                    .map(|(sid, server)| {
+                        (sid, server.up, server.election.state(), server.election.vote())
+                    })
                     .collect::<Vec<_>>()
             });
             world.step();

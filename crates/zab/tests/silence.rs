@@ -1,12 +1,12 @@
-//! Three peers on an ideal network, in which directions can be muted and members can stand still: who is left, by whom, and what a
-//! hand-over does.
+//! Three peers on an ideal network, in which directions can be muted and members can stand still:
+//! who is left, by whom, and what a hand-over does.
 
 use bytes::Bytes;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
 use oxkeeper_zab::{
-    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member, Output, PacketKind, Peer, PeerOptions,
-    PeerStep, Role, Sid,
+    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
+    Output, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -36,9 +36,15 @@ struct World {
 impl World {
     /// Returns an ensemble in which member 2 leads.
     fn new(java: Option<usize>) -> Self {
-        let config = Config::majority((1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect());
+        let config = Config::majority(
+            (1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
+        );
         let peer = |sid| {
-            let options = PeerOptions { tick_ms: TICK_MS, sync_limit: SYNC_LIMIT, ..PeerOptions::new(Sid(sid)) };
+            let options = PeerOptions {
+                tick_ms: TICK_MS,
+                sync_limit: SYNC_LIMIT,
+                ..PeerOptions::new(Sid(sid))
+            };
             Peer::member(options, config.clone(), Durable::default(), 0)
         };
         let mut world = Self {
@@ -58,7 +64,10 @@ impl World {
     }
 
     fn roles(&self) -> Vec<Role> {
-        self.peers.iter().map(|peer| if peer.is_serving() { peer.role() } else { Role::Looking }).collect()
+        self.peers
+            .iter()
+            .map(|peer| if peer.is_serving() { peer.role() } else { Role::Looking })
+            .collect()
     }
 
     /// How often each member has found a leader for this reason.
@@ -72,7 +81,9 @@ impl World {
             self.now_ms += INTERVAL_MS;
             self.exchange();
             for at in 0..3 {
-                if !self.asleep.contains(&at) && self.peers[at].next_timer_ms().is_some_and(|due_ms| due_ms <= self.now_ms) {
+                if !self.asleep.contains(&at)
+                    && self.peers[at].next_timer_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
+                {
                     self.peers[at].handle(self.now_ms, Input::Tick);
                 }
             }
@@ -102,8 +113,12 @@ impl World {
 
     fn carry_out(&mut self, at: usize, output: Output) {
         match output {
-            Output::Append { zxid, .. } => self.inputs[at].push_back(Input::LogSynced { through: zxid }),
-            Output::Disk(DiskStep::Barrier(step)) => self.inputs[at].push_back(Input::Done { step }),
+            Output::Append { zxid, .. } => {
+                self.inputs[at].push_back(Input::LogSynced { through: zxid })
+            }
+            Output::Disk(DiskStep::Barrier(step)) => {
+                self.inputs[at].push_back(Input::Done { step })
+            }
             Output::Client(ClientEvent::Ping { zxid }) => self.peers[at].answer_ping(zxid, &[]),
             Output::Peer(PeerStep::Notify { to, message }) => {
                 let to = to.0 as usize - 1;
@@ -134,7 +149,9 @@ impl World {
                     self.send(at, to, Input::LinkDown { link: other });
                 }
             }
-            Output::Peer(PeerStep::Synchronise { .. }) => unreachable!("all histories are in memory"),
+            Output::Peer(PeerStep::Synchronise { .. }) => {
+                unreachable!("all histories are in memory")
+            }
             _ => {}
         }
     }
@@ -151,7 +168,8 @@ impl World {
 
     fn propose(&mut self, at: usize) {
         let zxid = self.peers[at].next_zxid();
-        self.peers[at].handle(self.now_ms, Input::Propose { zxid, payload: Bytes::from_static(&[0; 40]) });
+        self.peers[at]
+            .handle(self.now_ms, Input::Propose { zxid, payload: Bytes::from_static(&[0; 40]) });
     }
 }
 
@@ -169,7 +187,11 @@ fn a_leader_that_nobody_hears_is_left_within_a_second() {
     assert_eq!(world.roles()[..2], [Role::Following, Role::Leading], "its process is stopped");
     world.asleep.clear();
     world.run(2000);
-    assert_eq!(world.roles(), [Role::Following, Role::Leading, Role::Following], "it finds that out and joins");
+    assert_eq!(
+        world.roles(),
+        [Role::Following, Role::Leading, Role::Following],
+        "it finds that out and joins"
+    );
 }
 
 #[test]
@@ -179,7 +201,11 @@ fn one_bad_link_or_a_short_pause_elects_nobody() {
         let mut world = World::new(None);
         world.muted.extend(muted);
         world.run(10_000);
-        assert_eq!((world.roles(), world.found_after(ElectionCause::Silence)), (serving.to_vec(), vec![0; 3]), "{muted:?}");
+        assert_eq!(
+            (world.roles(), world.found_after(ElectionCause::Silence)),
+            (serving.to_vec(), vec![0; 3]),
+            "{muted:?}"
+        );
     }
     for asleep in [&[2][..], &[0], &[0, 1], &[0, 1, 2]] {
         let mut world = World::new(None);
@@ -189,7 +215,11 @@ fn one_bad_link_or_a_short_pause_elects_nobody() {
             world.asleep.clear();
             world.run(300);
         }
-        assert_eq!((world.roles(), world.found_after(ElectionCause::Silence)), (serving.to_vec(), vec![0; 3]), "{asleep:?}");
+        assert_eq!(
+            (world.roles(), world.found_after(ElectionCause::Silence)),
+            (serving.to_vec(), vec![0; 3]),
+            "{asleep:?}"
+        );
     }
 }
 
@@ -226,7 +256,10 @@ fn with_a_voter_of_javas_the_waits_are_those_of_java() {
 #[test]
 fn a_leader_hands_over_when_everything_is_committed() {
     let departures = [Departure::Follow, Departure::Stop];
-    for (departure, to) in departures.into_iter().flat_map(|departure| [None, Some(Sid(1)), Some(Sid(2))].map(|to| (departure, to))) {
+    for (departure, to) in departures
+        .into_iter()
+        .flat_map(|departure| [None, Some(Sid(1)), Some(Sid(2))].map(|to| (departure, to)))
+    {
         let mut world = World::new(None);
         world.propose(2);
         world.peers[2].handle(world.now_ms, Input::HandOver { departure, to });
@@ -234,14 +267,19 @@ fn a_leader_hands_over_when_everything_is_committed() {
         world.run(INTERVAL_MS);
         let found = world.roles().iter().position(|role| *role == Role::Leading);
         let leader = found.unwrap_or_else(|| panic!("{departure:?} {to:?}: {:?}", world.roles()));
-        assert!(leader != 2 && to.is_none_or(|to| to == Sid(leader as i64 + 1)), "{departure:?} {to:?}: {leader} leads");
+        assert!(
+            leader != 2 && to.is_none_or(|to| to == Sid(leader as i64 + 1)),
+            "{departure:?} {to:?}: {leader} leads"
+        );
         let mut roles = [Role::Following; 3];
         roles[leader] = Role::Leading;
         if departure == Departure::Stop {
             roles[2] = Role::Looking;
         }
         assert_eq!(world.roles(), roles, "{departure:?} {to:?}");
-        assert!(world.peers.iter().all(|peer| peer.last_committed() == world.peers[0].last_committed()));
+        assert!(
+            world.peers.iter().all(|peer| peer.last_committed() == world.peers[0].last_committed())
+        );
         assert_eq!(world.found_after(ElectionCause::HandOver)[..2], [1, 1]);
         world.run(5000);
         assert_eq!(world.roles(), roles, "and so it stays");
@@ -252,7 +290,8 @@ fn a_leader_hands_over_when_everything_is_committed() {
 fn a_follower_may_ask_to_lead() {
     let mut world = World::new(None);
     assert!(world.peers[0].may_hand_over(Some(Sid(1))) && !world.peers[0].may_hand_over(None));
-    world.peers[0].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: Some(Sid(1)) });
+    world.peers[0]
+        .handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: Some(Sid(1)) });
     world.run(INTERVAL_MS);
     assert_eq!(world.roles(), [Role::Leading, Role::Following, Role::Following]);
 

@@ -1,4 +1,5 @@
-//! The command line: `oxkeeper-bench compare | ensemble | elections | tls | document | counts | growth | peers | load | storm | echo`.
+//! The command line: `oxkeeper-bench compare | ensemble | elections | tls | document | counts |
+//! growth | peers | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::counts;
@@ -92,11 +93,16 @@ pub fn main(arguments: &[String]) -> ExitCode {
 
 fn help() -> String {
     let mut text = HELP.to_string();
-    for (name, workloads) in [("compare", SERVERS.workloads), ("ensemble", TRIOS.workloads), ("tls", OVER_TLS)] {
+    for (name, workloads) in
+        [("compare", SERVERS.workloads), ("ensemble", TRIOS.workloads), ("tls", OVER_TLS)]
+    {
         text.push_str(&format!("\nworkloads of {name}:\n"));
         for workload in workloads {
             let note = if workload.work.is_optional() { " (only if named)" } else { "" };
-            text.push_str(&format!("  {:18} {}; expected {}{note}\n", workload.key, workload.title, workload.expected));
+            text.push_str(&format!(
+                "  {:18} {}; expected {}{note}\n",
+                workload.key, workload.title, workload.expected
+            ));
         }
     }
     text
@@ -148,7 +154,9 @@ impl Options {
         while let Some(argument) = rest.next() {
             match argument.strip_prefix("--") {
                 None => options.words.push(argument.clone()),
-                Some(name) if FLAGS.contains(&name) => options.values.push((name.to_string(), String::new())),
+                Some(name) if FLAGS.contains(&name) => {
+                    options.values.push((name.to_string(), String::new()))
+                }
                 Some(name) if VALUES.contains(&name) => {
                     let value = rest.next().ok_or(format!("--{name} needs a value"))?;
                     options.values.push((name.to_string(), value.clone()));
@@ -182,21 +190,31 @@ impl Options {
     fn endpoint(&self) -> Result<Endpoint, String> {
         let text = self.text("address").ok_or("--address is missing")?;
         let address = text.parse().map_err(|_| format!("--address {text}: not <ip>:<port>"))?;
-        let context = self.text("trust").map(|trusted| client_context(Path::new(trusted), self.text("key").map(Path::new)));
+        let context = self
+            .text("trust")
+            .map(|trusted| client_context(Path::new(trusted), self.text("key").map(Path::new)));
         Ok(Endpoint { address, tls: context.transpose().map_err(|error| error.to_string())? })
     }
 }
 
 /// Returns the workloads that are named, or all that need not be.
-fn chosen(options: &Options, workloads: &'static [Workload]) -> Result<Vec<&'static Workload>, String> {
+fn chosen(
+    options: &Options,
+    workloads: &'static [Workload],
+) -> Result<Vec<&'static Workload>, String> {
     if options.words.is_empty() {
         return Ok(workloads.iter().filter(|workload| !workload.work.is_optional()).collect());
     }
     let named = |key: &String| workloads.iter().find(|workload| workload.key == *key);
-    options.words.iter().map(|key| named(key).ok_or_else(|| format!("unknown workload {key}\n\n{}", help()))).collect()
+    options
+        .words
+        .iter()
+        .map(|key| named(key).ok_or_else(|| format!("unknown workload {key}\n\n{}", help())))
+        .collect()
 }
 
-/// Settings of a comparison. `scratch` is needed until Java's servers have ended; `quick` are alternations and seconds of `--quick`.
+/// Settings of a comparison. `scratch` is needed until Java's servers have ended; `quick` are
+/// alternations and seconds of `--quick`.
 fn settings(
     options: &Options,
     workloads: &'static [Workload],
@@ -208,14 +226,19 @@ fn settings(
     let heap = options.text("heap").unwrap_or("4g");
     let names = options.text("servers").unwrap_or(servers).split(',');
     Ok(Settings {
-        servers: names.map(|name| Kind::named(name, &oxkeeper(options), heap, scratch.path())).collect::<Result<_, _>>()?,
+        servers: names
+            .map(|name| Kind::named(name, &oxkeeper(options), heap, scratch.path()))
+            .collect::<Result<_, _>>()?,
         workloads: chosen(options, workloads)?,
         alternations: options.value("alternations", if is_quick { quick.0 } else { 5 })?,
         heavy_alternations: options.value("heavy-alternations", if is_quick { 1 } else { 5 })?,
         duration: options.seconds("seconds", if is_quick { quick.1 } else { 5.0 })?,
         warm_up: options.seconds("warm", 20.0)?,
         directory: directory(options),
-        connections: options.text("connections").map(|_| options.value("connections", 0)).transpose()?,
+        connections: options
+            .text("connections")
+            .map(|_| options.value("connections", 0))
+            .transpose()?,
     })
 }
 
@@ -227,10 +250,12 @@ fn oxkeeper(options: &Options) -> PathBuf {
     PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"))
 }
 
-/// Creates the parent of the servers' directories, and one in it for files that several servers need.
+/// Creates the parent of the servers' directories, and one in it for files that several servers
+/// need.
 fn scratch(options: &Options) -> Result<Scratch, String> {
     let directory = directory(options);
-    std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    std::fs::create_dir_all(&directory)
+        .map_err(|error| format!("{}: {error}", directory.display()))?;
     Scratch::new(&directory).map_err(|error| error.to_string())
 }
 
@@ -240,7 +265,8 @@ fn run_secured(options: &Options) -> Result<(), String> {
     if settings.servers.iter().any(Kind::is_echo) {
         return Err("the echo server has no TLS".into());
     }
-    let mut text = conditions(&settings, false, options.text("heap").unwrap_or("4g"), &settings.directory)?;
+    let mut text =
+        conditions(&settings, false, options.text("heap").unwrap_or("4g"), &settings.directory)?;
     println!("{text}");
     let mut failure = None;
     let done = |section: &str| {
@@ -265,11 +291,20 @@ fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), Strin
         eprintln!("{} does not exist: measuring without Oxkeeper", oxkeeper(options).display());
         "java-3.8.0,echo"
     };
-    let settings = settings(options, subject.workloads, servers, if of_three { (3, 1.0) } else { (5, 0.5) }, &scratch)?;
-    if settings.servers.iter().all(Kind::is_echo) && settings.workloads.iter().any(|each| !each.work.suits_echo()) {
+    let settings = settings(
+        options,
+        subject.workloads,
+        servers,
+        if of_three { (3, 1.0) } else { (5, 0.5) },
+        &scratch,
+    )?;
+    if settings.servers.iter().all(Kind::is_echo)
+        && settings.workloads.iter().any(|each| !each.work.suits_echo())
+    {
         return Err("the echo server alone cannot run these workloads".into());
     }
-    let heap = if of_three { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
+    let heap =
+        if of_three { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
     let conditions = conditions(&settings, of_three, heap, &settings.directory)?;
     println!("{conditions}");
     let document = options.text("write").map(Path::new);
@@ -289,18 +324,23 @@ fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), Strin
 
 fn run_elections(options: &Options) -> Result<(), String> {
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
-    let scratch = Scratch::new(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    let scratch =
+        Scratch::new(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let oxkeeper = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
     let names = options.text("servers").unwrap_or("java-3.9.5,oxkeeper").split(',');
     let events = match options.words.is_empty() {
         true => vec![Event::Kill, Event::Silence, Event::Stop],
         false => {
-            let named = |name: &String| Event::named(name).ok_or_else(|| format!("unknown event {name}\n\n{HELP}"));
+            let named = |name: &String| {
+                Event::named(name).ok_or_else(|| format!("unknown event {name}\n\n{HELP}"))
+            };
             options.words.iter().map(named).collect::<Result<_, _>>()?
         }
     };
     let settings = elections::Settings {
-        servers: names.map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path())).collect::<Result<_, _>>()?,
+        servers: names
+            .map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path()))
+            .collect::<Result<_, _>>()?,
         events,
         rounds: options.value("rounds", 20)?.max(1),
         znodes: options.value("znodes", 0)?,
@@ -318,27 +358,40 @@ fn run_elections(options: &Options) -> Result<(), String> {
 
 fn run_document(options: &Options) -> Result<(), String> {
     let path = options.text("write").ok_or("--write is missing")?;
-    let subject = if options.words.iter().any(|word| word == "ensemble") { &TRIOS } else { &SERVERS };
+    let subject =
+        if options.words.iter().any(|word| word == "ensemble") { &TRIOS } else { &SERVERS };
     let document = Document::parse(subject, &std::fs::read_to_string(path).unwrap_or_default());
     std::fs::write(path, document.text()).map_err(|error| format!("{path}: {error}"))
 }
 
 /// Updates the document after each workload, so that an interrupted run keeps its results.
-fn write_document(path: &Path, subject: &'static Subject, outcome: &compare::Outcome, conditions: &str) -> std::io::Result<()> {
+fn write_document(
+    path: &Path,
+    subject: &'static Subject,
+    outcome: &compare::Outcome,
+    conditions: &str,
+) -> std::io::Result<()> {
     let mut document = Document::parse(subject, &std::fs::read_to_string(path).unwrap_or_default());
     document.put(outcome, conditions);
     std::fs::write(path, document.text())
 }
 
 /// Describes the machine and the settings in one line.
-fn conditions(settings: &Settings, of_three: bool, heap: &str, directory: &Path) -> Result<String, String> {
+fn conditions(
+    settings: &Settings,
+    of_three: bool,
+    heap: &str,
+    directory: &Path,
+) -> Result<String, String> {
     let wrong = |error: std::io::Error| format!("{}: {error}", directory.display());
     let sync = server::disk_sync_p50(directory).map_err(wrong)?;
     let three = if of_three {
-        let times = server::disk_syncs_of_three(directory, Duration::from_secs(5)).map_err(wrong)?;
+        let times =
+            server::disk_syncs_of_three(directory, Duration::from_secs(5)).map_err(wrong)?;
         let millis = |fraction| times.quantile(fraction) as f64 / 1e6;
         format!(
-            "; of 16 KB in three files at once, without other load, p50 {:.2} ms, p99 {:.1} ms, p99.9 {:.1} ms",
+            "; of 16 KB in three files at once, without other load, p50 {:.2} ms, p99 {:.1} ms, \
+             p99.9 {:.1} ms",
             millis(0.5),
             millis(0.99),
             millis(0.999)
@@ -349,19 +402,27 @@ fn conditions(settings: &Settings, of_three: bool, heap: &str, directory: &Path)
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let java = if settings.servers.iter().any(Kind::is_java) {
-        let version = Command::new("java").arg("-version").output().map_err(|error| format!("java: {error}"))?;
-        let version = String::from_utf8_lossy(&version.stderr).lines().next().unwrap_or_default().to_string();
+        let version = Command::new("java")
+            .arg("-version")
+            .output()
+            .map_err(|error| format!("java: {error}"))?;
+        let version =
+            String::from_utf8_lossy(&version.stderr).lines().next().unwrap_or_default().to_string();
         format!(", {version}, -Xmx{heap}, G1, warmed {:?}", settings.warm_up)
     } else {
         String::new()
     };
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output().ok();
-    let commit = commit.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string()).unwrap_or_default();
-    let day = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
+    let commit = commit
+        .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string())
+        .unwrap_or_default();
+    let day =
+        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
     let (year, month, day) = civil(day as i64);
     Ok(format!(
-        "Measured {year}-{month:02}-{day:02} at commit {commit}: {cores} cores, Linux {}, fdatasync of 4 KB appended p50 \
-         {:.0} us{three}{java}; {} alternations ({} of the heavy workloads) of {:?}; servers {}.\n",
+        "Measured {year}-{month:02}-{day:02} at commit {commit}: {cores} cores, Linux {}, \
+         fdatasync of 4 KB appended p50 {:.0} us{three}{java}; {} alternations ({} of the heavy \
+         workloads) of {:?}; servers {}.\n",
         kernel.trim(),
         sync.as_secs_f64() * 1e6,
         settings.alternations,
@@ -393,25 +454,35 @@ fn run_load(options: &Options) -> Result<(), String> {
     let text = |error: std::io::Error| error.to_string();
     let data = vec![b'x'; options.value("bytes", 100)?];
     let parent = options.text("path").unwrap_or("/bench");
-    let opening = Opening { addresses: options.value("addresses", 200)?, ..Opening::gently(options.value("sessions", 16)?) };
+    let opening = Opening {
+        addresses: options.value("addresses", 200)?,
+        ..Opening::gently(options.value("sessions", 16)?)
+    };
     let (mut pool, _) = Pool::open(options.endpoint()?, opening).map_err(text)?;
     let mut prepare = |frame: Vec<u8>| pool.call(&frame).map_err(text);
     let count = 1000;
     // NodeExists: an earlier load created them.
     if prepare(crate::frame::create(parent, b""))? != NODE_EXISTS {
         for group in source::paths(parent, count).chunks(50) {
-            succeeded(prepare(crate::frame::multi_create(group.iter().map(String::as_str), &data))?)?;
+            succeeded(prepare(crate::frame::multi_create(
+                group.iter().map(String::as_str),
+                &data,
+            ))?)?;
         }
     }
     let paths = source::paths(parent, count);
-    let read = |op| source::Repeat::new(paths.iter().map(|path| crate::frame::read(op, path, false)).collect());
+    let read = |op| {
+        source::Repeat::new(paths.iter().map(|path| crate::frame::read(op, path, false)).collect())
+    };
     let mut source: Box<dyn Source> = match options.text("op").unwrap_or("get") {
         "get" => Box::new(read(op::GET_DATA)),
         "exists" => Box::new(read(op::EXISTS)),
         "set" => Box::new(source::writes(parent, count, &data)),
         "mixed" => Box::new(source::mixed(parent, count, &data)),
         "multi" => Box::new(source::multis(parent, count, 10, &data)),
-        "children" => Box::new(source::Repeat::new(vec![crate::frame::read(op::GET_CHILDREN, parent, false)])),
+        "children" => {
+            Box::new(source::Repeat::new(vec![crate::frame::read(op::GET_CHILDREN, parent, false)]))
+        }
         "create" => {
             let directory = format!("/created-{}", std::process::id());
             succeeded(prepare(crate::frame::create(&directory, b""))?)?;
@@ -423,11 +494,13 @@ fn run_load(options: &Options) -> Result<(), String> {
         Some(_) => Pace::Open { per_second: options.value("rate", 0.0)? },
         None => Pace::Closed { outstanding: options.value("outstanding", 16)? },
     };
-    let report = pool.run(&mut *source, pace, Stop::After(options.seconds("seconds", 5.0)?)).map_err(text)?;
+    let report = pool
+        .run(&mut *source, pace, Stop::After(options.seconds("seconds", 5.0)?))
+        .map_err(text)?;
     let micros = |fraction| report.latency.quantile(fraction) as f64 / 1e3;
     println!(
-        "{:.0} ops/s; p50 {:.0} us, p99 {:.0} us, p99.9 {:.0} us, max {:.0} us; errors {} (last {}); \
-         generator CPU {:.2} us/op",
+        "{:.0} ops/s; p50 {:.0} us, p99 {:.0} us, p99.9 {:.0} us, max {:.0} us; errors {} (last \
+         {}); generator CPU {:.2} us/op",
         report.per_second(),
         micros(0.5),
         micros(0.99),
@@ -448,7 +521,8 @@ fn succeeded(code: i32) -> Result<(), String> {
 
 fn run_storm(options: &Options) -> Result<(), String> {
     let opening = Opening::storm(options.value("sessions", 5000)?);
-    let (pool, opened) = Pool::open(options.endpoint()?, opening).map_err(|error| error.to_string())?;
+    let (pool, opened) =
+        Pool::open(options.endpoint()?, opening).map_err(|error| error.to_string())?;
     println!("{} sessions open after {:?}, {} retries", pool.len(), opened.took, opened.retries);
     pool.close().map_err(|error| error.to_string())
 }
@@ -466,7 +540,8 @@ mod tests {
 
     #[test]
     fn options_in_any_order() {
-        let words: Vec<String> = ["storm", "--seconds", "0.5", "--quick", "fill"].map(String::from).to_vec();
+        let words: Vec<String> =
+            ["storm", "--seconds", "0.5", "--quick", "fill"].map(String::from).to_vec();
         let options = Options::parse(&words).unwrap();
         assert_eq!(options.words, ["storm", "fill"]);
         assert!(options.flag("quick") && !options.flag("help"));

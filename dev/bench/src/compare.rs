@@ -1,8 +1,9 @@
 //! Runs the workloads on all servers in turn and keeps every sample.
 //!
-//! The servers of the request loads run at the same time, idle except for the one under load, so that all stay warm.
-//! Each alternation measures all of them, beginning with another one each time, and then the baseline again (A/A): its
-//! spread shows which differences are significant. `report` evaluates the samples.
+//! The servers of the request loads run at the same time, idle except for the one under load, so
+//! that all stay warm. Each alternation measures all of them, beginning with another one each time,
+//! and then the baseline again (A/A): its spread shows which differences are significant. `report`
+//! evaluates the samples.
 
 use crate::crew::Crew;
 use crate::endpoint::Endpoint;
@@ -55,7 +56,8 @@ pub struct Series {
     pub samples: Vec<Result<Sample, String>>,
 }
 
-/// One workload on all servers. The baseline (the first Java server, else the first server) has a second series.
+/// One workload on all servers. The baseline (the first Java server, else the first server) has a
+/// second series.
 pub struct Outcome {
     pub workload: &'static Workload,
     pub series: Vec<Series>,
@@ -98,7 +100,8 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
             && prepared.is_none()
         {
             // All servers start on copies of one directory, which Java creates if it takes part.
-            let maker = settings.servers.iter().find(|kind| !kind.is_echo()).expect("a server with a tree");
+            let maker =
+                settings.servers.iter().find(|kind| !kind.is_echo()).expect("a server with a tree");
             prepared = Some(prepare_directory(maker, settings, znodes, transactions)?);
         }
         let outcome = alternate(settings, workload, |index| {
@@ -106,7 +109,9 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
             match workload.work {
                 Work::Fill { znodes } => measure_fill(kind, settings, znodes),
                 Work::StartEmpty => measure_start(kind, settings, None),
-                Work::StartFull { znodes, .. } => measure_start(kind, settings, prepared.as_ref().map(|left| (left, znodes))),
+                Work::StartFull { znodes, .. } => {
+                    measure_start(kind, settings, prepared.as_ref().map(|left| (left, znodes)))
+                }
                 Work::Hostile { sockets } => measure_hostile(kind, settings, sockets),
                 _ => unreachable!("runs on the standing servers"),
             }
@@ -116,18 +121,32 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
     Ok(())
 }
 
-pub(crate) fn alternate(settings: &Settings, workload: &'static Workload, mut measure: impl FnMut(usize) -> io::Result<Sample>) -> Outcome {
+pub(crate) fn alternate(
+    settings: &Settings,
+    workload: &'static Workload,
+    mut measure: impl FnMut(usize) -> io::Result<Sample>,
+) -> Outcome {
     let suited = |index: &usize| workload.work.suits_echo() || !settings.servers[*index].is_echo();
     let order: Vec<usize> = (0..settings.servers.len()).filter(suited).collect();
-    let baseline = order.iter().copied().find(|index| settings.servers[*index].is_java()).or(order.first().copied());
-    let mut series: Vec<Series> =
-        order.iter().map(|index| Series { server: settings.servers[*index].name(), samples: Vec::new() }).collect();
+    let baseline = order
+        .iter()
+        .copied()
+        .find(|index| settings.servers[*index].is_java())
+        .or(order.first().copied());
+    let mut series: Vec<Series> = order
+        .iter()
+        .map(|index| Series { server: settings.servers[*index].name(), samples: Vec::new() })
+        .collect();
     let mut again = Series { server: String::new(), samples: Vec::new() };
-    let times = if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
+    let times =
+        if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
     let mut once = |index: usize| {
         let sample = measure(index).map_err(|error| error.to_string());
         let values = match &sample {
-            Ok(sample) => sample.iter().map(|(metric, value)| format!("{} {value:.1}", metric.title())).collect::<Vec<_>>(),
+            Ok(sample) => sample
+                .iter()
+                .map(|(metric, value)| format!("{} {value:.1}", metric.title()))
+                .collect::<Vec<_>>(),
             Err(error) => vec![error.clone()],
         };
         eprintln!("{} {}: {}", workload.key, settings.servers[index].name(), values.join(", "));
@@ -151,7 +170,13 @@ pub(crate) fn alternate(settings: &Settings, workload: &'static Workload, mut me
 /// Creates the nodes that the loads use.
 pub(crate) fn populate(address: SocketAddr) -> io::Result<()> {
     let mut session = BlockingSession::open(address)?;
-    for (path, data) in [("/bench", &b""[..]), ("/large", b""), ("/children", b""), ("/created", b""), (FAN_OUT_NODE, b"")] {
+    for (path, data) in [
+        ("/bench", &b""[..]),
+        ("/large", b""),
+        ("/children", b""),
+        ("/created", b""),
+        (FAN_OUT_NODE, b""),
+    ] {
         session.must(frame::create(path, data))?;
     }
     for group in source::paths("/bench", NODES).chunks(100) {
@@ -170,12 +195,18 @@ pub(crate) fn populate(address: SocketAddr) -> io::Result<()> {
 }
 
 /// Runs a part of each selected load, then a mixed one.
-pub(crate) fn warm(server: impl Into<Endpoint>, settings: &Settings, duration: Duration) -> io::Result<()> {
+pub(crate) fn warm(
+    server: impl Into<Endpoint>,
+    settings: &Settings,
+    duration: Duration,
+) -> io::Result<()> {
     let closed: Vec<Requests> = settings
         .workloads
         .iter()
         .filter_map(|workload| match workload.work {
-            Work::Closed { requests, .. } | Work::Open { requests, .. } | Work::Trio(Trio::Load { requests, .. }) => Some(requests),
+            Work::Closed { requests, .. }
+            | Work::Open { requests, .. }
+            | Work::Trio(Trio::Load { requests, .. }) => Some(requests),
             _ => None,
         })
         .filter(|requests| !matches!(requests, Requests::Create))
@@ -195,24 +226,40 @@ fn source_of(requests: Requests, run: u64) -> Box<dyn Source> {
         Requests::GetData => Box::new(source::reads(op::GET_DATA, NODES)),
         Requests::Exists => Box::new(source::reads(op::EXISTS, NODES)),
         Requests::SetData(100) => Box::new(source::writes("/bench", NODES, &DATA)),
-        Requests::SetData(bytes) => Box::new(source::writes("/large", NODES, &LARGE_DATA[..bytes.min(LARGE_DATA.len())])),
+        Requests::SetData(bytes) => {
+            Box::new(source::writes("/large", NODES, &LARGE_DATA[..bytes.min(LARGE_DATA.len())]))
+        }
         Requests::Mixed => Box::new(source::mixed("/bench", NODES, &DATA)),
         Requests::Multi10 => Box::new(source::multis("/bench", NODES, 10, &DATA)),
-        Requests::GetChildren10k => Box::new(source::Repeat::new(vec![frame::read(op::GET_CHILDREN, "/children", false)])),
+        Requests::GetChildren10k => {
+            Box::new(source::Repeat::new(vec![frame::read(op::GET_CHILDREN, "/children", false)]))
+        }
         // No run creates a million nodes, so the names of two runs differ.
-        Requests::Create => Box::new(Creates::new("/created/", false, &DATA, 1, run * 1_000_000 % 100_000_000)),
+        Requests::Create => {
+            Box::new(Creates::new("/created/", false, &DATA, 1, run * 1_000_000 % 100_000_000))
+        }
     }
 }
 
 fn measure_shared(server: &Server, work: Work, duration: Duration, run: u64) -> io::Result<Sample> {
     let (address, cpu) = (server.address, || server.cpu());
     match work {
-        Work::Closed { requests, sessions, outstanding } => {
-            load_of(address, &cpu, &|| source_of(requests, run), sessions, Pace::Closed { outstanding }, duration)
-        }
-        Work::Open { requests, sessions, per_second } => {
-            load_of(address, &cpu, &|| source_of(requests, run), sessions, Pace::Open { per_second }, duration)
-        }
+        Work::Closed { requests, sessions, outstanding } => load_of(
+            address,
+            &cpu,
+            &|| source_of(requests, run),
+            sessions,
+            Pace::Closed { outstanding },
+            duration,
+        ),
+        Work::Open { requests, sessions, per_second } => load_of(
+            address,
+            &cpu,
+            &|| source_of(requests, run),
+            sessions,
+            Pace::Open { per_second },
+            duration,
+        ),
         Work::FanOut { watchers } => {
             let (mut pool, _) = Pool::open(server.address, Opening::gently(watchers))?;
             let watch = frame::read(op::GET_DATA, FAN_OUT_NODE, true);
@@ -227,7 +274,8 @@ fn measure_shared(server: &Server, work: Work, duration: Duration, run: u64) -> 
                 used += server.cpu().saturating_sub(before);
             }
             pool.close()?;
-            let per_event = |time: Duration| time.as_secs_f64() * 1e6 / (watchers * FAN_OUT_ROUNDS) as f64;
+            let per_event =
+                |time: Duration| time.as_secs_f64() * 1e6 / (watchers * FAN_OUT_ROUNDS) as f64;
             Ok(vec![
                 (Metric::Milliseconds, crate::report::median(&times)),
                 (Metric::ServerCpuUs, per_event(used)),
@@ -237,7 +285,10 @@ fn measure_shared(server: &Server, work: Work, duration: Duration, run: u64) -> 
         Work::Storm { sessions } => {
             let (pool, opened) = Pool::open(server.address, Opening::storm(sessions))?;
             pool.close()?;
-            Ok(vec![(Metric::Milliseconds, opened.took.as_secs_f64() * 1e3), (Metric::Retries, opened.retries as f64)])
+            Ok(vec![
+                (Metric::Milliseconds, opened.took.as_secs_f64() * 1e3),
+                (Metric::Retries, opened.retries as f64),
+            ])
         }
         _ => unreachable!("starts its own server"),
     }
@@ -270,8 +321,12 @@ fn load_of(
     Ok(sample)
 }
 
-/// Runs a load and returns the metrics that all loads have. `cpu` returns the CPU time of the servers.
-fn load(cpu: &dyn Fn() -> Duration, run: impl FnOnce() -> io::Result<LoadReport>) -> io::Result<Sample> {
+/// Runs a load and returns the metrics that all loads have. `cpu` returns the CPU time of the
+/// servers.
+fn load(
+    cpu: &dyn Fn() -> Duration,
+    run: impl FnOnce() -> io::Result<LoadReport>,
+) -> io::Result<Sample> {
     let (before, (busy_before, total_before)) = (cpu(), server::machine_cpu());
     let (report, stood_still) = standstill::measure(run);
     let report = report?;
@@ -280,7 +335,8 @@ fn load(cpu: &dyn Fn() -> Duration, run: impl FnOnce() -> io::Result<LoadReport>
     let mut sample = sample_of(&report, used)?;
     // In ticks of 10 ms, the unit of /proc.
     let ours = (used + report.generator_cpu).as_secs_f64() * 100.0;
-    let others = ((busy - busy_before) as f64 - ours).max(0.0) / (total - total_before).max(1) as f64;
+    let others =
+        ((busy - busy_before) as f64 - ours).max(0.0) / (total - total_before).max(1) as f64;
     sample.push((Metric::OthersCpuPercent, others * 100.0));
     sample.push((Metric::StoodStillPercent, stood_still));
     Ok(sample)
@@ -316,7 +372,9 @@ fn measure_fill(kind: &Kind, settings: &Settings, znodes: u64) -> io::Result<Sam
     let (mut pool, _) = Pool::open(server.address, Opening::gently(16))?;
     let (before, _) = server.memory();
     let mut creates = Creates::new("/fill/", true, &DATA, 1, 0);
-    let mut sample = load(&|| server.cpu(), || pool.run(&mut creates, Pace::Closed { outstanding: 16 }, Stop::Count(znodes)))?;
+    let mut sample = load(&|| server.cpu(), || {
+        pool.run(&mut creates, Pace::Closed { outstanding: 16 }, Stop::Count(znodes))
+    })?;
     // Lets a running snapshot end.
     std::thread::sleep(Duration::from_secs(1));
     let (after, _) = server.memory();
@@ -337,8 +395,14 @@ pub(crate) fn create_parents(address: SocketAddr, znodes: u64) -> io::Result<()>
     session.call(frame::close_session(0)).map(|_| ())
 }
 
-/// Creates a directory: a snapshot with `znodes` znodes, and a log with more transactions, which ends as `kill -9` leaves it.
-fn prepare_directory(kind: &Kind, settings: &Settings, znodes: u64, transactions: u64) -> io::Result<Scratch> {
+/// Creates a directory: a snapshot with `znodes` znodes, and a log with more transactions, which
+/// ends as `kill -9` leaves it.
+fn prepare_directory(
+    kind: &Kind,
+    settings: &Settings,
+    znodes: u64,
+    transactions: u64,
+) -> io::Result<Scratch> {
     let directory = trio::prepare_by(kind, settings, znodes)?;
     let mut server = Server::spawn(kind, directory, "snapCount=100000000\n")?;
     server.wait_ready(Duration::from_secs(120))?;
@@ -348,15 +412,24 @@ fn prepare_directory(kind: &Kind, settings: &Settings, znodes: u64, transactions
         session.must(frame::multi_create(group.iter().map(String::as_str), &DATA))?;
     }
     let (mut pool, _) = Pool::open(server.address, Opening::gently(16))?;
-    let report = pool.run(&mut source::writes("/bench", NODES, &DATA), Pace::Closed { outstanding: 16 }, Stop::Count(transactions))?;
+    let report = pool.run(
+        &mut source::writes("/bench", NODES, &DATA),
+        Pace::Closed { outstanding: 16 },
+        Stop::Count(transactions),
+    )?;
     if report.errors > 0 {
         return Err(io::Error::other("cannot prepare the directory"));
     }
     server.kill()
 }
 
-/// Measures the time from the start of the process until the first write is answered. `left` is a directory with so many znodes.
-fn measure_start(kind: &Kind, settings: &Settings, left: Option<(&Scratch, u64)>) -> io::Result<Sample> {
+/// Measures the time from the start of the process until the first write is answered. `left` is a
+/// directory with so many znodes.
+fn measure_start(
+    kind: &Kind,
+    settings: &Settings,
+    left: Option<(&Scratch, u64)>,
+) -> io::Result<Sample> {
     let directory = Scratch::new(&settings.directory)?;
     if let Some((left, _)) = left {
         server::copy_tree(&left.path().join("data"), &directory.path().join("data"))?;
@@ -400,7 +473,10 @@ fn measure_hostile(kind: &Kind, settings: &Settings, sockets: usize) -> io::Resu
     }
     let during = during?;
     if !all {
-        eprintln!("hostile {}: only {standing} of {sockets} sockets stood, {closed} were closed", kind.name());
+        eprintln!(
+            "hostile {}: only {standing} of {sockets} sockets stood, {closed} were closed",
+            kind.name()
+        );
     }
     let p99 = |report: &LoadReport| report.latency.quantile(0.99) as f64 / 1e3;
     Ok(vec![

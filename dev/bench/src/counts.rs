@@ -1,8 +1,8 @@
-//! Counts the user instructions of the server for an operation. Valgrind counts them, so that other programs on the machine have no
-//! effect.
+//! Counts the user instructions of the server for an operation. Valgrind counts them, so that other
+//! programs on the machine have no effect.
 //!
-//! The server runs as usual, and one load after the other is sent to it. The counts are compared with those of a file, or written
-//! there. `atomics` counts what reactors share.
+//! The server runs as usual, and one load after the other is sent to it. The counts are compared
+//! with those of a file, or written there. `atomics` counts what reactors share.
 
 use crate::atomics;
 use crate::command::Options;
@@ -82,21 +82,26 @@ const COUNTED: &[Counted] = &[
     },
 ];
 
-/// Leaves out what the server does in proportion to the time: snapshots, and samples of the used paths.
+/// Leaves out what the server does in proportion to the time: snapshots, and samples of the used
+/// paths.
 const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n";
 
 /// Increase, in percent, from which a comparison fails.
 const MOST_PERCENT_MORE: f64 = 10.0;
 
-/// Starts a server under valgrind, counts all loads, and compares the counts with the file after `--against`, or writes them into the
-/// one after `--write`.
+/// Starts a server under valgrind, counts all loads, and compares the counts with the file after
+/// `--against`, or writes them into the one after `--write`.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     let program = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let program = fs::canonicalize(&program).map_err(|error| format!("{}: {error}", program.display()))?;
+    let program =
+        fs::canonicalize(&program).map_err(|error| format!("{}: {error}", program.display()))?;
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
     if let Some(list) = options.text("reactors") {
-        let reactors = list.split(',').map(|count| count.parse().map_err(|_| format!("--reactors {list}: not numbers")));
-        let report = atomics::count(&program, &directory, &reactors.collect::<Result<Vec<usize>, _>>()?);
+        let reactors = list
+            .split(',')
+            .map(|count| count.parse().map_err(|_| format!("--reactors {list}: not numbers")));
+        let report =
+            atomics::count(&program, &directory, &reactors.collect::<Result<Vec<usize>, _>>()?);
         println!("{}", report.map_err(|error| error.to_string())?);
         return Ok(());
     }
@@ -105,7 +110,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         fs::write(path, text_of(&counts)).map_err(|error| format!("{path}: {error}"))?;
     }
     let earlier = match options.text("against") {
-        Some(path) => parse(&fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?)?,
+        Some(path) => {
+            parse(&fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?)?
+        }
         None => Vec::new(),
     };
     let (table, more) = compare_counts(&counts, &earlier);
@@ -113,7 +120,10 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if more.is_empty() {
         return Ok(());
     }
-    Err(format!("more than {MOST_PERCENT_MORE} % more instructions than before: {}", more.join(", ")))
+    Err(format!(
+        "more than {MOST_PERCENT_MORE} % more instructions than before: {}",
+        more.join(", ")
+    ))
 }
 
 type Counts = Vec<(String, f64)>;
@@ -130,7 +140,10 @@ fn count(program: &Path, directory: &Path) -> io::Result<Counts> {
         let report = pool.run(&mut *source, pace, Stop::Count(load.operations))?;
         let profile = server.dump()?;
         if report.errors > 0 {
-            return Err(io::Error::other(format!("{}: {} errors, the last {}", load.key, report.errors, report.last_error)));
+            return Err(io::Error::other(format!(
+                "{}: {} errors, the last {}",
+                load.key, report.errors, report.last_error
+            )));
         }
         counts.push((load.key.to_owned(), total(&profile)? as f64 / report.completed as f64));
         pool.close()?;
@@ -145,19 +158,27 @@ pub(crate) struct Profiled {
 }
 
 impl Profiled {
-    /// Starts a server. `environment` is of the form `NAME=value`, and `options` are further ones of callgrind.
-    pub fn start(program: &Path, directory: &Path, environment: &str, options: &str) -> io::Result<Self> {
+    /// Starts a server. `environment` is of the form `NAME=value`, and `options` are further ones
+    /// of callgrind.
+    pub fn start(
+        program: &Path,
+        directory: &Path,
+        environment: &str,
+        options: &str,
+    ) -> io::Result<Self> {
         let profiles = Scratch::new(directory)?;
         // The shell becomes valgrind, and that the server, so all have the same process id.
         let script = profiles.path().join("server");
         let text = format!(
-            "#!/bin/sh\nexec env {environment} valgrind --tool=callgrind --callgrind-out-file='{}' {options} '{}' \"$@\"\n",
+            "#!/bin/sh\nexec env {environment} valgrind --tool=callgrind \
+             --callgrind-out-file='{}' {options} '{}' \"$@\"\n",
             profiles.path().join("profile").display(),
             program.display()
         );
         fs::write(&script, text)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700))?;
-        let mut server = Server::spawn(&Kind::Oxkeeper { program: script }, Scratch::new(directory)?, SETTINGS)?;
+        let mut server =
+            Server::spawn(&Kind::Oxkeeper { program: script }, Scratch::new(directory)?, SETTINGS)?;
         server.wait_ready(Duration::from_secs(120))?;
         compare::populate(server.address)?;
         Ok(Self { server, profiles })
@@ -165,11 +186,17 @@ impl Profiled {
 
     /// Gives callgrind a command.
     pub fn tell(&self, command: &str) -> io::Result<()> {
-        let output = Command::new("vgdb").arg(format!("--pid={}", self.server.pid())).arg(command).output()?;
+        let output = Command::new("vgdb")
+            .arg(format!("--pid={}", self.server.pid()))
+            .arg(command)
+            .output()?;
         if output.status.success() {
             return Ok(());
         }
-        Err(io::Error::other(format!("vgdb {command}: {}", String::from_utf8_lossy(&output.stderr).trim())))
+        Err(io::Error::other(format!(
+            "vgdb {command}: {}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        )))
     }
 
     /// Returns what was counted since the last command.
@@ -190,22 +217,30 @@ impl Profiled {
 
 /// Returns the number of instructions in a profile.
 fn total(profile: &str) -> io::Result<u64> {
-    let total = profile.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
+    let total =
+        profile.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
     total.ok_or_else(|| io::Error::other("a profile without a total"))
 }
 
 fn text_of(counts: &Counts) -> String {
-    let mut text =
-        "# User instructions of the server for an operation. OXKEEPER_BLESS=1 cargo xtask bench counts writes this file.\n".to_owned();
-    counts.iter().for_each(|(key, count)| writeln!(text, "{key} {count:.0}").expect("a string takes all"));
+    let mut text = "# User instructions of the server for an operation. OXKEEPER_BLESS=1 cargo \
+                    xtask bench counts writes this file.\n"
+        .to_owned();
+    counts
+        .iter()
+        .for_each(|(key, count)| writeln!(text, "{key} {count:.0}").expect("a string takes all"));
     text
 }
 
 fn parse(text: &str) -> Result<Counts, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.trim().is_empty());
     let parsed = lines.map(|line| {
-        let (key, count) = line.split_once(' ').ok_or_else(|| format!("{line:?} is not a name and a number"))?;
-        Ok((key.to_owned(), count.trim().parse().map_err(|_| format!("{line:?} is not a name and a number"))?))
+        let (key, count) =
+            line.split_once(' ').ok_or_else(|| format!("{line:?} is not a name and a number"))?;
+        Ok((
+            key.to_owned(),
+            count.trim().parse().map_err(|_| format!("{line:?} is not a name and a number"))?,
+        ))
     });
     parsed.collect()
 }
@@ -215,9 +250,12 @@ fn compare_counts(counts: &Counts, earlier: &Counts) -> (String, Vec<String>) {
     let mut table = "| operation | user instructions | before |\n|---|---|---|\n".to_owned();
     let mut more = Vec::new();
     for (key, count) in counts {
-        let title = COUNTED.iter().find(|load| load.key == key).map_or(key.as_str(), |load| load.title);
+        let title =
+            COUNTED.iter().find(|load| load.key == key).map_or(key.as_str(), |load| load.title);
         let before = earlier.iter().find(|(earlier, _)| earlier == key).map(|(_, count)| *count);
-        let change = before.map_or(String::new(), |before| format!("{before:.0} ({:+.1} %)", (count / before - 1.0) * 100.0));
+        let change = before.map_or(String::new(), |before| {
+            format!("{before:.0} ({:+.1} %)", (count / before - 1.0) * 100.0)
+        });
         writeln!(table, "| {title} | {count:.0} | {change} |").expect("a string takes all");
         if before.is_some_and(|before| *count > before * (1.0 + MOST_PERCENT_MORE / 100.0)) {
             more.push(format!("{key} {change}"));
@@ -233,10 +271,18 @@ mod tests {
     #[test]
     fn a_count_that_has_grown_by_more_than_a_tenth_is_named() {
         let before = parse("# comment\nget 1000\nset 5000\n").expect("two counts");
-        let counts = vec![("get".to_owned(), 1099.0), ("set".to_owned(), 5501.0), ("create".to_owned(), 9.0)];
+        let counts = vec![
+            ("get".to_owned(), 1099.0),
+            ("set".to_owned(), 5501.0),
+            ("create".to_owned(), 9.0),
+        ];
         let (table, more) = compare_counts(&counts, &before);
         assert_eq!(more, ["set 5000 (+10.0 %)"]);
-        assert!(table.contains("| getData 100 B, 16 sessions x 16 outstanding | 1099 | 1000 (+9.9 %) |"), "{table}");
+        assert!(
+            table
+                .contains("| getData 100 B, 16 sessions x 16 outstanding | 1099 | 1000 (+9.9 %) |"),
+            "{table}"
+        );
         assert_eq!(parse(&text_of(&counts)), Ok(counts));
         assert!(parse("get many").is_err() && parse("get").is_err());
     }

@@ -1,4 +1,5 @@
-//! Drives one load from several threads. With many sessions of few requests, a single thread would be slower than the server.
+//! Drives one load from several threads. With many sessions of few requests, a single thread would
+//! be slower than the server.
 
 use crate::endpoint::Endpoint;
 use crate::pool::{LoadReport, Opening, Pace, Pool, Stop};
@@ -20,9 +21,15 @@ impl Crew {
     ///
     /// # Errors
     /// The server does not let them in.
-    pub fn open(server: &Endpoint, sessions: usize, source: &dyn Fn() -> Box<dyn Source>) -> io::Result<Self> {
-        let threads = sessions.div_ceil(SESSIONS_OF_A_THREAD).min(thread::available_parallelism()?.get());
-        let parts = (0..threads).map(|nth| sessions * (nth + 1) / threads - sessions * nth / threads);
+    pub fn open(
+        server: &Endpoint,
+        sessions: usize,
+        source: &dyn Fn() -> Box<dyn Source>,
+    ) -> io::Result<Self> {
+        let threads =
+            sessions.div_ceil(SESSIONS_OF_A_THREAD).min(thread::available_parallelism()?.get());
+        let parts =
+            (0..threads).map(|nth| sessions * (nth + 1) / threads - sessions * nth / threads);
         let open = |part| Ok((Pool::open(server.clone(), Opening::gently(part))?.0, source()));
         Ok(Self { members: parts.map(open).collect::<io::Result<_>>()? })
     }
@@ -41,9 +48,12 @@ impl Crew {
             closed @ Pace::Closed { .. } => closed,
         };
         thread::scope(|scope| {
-            let run = |(pool, source): &mut (Pool, Box<dyn Source>)| pool.run(&mut **source, pace, Stop::After(duration));
+            let run = |(pool, source): &mut (Pool, Box<dyn Source>)| {
+                pool.run(&mut **source, pace, Stop::After(duration))
+            };
             let (first, others) = self.members.split_first_mut().expect("there are sessions");
-            let others: Vec<_> = others.iter_mut().map(|member| scope.spawn(move || run(member))).collect();
+            let others: Vec<_> =
+                others.iter_mut().map(|member| scope.spawn(move || run(member))).collect();
             let mut report = run(first)?;
             for other in others {
                 report.merge(&other.join().expect("it does not panic")?);

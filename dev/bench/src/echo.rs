@@ -1,8 +1,9 @@
 //! A minimal server with ZooKeeper's framing, which shows the machine's limits.
 //!
-//! It has no tree and checks nothing. Each request gets a reply of the right form and a fixed size. Writes are
-//! appended to a log, and one fdatasync per round of events precedes all replies of that round. The log overwrites a
-//! preallocated file in place, which is the cheapest durable write. There is one thread.
+//! It has no tree and checks nothing. Each request gets a reply of the right form and a fixed size.
+//! Writes are appended to a log, and one fdatasync per round of events precedes all replies of that
+//! round. The log overwrites a preallocated file in place, which is the cheapest durable write.
+//! There is one thread.
 
 use crate::frame::{FrameWriter, NOTIFICATION_XID, op};
 use mio::net::{TcpListener, TcpStream};
@@ -18,7 +19,8 @@ use std::time::Duration;
 const LISTENER: Token = Token(usize::MAX);
 const LOG_BYTES: u64 = 64 << 20;
 const READ_BYTES: usize = 256 * 1024;
-/// Number of children in replies to getChildren, and bytes of data in replies to getData, as in the workloads.
+/// Number of children in replies to getChildren, and bytes of data in replies to getData, as in the
+/// workloads.
 pub const CHILDREN: usize = 10_000;
 pub const DATA_BYTES: usize = 100;
 
@@ -94,7 +96,9 @@ impl Echo {
             for event in &events {
                 match event.token() {
                     LISTENER => self.accept()?,
-                    Token(index) => self.read(index, event.is_read_closed(), &mut buffer, &mut dirty),
+                    Token(index) => {
+                        self.read(index, event.is_read_closed(), &mut buffer, &mut dirty)
+                    }
                 }
             }
             self.log.sync()?;
@@ -117,9 +121,20 @@ impl Echo {
                 self.clients.push(None);
                 self.clients.len() - 1
             });
-            self.poll.registry().register(&mut stream, Token(index), Interest::READABLE | Interest::WRITABLE)?;
-            self.clients[index] =
-                Some(Client { stream, partial: Vec::new(), out: Vec::new(), written: 0, connected: false, closing: false, dirty: false });
+            self.poll.registry().register(
+                &mut stream,
+                Token(index),
+                Interest::READABLE | Interest::WRITABLE,
+            )?;
+            self.clients[index] = Some(Client {
+                stream,
+                partial: Vec::new(),
+                out: Vec::new(),
+                written: 0,
+                connected: false,
+                closing: false,
+                dirty: false,
+            });
         }
     }
 
@@ -187,8 +202,16 @@ impl Echo {
             self.sessions += 1;
             // Opening a session is a transaction too.
             self.log.append(frame);
-            let timeout_ms = frame.get(12..16).map_or(30_000, |field| i32::from_be_bytes(field.try_into().expect("4")));
-            FrameWriter::bare(&mut out).int(0).int(timeout_ms).long(self.sessions).bytes(&[0; 16]).byte(0).end();
+            let timeout_ms = frame
+                .get(12..16)
+                .map_or(30_000, |field| i32::from_be_bytes(field.try_into().expect("4")));
+            FrameWriter::bare(&mut out)
+                .int(0)
+                .int(timeout_ms)
+                .long(self.sessions)
+                .bytes(&[0; 16])
+                .byte(0)
+                .end();
         } else if frame.len() >= 8 {
             let xid = i32::from_be_bytes(frame[..4].try_into().expect("4"));
             let operation = i32::from_be_bytes(frame[4..8].try_into().expect("4"));
@@ -202,7 +225,14 @@ impl Echo {
             }
             let unknown = !matches!(
                 operation,
-                op::CREATE | op::SET_DATA | op::MULTI | op::CLOSE_SESSION | op::PING | op::EXISTS | op::GET_DATA | op::GET_CHILDREN
+                op::CREATE
+                    | op::SET_DATA
+                    | op::MULTI
+                    | op::CLOSE_SESSION
+                    | op::PING
+                    | op::EXISTS
+                    | op::GET_DATA
+                    | op::GET_CHILDREN
             );
             let mut writer = FrameWriter::bare(&mut out);
             writer.int(xid).long(self.zxid).int(if unknown { -6 } else { 0 });
@@ -234,7 +264,8 @@ impl Echo {
             }
         }
         if let Some(client) = &mut self.clients[index] {
-            // `notify_watchers` may have added the writer's own event; the order does not matter here.
+            // `notify_watchers` may have added the writer's own event; the order does not matter
+            // here.
             let event = std::mem::replace(&mut client.out, out);
             client.out.extend_from_slice(&event);
         }
@@ -243,7 +274,14 @@ impl Echo {
     fn notify_watchers(&mut self, frame: &[u8], dirty: &mut Vec<usize>) {
         let length = u32::from_be_bytes(frame[8..12].try_into().expect("4")) as usize;
         let mut event = Vec::new();
-        FrameWriter::bare(&mut event).int(NOTIFICATION_XID).long(self.zxid).int(0).int(3).int(3).bytes(&frame[12..12 + length]).end();
+        FrameWriter::bare(&mut event)
+            .int(NOTIFICATION_XID)
+            .long(self.zxid)
+            .int(0)
+            .int(3)
+            .int(3)
+            .bytes(&frame[12..12 + length])
+            .end();
         for watcher in std::mem::take(&mut self.watchers) {
             if let Some(client) = &mut self.clients[watcher] {
                 client.out.extend_from_slice(&event);
@@ -287,7 +325,8 @@ fn stat(writer: &mut FrameWriter<'_>) {
     writer.raw(&[0; 68]);
 }
 
-/// Counts the operations of a multi of setData: each has a header of 9 bytes, path, data and version.
+/// Counts the operations of a multi of setData: each has a header of 9 bytes, path, data and
+/// version.
 fn operations_of(mut body: &[u8]) -> usize {
     let mut count = 0;
     while body.len() > 9 && body[4] == 0 {

@@ -1,9 +1,9 @@
-//! Measures what the clients of the other members notice when a leader is killed, falls silent or stops as planned, and
-//! whether short pauses of members cause elections.
+//! Measures what the clients of the other members notice when a leader is killed, falls silent or
+//! stops as planned, and whether short pauses of members cause elections.
 //!
-//! Sixteen sessions at the members that live on keep sixteen writes in flight each. A wait counts from the first sending
-//! of a write. Whoever is disconnected resumes its session at the next of these members at once and repeats what was
-//! open; real clients pause first and wait for longer.
+//! Sixteen sessions at the members that live on keep sixteen writes in flight each. A wait counts
+//! from the first sending of a write. Whoever is disconnected resumes its session at the next of
+//! these members at once and repeats what was open; real clients pause first and wait for longer.
 
 use crate::compare;
 use crate::ensemble::{Ensemble, MEMBERS, Mode, epoch_at, mode_at};
@@ -24,7 +24,8 @@ const OUTSTANDING: usize = 16;
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 /// Error of a create whose node exists.
 const NODE_EXISTS: i32 = -110;
-/// Time of the load before it counts, and then before the event. The latter shows what the machine does anyway.
+/// Time of the load before it counts, and then before the event. The latter shows what the machine
+/// does anyway.
 const SETTLE: Duration = Duration::from_millis(500);
 const BEFORE: Duration = Duration::from_secs(1);
 /// Time that the load goes on after all clients write through the next leader.
@@ -81,7 +82,8 @@ pub struct Settings {
     pub warm_up: Duration,
     /// Duration of the pauses.
     pub duration: Duration,
-    /// A client waits so long before it writes again, when all its writes are answered. With zero it has no such moment.
+    /// A client waits so long before it writes again, when all its writes are answered. With zero
+    /// it has no such moment.
     pub rest: Duration,
     /// Parent of the servers' directories.
     pub directory: PathBuf,
@@ -102,11 +104,13 @@ struct Round {
 pub fn run(settings: &Settings) -> io::Result<()> {
     let seed = if settings.znodes == 0 { None } else { Some(tree(settings)?) };
     println!(
-        "Three members, {} znodes, {SESSIONS} sessions with {OUTSTANDING} writes each at the members that live on.\n",
+        "Three members, {} znodes, {SESSIONS} sessions with {OUTSTANDING} writes each at the \
+         members that live on.\n",
         settings.znodes
     );
     println!(
-        "| event | servers | rounds | sessions disconnected | longest wait of a write, p50 | least | most | a second before, p50 | elections |"
+        "| event | servers | rounds | sessions disconnected | longest wait of a write, p50 | \
+         least | most | a second before, p50 | elections |"
     );
     println!("|---|---|---|---|---|---|---|---|---|");
     for event in &settings.events {
@@ -158,10 +162,13 @@ fn row(event: Event, server: &str, rounds: &[Round]) -> String {
     )
 }
 
-/// Returns the data directory with the wanted number of znodes, which the first server of ours, else Java, creates if
-/// there is none.
+/// Returns the data directory with the wanted number of znodes, which the first server of ours,
+/// else Java, creates if there is none.
 fn tree(settings: &Settings) -> io::Result<PathBuf> {
-    let path = settings.tree.clone().unwrap_or_else(|| settings.directory.join(format!("elections-{}", settings.znodes)));
+    let path = settings
+        .tree
+        .clone()
+        .unwrap_or_else(|| settings.directory.join(format!("elections-{}", settings.znodes)));
     if path.join("version-2").is_dir() {
         return Ok(path);
     }
@@ -218,7 +225,8 @@ fn restore(ensemble: &mut Ensemble) -> io::Result<()> {
 fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Result<Round> {
     let leader = ensemble.leader()?;
     let stays = |index: &usize| event == Event::Pauses || *index != leader;
-    let others: Vec<SocketAddr> = (0..MEMBERS).filter(stays).map(|index| ensemble.address(index)).collect();
+    let others: Vec<SocketAddr> =
+        (0..MEMBERS).filter(stays).map(|index| ensemble.address(index)).collect();
     let epoch = epoch_at(ensemble.address(leader))?;
     let seen = Load::new(&others, settings.rest).during(|load| {
         std::thread::sleep(SETTLE);
@@ -241,7 +249,9 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
     if event == Event::Stop {
         ensemble.wait_for_end(leader)?;
     }
-    let longest = |phase: Phase| seen.iter().map(|seen| seen.longest[phase as usize]).max().unwrap_or_default();
+    let longest = |phase: Phase| {
+        seen.iter().map(|seen| seen.longest[phase as usize]).max().unwrap_or_default()
+    };
     Ok(Round {
         sessions: seen.len(),
         disconnected: seen.iter().filter(|seen| seen.is_disconnected).count(),
@@ -255,7 +265,9 @@ fn measure(ensemble: &mut Ensemble, event: Event, settings: &Settings) -> io::Re
 fn wait_for_leader(members: &[SocketAddr]) -> io::Result<SocketAddr> {
     let begun = Instant::now();
     loop {
-        if let Some(leader) = members.iter().find(|address| mode_at(**address) == Some(Mode::Leader)) {
+        if let Some(leader) =
+            members.iter().find(|address| mode_at(**address) == Some(Mode::Leader))
+        {
             return Ok(*leader);
         }
         if begun.elapsed() > SUCCESSOR_WITHIN {
@@ -272,7 +284,9 @@ fn pause_members(ensemble: &Ensemble, duration: Duration) -> io::Result<()> {
     while begun.elapsed() < duration {
         let member = random.below(MEMBERS as u64) as usize;
         ensemble.signal(member, Signal::STOP)?;
-        std::thread::sleep(Duration::from_millis(PAUSE_MS.0 + random.below(PAUSE_MS.1 - PAUSE_MS.0 + 1)));
+        std::thread::sleep(Duration::from_millis(
+            PAUSE_MS.0 + random.below(PAUSE_MS.1 - PAUSE_MS.0 + 1),
+        ));
         ensemble.signal(member, Signal::CONT)?;
         std::thread::sleep(Duration::from_millis(random.below(PAUSE_EVERY_MS)));
     }
@@ -309,16 +323,26 @@ struct Load<'a> {
 
 impl<'a> Load<'a> {
     fn new(addresses: &'a [SocketAddr], rest: Duration) -> Self {
-        Self { addresses, rest, phase: AtomicUsize::new(Phase::Settling as usize), reached: Default::default() }
+        Self {
+            addresses,
+            rest,
+            phase: AtomicUsize::new(Phase::Settling as usize),
+            reached: Default::default(),
+        }
     }
 
     /// Runs the clients as long as `script` takes.
     fn during(&self, script: impl FnOnce(&Self) -> io::Result<()>) -> io::Result<Vec<Seen>> {
         std::thread::scope(|scope| {
-            let clients: Vec<_> = (0..SESSIONS).map(|index| scope.spawn(move || Client::new(self, index).run())).collect();
+            let clients: Vec<_> = (0..SESSIONS)
+                .map(|index| scope.spawn(move || Client::new(self, index).run()))
+                .collect();
             let done = script(self);
             self.enter(Phase::Over);
-            let seen = clients.into_iter().map(|client| client.join().expect("clients do not panic")).collect();
+            let seen = clients
+                .into_iter()
+                .map(|client| client.join().expect("clients do not panic"))
+                .collect();
             done.map(|()| seen)
         })
     }
@@ -395,7 +419,14 @@ impl<'a> Client<'a> {
         stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
         let mut hello = Vec::new();
         let mut writer = FrameWriter::bare(&mut hello);
-        writer.int(0).long(0).int(SESSION_TIMEOUT_MS).long(self.session).bytes(&self.password).byte(0).end();
+        writer
+            .int(0)
+            .long(0)
+            .int(SESSION_TIMEOUT_MS)
+            .long(self.session)
+            .bytes(&self.password)
+            .byte(0)
+            .end();
         stream.write_all(&hello)?;
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
@@ -437,7 +468,11 @@ impl<'a> Client<'a> {
             match stream.read(&mut buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.take(&mut scanner, &buffer[..count])?,
-                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+                    ) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -479,7 +514,8 @@ mod tests {
         let rounds = [round(90, 0), round(20, 3), round(50, 0)];
         assert_eq!(
             row(Event::Kill, "oxkeeper", &rounds),
-            "| leader killed with SIGKILL | oxkeeper | 3 | 3 of 48 | 50 ms | 20 ms | 90 ms | 5 ms | 3 |"
+            "| leader killed with SIGKILL | oxkeeper | 3 | 3 of 48 | 50 ms | 20 ms | 90 ms | 5 ms \
+             | 3 |"
         );
     }
 

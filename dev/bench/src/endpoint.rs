@@ -23,8 +23,9 @@ impl From<SocketAddr> for Endpoint {
     }
 }
 
-/// Reads the certificates of clients. Their host names are not checked, and a server's certificate that is among the trusted ones needs
-/// no signature of an authority: the generator must be cheaper than any server.
+/// Reads the certificates of clients. Their host names are not checked, and a server's certificate
+/// that is among the trusted ones needs no signature of an authority: the generator must be cheaper
+/// than any server.
 ///
 /// # Errors
 /// What is wrong with which file.
@@ -35,11 +36,15 @@ pub fn client_context(trusted: &Path, key: Option<&Path>) -> io::Result<Arc<Cont
         "ssl.hostnameVerification" => Some("false".to_string()),
         _ => None,
     };
-    let context = Options::read(Family::Client, true, &lookup).and_then(|options| Context::open(options, Side::Client));
-    context.map(Arc::new).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
+    let context = Options::read(Family::Client, true, &lookup)
+        .and_then(|options| Context::open(options, Side::Client));
+    context
+        .map(Arc::new)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
 }
 
-/// Certificates of servers and clients that are started here, with keys on P-256. Written to a directory, since Java takes files only.
+/// Certificates of servers and clients that are started here, with keys on P-256. Written to a
+/// directory, since Java takes files only.
 pub struct Certificates {
     directory: Scratch,
 }
@@ -54,9 +59,12 @@ impl Certificates {
     /// The files cannot be written.
     pub fn write(parent: &Path) -> io::Result<Self> {
         let directory = Scratch::new(parent)?;
-        for (name, text) in
-            [("server.pem", SERVER), ("server-certificate.pem", SERVER_CERTIFICATE), ("client.pem", CLIENT), ("authority.pem", AUTHORITY)]
-        {
+        for (name, text) in [
+            ("server.pem", SERVER),
+            ("server-certificate.pem", SERVER_CERTIFICATE),
+            ("client.pem", CLIENT),
+            ("authority.pem", AUTHORITY),
+        ] {
             fs::write(directory.path().join(name), text)?;
         }
         Ok(Self { directory })
@@ -66,11 +74,12 @@ impl Certificates {
         self.directory.path().join(name)
     }
 
-    /// Lines of zoo.cfg for a port that asks every client for its certificate, which is the default.
+    /// Lines of zoo.cfg for a port that asks every client for its certificate, which is the
+    /// default.
     pub fn server_settings(&self, port: u16) -> String {
         format!(
-            "secureClientPort={port}\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
-             ssl.keyStore.location={}\nssl.trustStore.location={}\n",
+            "secureClientPort={port}\nserverCnxnFactory=org.apache.zookeeper.server.\
+             NettyServerCnxnFactory\nssl.keyStore.location={}\nssl.trustStore.location={}\n",
             self.file("server.pem").display(),
             self.file("authority.pem").display()
         )
@@ -101,11 +110,17 @@ impl Handshake {
         Ok(handshake)
     }
 
-    /// Reads what the socket has and appends the answers to `out`. Returns whether the handshake is complete.
+    /// Reads what the socket has and appends the answers to `out`. Returns whether the handshake is
+    /// complete.
     ///
     /// # Errors
     /// The server refuses the client, or has closed the connection.
-    pub fn advance(&mut self, stream: &mut Stream, buffer: &mut [u8], out: &mut Vec<u8>) -> io::Result<bool> {
+    pub fn advance(
+        &mut self,
+        stream: &mut Stream,
+        buffer: &mut [u8],
+        out: &mut Vec<u8>,
+    ) -> io::Result<bool> {
         while self.session.phase() != Phase::Open {
             match stream.read(buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -141,14 +156,29 @@ mod tests {
     fn a_server_with_these_certificates_knows_the_client() {
         let certificates = Certificates::write(&std::env::temp_dir()).expect("a directory");
         let settings = certificates.server_settings(1);
-        let lookup = |name: &str| settings.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).map(str::to_string);
-        let server = Context::open(Options::read(Family::Client, true, &lookup).expect("options"), Side::Server).expect("stores");
+        let lookup = |name: &str| {
+            settings
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+                .map(str::to_string)
+        };
+        let server = Context::open(
+            Options::read(Family::Client, true, &lookup).expect("options"),
+            Side::Server,
+        )
+        .expect("stores");
         let (mut accepted, mut plain) = (server.accept(PortMode::Tls, &[]), Vec::new());
         let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
-        let mut dialled = Handshake::begin(&certificates.client_context().expect("stores"), &mut to_server).expect("a first message");
+        let mut dialled =
+            Handshake::begin(&certificates.client_context().expect("stores"), &mut to_server)
+                .expect("a first message");
         while !to_server.is_empty() {
-            accepted.receive(&mut take(&mut to_server), &mut plain, &mut to_client).expect("the client is accepted");
-            dialled.receive(&mut take(&mut to_client), &mut to_server).expect("the server is accepted");
+            accepted
+                .receive(&mut take(&mut to_server), &mut plain, &mut to_client)
+                .expect("the client is accepted");
+            dialled
+                .receive(&mut take(&mut to_client), &mut to_server)
+                .expect("the server is accepted");
         }
         assert_eq!((accepted.phase(), dialled.session.phase()), (Phase::Open, Phase::Open));
         assert_eq!(accepted.peer().expect("a certificate").subject(), "CN=client,O=Acme,C=DE");

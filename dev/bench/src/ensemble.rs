@@ -1,4 +1,5 @@
-//! Starts and controls an ensemble of three servers of one kind on this machine. `trio` runs the workloads on it.
+//! Starts and controls an ensemble of three servers of one kind on this machine. `trio` runs the
+//! workloads on it.
 
 use crate::server::{self, Kind, Scratch};
 use oxkeeper_testkit::ports::free_port;
@@ -36,14 +37,24 @@ struct Member {
 }
 
 impl Ensemble {
-    /// Starts three members below `parent`, with additional lines of zoo.cfg and a copy of the data directory `seed`,
-    /// if given. Waits until one leads and two follow.
-    pub fn start(kind: &Kind, parent: &Path, seed: Option<&Path>, settings: &str) -> io::Result<Self> {
+    /// Starts three members below `parent`, with additional lines of zoo.cfg and a copy of the data
+    /// directory `seed`, if given. Waits until one leads and two follow.
+    pub fn start(
+        kind: &Kind,
+        parent: &Path,
+        seed: Option<&Path>,
+        settings: &str,
+    ) -> io::Result<Self> {
         let scratch = Scratch::new(parent)?;
         let ports: Vec<u16> = (0..3 * MEMBERS).map(|_| free_port()).collect::<io::Result<_>>()?;
         let mut servers = String::new();
         for index in 0..MEMBERS {
-            servers += &format!("server.{}=127.0.0.1:{}:{}\n", index + 1, ports[MEMBERS + index], ports[2 * MEMBERS + index]);
+            servers += &format!(
+                "server.{}=127.0.0.1:{}:{}\n",
+                index + 1,
+                ports[MEMBERS + index],
+                ports[2 * MEMBERS + index]
+            );
         }
         let make = |index: usize| -> io::Result<Member> {
             let directory = scratch.path().join(format!("{}", index + 1));
@@ -56,14 +67,18 @@ impl Ensemble {
             fs::write(
                 directory.join("zoo.cfg"),
                 format!(
-                    "tickTime=2000\ninitLimit=60\nsyncLimit=5\ndataDir={}\nclientPort={}\nmaxClientCnxns=0\n\
-                     4lw.commands.whitelist=*\n{settings}{servers}",
+                    "tickTime=2000\ninitLimit=60\nsyncLimit=5\ndataDir={}\nclientPort={}\n\
+                     maxClientCnxns=0\n4lw.commands.whitelist=*\n{settings}{servers}",
                     data.display(),
                     ports[index]
                 ),
             )?;
             fs::write(directory.join("log4j.properties"), "log4j.rootLogger=OFF\n")?;
-            Ok(Member { child: None, client: SocketAddr::from((Ipv4Addr::LOCALHOST, ports[index])), directory })
+            Ok(Member {
+                child: None,
+                client: SocketAddr::from((Ipv4Addr::LOCALHOST, ports[index])),
+                directory,
+            })
         };
         let members = [make(0)?, make(1)?, make(2)?];
         let mut ensemble = Self { kind: kind.clone(), scratch, members };
@@ -77,7 +92,8 @@ impl Ensemble {
     /// Starts a stopped member without waiting.
     pub fn spawn(&mut self, index: usize) -> io::Result<()> {
         let member = &mut self.members[index];
-        let log = fs::File::options().create(true).append(true).open(member.directory.join("output"))?;
+        let log =
+            fs::File::options().create(true).append(true).open(member.directory.join("output"))?;
         let mut command = self.kind.command(&member.directory, member.client.port());
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         member.child = Some(child);
@@ -94,8 +110,10 @@ impl Ensemble {
 
     /// Sends a signal to a running member.
     pub fn signal(&self, index: usize, signal: Signal) -> io::Result<()> {
-        let pid = self.members[index].child.as_ref().and_then(|child| Pid::from_raw(child.id() as i32));
-        let pid = pid.ok_or_else(|| io::Error::other(format!("member {} does not run", index + 1)))?;
+        let pid =
+            self.members[index].child.as_ref().and_then(|child| Pid::from_raw(child.id() as i32));
+        let pid =
+            pid.ok_or_else(|| io::Error::other(format!("member {} does not run", index + 1)))?;
         Ok(rustix::process::kill_process(pid, signal)?)
     }
 
@@ -140,11 +158,21 @@ impl Ensemble {
             if leaders == 1 && modes.iter().all(Option::is_some) {
                 return Ok(());
             }
-            let has_ended = |member: &mut Member| !member.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)));
+            let has_ended = |member: &mut Member| {
+                !member.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+            };
             let is_broken = self.members.iter_mut().any(has_ended);
             if is_broken || begin.elapsed() > READY_WITHIN {
-                let why = if is_broken { "a member has ended" } else { "no leader with two followers in time" };
-                let text = format!("{}: {why} ({modes:?}) under {}", self.kind.name(), self.scratch.path().display());
+                let why = if is_broken {
+                    "a member has ended"
+                } else {
+                    "no leader with two followers in time"
+                };
+                let text = format!(
+                    "{}: {why} ({modes:?}) under {}",
+                    self.kind.name(),
+                    self.scratch.path().display()
+                );
                 return Err(io::Error::other(text));
             }
             std::thread::sleep(LOOK_EVERY);
@@ -153,7 +181,9 @@ impl Ensemble {
 
     /// Returns the index of the leader.
     pub fn leader(&self) -> io::Result<usize> {
-        (0..MEMBERS).find(|index| self.mode(*index) == Some(Mode::Leader)).ok_or_else(|| io::Error::other("there is no leader"))
+        (0..MEMBERS)
+            .find(|index| self.mode(*index) == Some(Mode::Leader))
+            .ok_or_else(|| io::Error::other("there is no leader"))
     }
 
     /// CPU time used by the running members.

@@ -1,5 +1,5 @@
-//! Encodes the requests of the client protocol and parses the headers of replies. Records are written field by field,
-//! big-endian.
+//! Encodes the requests of the client protocol and parses the headers of replies. Records are
+//! written field by field, big-endian.
 
 use std::fmt;
 
@@ -94,7 +94,14 @@ impl<'a> FrameWriter<'a> {
 /// A connect frame for a new session.
 pub fn connect(timeout_ms: i32) -> Vec<u8> {
     let mut out = Vec::new();
-    FrameWriter::bare(&mut out).int(0).long(0).int(timeout_ms).long(0).bytes(&[0; 16]).byte(0).end();
+    FrameWriter::bare(&mut out)
+        .int(0)
+        .long(0)
+        .int(timeout_ms)
+        .long(0)
+        .bytes(&[0; 16])
+        .byte(0)
+        .end();
     out
 }
 
@@ -120,14 +127,23 @@ pub fn read(op: i32, path: &str, watch: bool) -> Vec<u8> {
 /// setData with any version.
 pub fn set_data(path: &str, data: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    FrameWriter::request(&mut out, 0, op::SET_DATA).bytes(path.as_bytes()).bytes(data).int(-1).end();
+    FrameWriter::request(&mut out, 0, op::SET_DATA)
+        .bytes(path.as_bytes())
+        .bytes(data)
+        .int(-1)
+        .end();
     out
 }
 
 /// Creates a persistent node with the open ACL.
 pub fn create(path: &str, data: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    FrameWriter::request(&mut out, 0, op::CREATE).bytes(path.as_bytes()).bytes(data).open_acl().int(0).end();
+    FrameWriter::request(&mut out, 0, op::CREATE)
+        .bytes(path.as_bytes())
+        .bytes(data)
+        .open_acl()
+        .int(0)
+        .end();
     out
 }
 
@@ -170,8 +186,9 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Interprets the first reply of a connection, a ConnectResponse without a reply header. Its first 16 bytes are
-    /// the protocol version, the negotiated timeout (ms; 0 = refused) and the session id; returns the last two.
+    /// Interprets the first reply of a connection, a ConnectResponse without a reply header. Its
+    /// first 16 bytes are the protocol version, the negotiated timeout (ms; 0 = refused) and the
+    /// session id; returns the last two.
     pub fn as_connect(&self) -> (i32, i64) {
         ((self.zxid >> 32) as i32, (self.zxid << 32) | i64::from(self.err as u32))
     }
@@ -197,7 +214,8 @@ impl From<BadFrame> for std::io::Error {
 
 const HEAD: usize = 20;
 
-/// Splits a stream into replies without storing their bodies. Only headers that arrive in pieces are copied.
+/// Splits a stream into replies without storing their bodies. Only headers that arrive in pieces
+/// are copied.
 #[derive(Default)]
 pub struct ReplyScanner {
     head: [u8; HEAD],
@@ -206,8 +224,8 @@ pub struct ReplyScanner {
 }
 
 impl ReplyScanner {
-    /// Returns the next reply that ends within `input`, and advances `input` past it. `None` means that the rest of a
-    /// frame is still to come.
+    /// Returns the next reply that ends within `input`, and advances `input` past it. `None` means
+    /// that the rest of a frame is still to come.
     #[inline]
     pub fn next(&mut self, input: &mut &[u8]) -> Result<Option<Reply>, BadFrame> {
         if self.have < HEAD {
@@ -248,7 +266,10 @@ mod tests {
 
     fn hex(text: &str) -> Vec<u8> {
         let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-        digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+        digits
+            .chunks(2)
+            .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+            .collect()
     }
 
     #[test]
@@ -256,7 +277,10 @@ mod tests {
         let mut get = read(op::GET_DATA, "/a", true);
         set_xid(&mut get, 7);
         assert_eq!(get, hex("0000000f 00000007 00000004 00000002 2f61 01"));
-        assert_eq!(set_data("/a", b"xy"), hex("00000018 00000000 00000005 00000002 2f61 00000002 7879 ffffffff"));
+        assert_eq!(
+            set_data("/a", b"xy"),
+            hex("00000018 00000000 00000005 00000002 2f61 00000002 7879 ffffffff")
+        );
         assert_eq!(
             create("/a", b""),
             hex("00000031 00000000 00000001 00000002 2f61 00000000
@@ -270,8 +294,10 @@ mod tests {
         );
         assert_eq!(
             multi_set_data(["/a"].into_iter(), b"x"),
-            hex("00000029 00000000 0000000e 00000005 00 ffffffff 00000002 2f61 00000001 78 ffffffff
-                 ffffffff 01 ffffffff")
+            hex(
+                "00000029 00000000 0000000e 00000005 00 ffffffff 00000002 2f61 00000001 78 ffffffff
+                 ffffffff 01 ffffffff"
+            )
         );
         let one = create("/a", b"");
         let many = multi_create(["/a", "/a"].into_iter(), b"");
@@ -303,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_connect_response_is_read_through_the_same_window() {
-        let bytes = hex("00000025 00000000 00002710 010000126cb80000 00000010 3a5e98303f6c958ba87cf4c1204c9a6d 00");
+        let bytes = hex("00000025 00000000 00002710 010000126cb80000 00000010 \
+                         3a5e98303f6c958ba87cf4c1204c9a6d 00");
         let mut input = &bytes[..];
         let reply = ReplyScanner::default().next(&mut input).unwrap().unwrap();
         assert_eq!(reply.as_connect(), (10_000, 0x0100_0012_6cb8_0000));

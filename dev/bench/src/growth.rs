@@ -1,8 +1,9 @@
-//! Grows the tree of one server in four steps. After each, it is served, snapshotted and restarted, so that the table shows whether
-//! time, memory and pauses grow with the tree.
+//! Grows the tree of one server in four steps. After each, it is served, snapshotted and restarted,
+//! so that the table shows whether time, memory and pauses grow with the tree.
 //!
-//! The znodes are those of a database with replicated tables: paths of 110 bytes in 7 parts, 16 children a parent, 42 % without data.
-//! A client of its own reads and writes one znode all the time, and its longest waits are listed.
+//! The znodes are those of a database with replicated tables: paths of 110 bytes in 7 parts, 16
+//! children a parent, 42 % without data. A client of its own reads and writes one znode all the
+//! time, and its longest waits are listed.
 
 use crate::command::Options;
 use crate::compare::MEGABYTE;
@@ -31,7 +32,8 @@ const PROBE: &str = "/probe";
 const NAP: Duration = Duration::from_millis(1);
 /// The least snapCount. A large tree gets a larger one, so that not each step writes it many times.
 const SNAP_COUNT: u64 = 20_000;
-/// Snapshots that are kept, with the logs that the older one needs. A directory holds one more while it is written.
+/// Snapshots that are kept, with the logs that the older one needs. A directory holds one more
+/// while it is written.
 const KEPT_SNAPSHOTS: usize = 2;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 const LONGEST_SNAPSHOT: Duration = Duration::from_secs(3600);
@@ -49,15 +51,24 @@ fn table_path(table: u64) -> String {
 
 fn leaf_path(leaf: u64) -> String {
     let group = leaf / SIBLINGS % (LEAVES / SIBLINGS);
-    format!("{}/shard-01/replicas/parts-{group:05}/all_{leaf:08}_{leaf:08}_00", table_path(leaf / LEAVES))
+    format!(
+        "{}/shard-01/replicas/parts-{group:05}/all_{leaf:08}_{leaf:08}_00",
+        table_path(leaf / LEAVES)
+    )
 }
 
 impl Source for Tables {
     fn append(&mut self, out: &mut Vec<u8>, xid: i32) {
         let mut writer = FrameWriter::request(out, xid, op::MULTI);
         let mut create = |path: &str, data: &[u8]| {
-            writer.multi_header(op::CREATE, false).bytes(path.as_bytes()).bytes(data).open_acl().int(0);
-            self.name_and_data_bytes += (path.len() - path.rfind('/').map_or(0, |at| at + 1) + data.len()) as u64;
+            writer
+                .multi_header(op::CREATE, false)
+                .bytes(path.as_bytes())
+                .bytes(data)
+                .open_acl()
+                .int(0);
+            self.name_and_data_bytes +=
+                (path.len() - path.rfind('/').map_or(0, |at| at + 1) + data.len()) as u64;
         };
         let table = table_path(self.next);
         for path in ["", "/shard-01", "/shard-01/replicas"] {
@@ -84,28 +95,38 @@ struct Waits {
 
 /// Returns the files `<kind>.<zxid>` of a data directory, oldest first.
 fn files(directory: &Path, kind: &str) -> io::Result<Vec<(u64, PathBuf)>> {
-    let zxid = |path: &Path| u64::from_str_radix(path.file_name()?.to_str()?.strip_prefix(kind)?.strip_prefix('.')?, 16).ok();
+    let zxid = |path: &Path| {
+        u64::from_str_radix(path.file_name()?.to_str()?.strip_prefix(kind)?.strip_prefix('.')?, 16)
+            .ok()
+    };
     let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
     let mut found: Vec<_> = paths.filter_map(|path| Some((zxid(&path)?, path))).collect();
     found.sort();
     Ok(found)
 }
 
-/// Removes old files as an operator's `cleanup` would, but keeps fewer: a disk need not hold four copies of the tree.
+/// Removes old files as an operator's `cleanup` would, but keeps fewer: a disk need not hold four
+/// copies of the tree.
 fn purge(directory: &Path) -> io::Result<()> {
     let snapshots = files(directory, "snapshot")?;
     let Some(oldest_kept) = snapshots.len().checked_sub(KEPT_SNAPSHOTS) else { return Ok(()) };
     let logs = files(directory, "log")?;
     // A log may begin before the snapshot that needs it.
-    let needed = logs.partition_point(|(zxid, _)| *zxid <= snapshots[oldest_kept].0).saturating_sub(1);
+    let needed =
+        logs.partition_point(|(zxid, _)| *zxid <= snapshots[oldest_kept].0).saturating_sub(1);
     for (_, path) in snapshots[..oldest_kept].iter().chain(&logs[..needed]) {
         fs::remove_file(path)?;
     }
     Ok(())
 }
 
-/// Runs `work` while a client reads and writes without a pause of its own, and old files are removed.
-fn watched<T>(address: SocketAddr, directory: &Path, work: impl FnOnce() -> io::Result<T>) -> io::Result<(T, Waits)> {
+/// Runs `work` while a client reads and writes without a pause of its own, and old files are
+/// removed.
+fn watched<T>(
+    address: SocketAddr,
+    directory: &Path,
+    work: impl FnOnce() -> io::Result<T>,
+) -> io::Result<(T, Waits)> {
     let is_over = AtomicBool::new(false);
     let purges = || -> io::Result<()> {
         while !is_over.load(Ordering::Relaxed) {
@@ -121,7 +142,10 @@ fn watched<T>(address: SocketAddr, directory: &Path, work: impl FnOnce() -> io::
             session.must(frame::read(op::GET_DATA, PROBE, false))?;
             let read = Instant::now();
             session.must(frame::set_data(PROBE, &DATA))?;
-            waits = Waits { read: waits.read.max(read - begun), write: waits.write.max(read.elapsed()) };
+            waits = Waits {
+                read: waits.read.max(read - begun),
+                write: waits.write.max(read.elapsed()),
+            };
             thread::sleep(NAP);
         }
         Ok(waits)
@@ -158,16 +182,22 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
 fn grow(program: &Path, directory: &Path, znodes: u64, serving: Duration) -> io::Result<String> {
     let tables = znodes.div_ceil(TABLE_ZNODES * STEPS);
     let settings = format!("snapCount={}\n", SNAP_COUNT.max(tables));
-    let mut server = Server::spawn(&Kind::Oxkeeper { program: program.to_path_buf() }, Scratch::new(directory)?, &settings)?;
+    let mut server = Server::spawn(
+        &Kind::Oxkeeper { program: program.to_path_buf() },
+        Scratch::new(directory)?,
+        &settings,
+    )?;
     server.wait_ready(Duration::from_secs(60))?;
     let mut session = BlockingSession::open(server.address)?;
     for path in [PROBE, "/production", "/production/tables"] {
         session.must(frame::create(path, b""))?;
     }
     drop(session);
-    let report = "| znodes | what | s | memory MB | bytes/znode beside name and data | longest read ms | longest write ms | others' CPU % |\n\
-                  |---|---|---|---|---|---|---|---|\n";
-    let mut growth = Growth { server, settings, tables: Tables::default(), report: report.to_owned() };
+    let report = "| znodes | what | s | memory MB | bytes/znode beside name and data | longest \
+                  read ms | longest write ms | others' CPU % \
+                  |\n|---|---|---|---|---|---|---|---|\n";
+    let mut growth =
+        Growth { server, settings, tables: Tables::default(), report: report.to_owned() };
     for _ in 0..STEPS {
         growth.step("filled", |growth| growth.fill(tables))?;
         growth.step("served", |growth| growth.serve(Stop::After(serving)))?;
@@ -182,14 +212,24 @@ impl Growth {
         self.server.directory.path().join("data/version-2")
     }
 
-    fn step(&mut self, what: &str, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    fn step(
+        &mut self,
+        what: &str,
+        work: impl FnOnce(&mut Self) -> io::Result<()>,
+    ) -> io::Result<()> {
         let used = |growth: &Self| growth.server.cpu() + pool::own_cpu();
         let (begun, before, (busy, all)) = (Instant::now(), used(self), server::machine_cpu());
         let ((), waits) = watched(self.server.address, &self.data(), || work(self))?;
         let (busy_after, all_after) = server::machine_cpu();
         // In ticks of 10 ms, the unit of /proc.
-        let others = (busy_after - busy) as f64 - used(self).saturating_sub(before).as_secs_f64() * 100.0;
-        self.note(what, begun.elapsed(), waits, others.max(0.0) * 100.0 / (all_after - all).max(1) as f64);
+        let others =
+            (busy_after - busy) as f64 - used(self).saturating_sub(before).as_secs_f64() * 100.0;
+        self.note(
+            what,
+            begun.elapsed(),
+            waits,
+            others.max(0.0) * 100.0 / (all_after - all).max(1) as f64,
+        );
         Ok(())
     }
 
@@ -199,17 +239,24 @@ impl Growth {
         let beside = memory.saturating_sub(self.tables.name_and_data_bytes) as f64 / znodes as f64;
         let (read, write) = (waits.read.as_secs_f64() * 1e3, waits.write.as_secs_f64() * 1e3);
         let (took, megabytes) = (took.as_secs_f64(), memory as f64 / MEGABYTE);
-        let row = format!("| {znodes} | {what} | {took:.2} | {megabytes:.0} | {beside:.1} | {read:.1} | {write:.1} | {others:.0} |");
+        let row = format!(
+            "| {znodes} | {what} | {took:.2} | {megabytes:.0} | {beside:.1} | {read:.1} | \
+             {write:.1} | {others:.0} |"
+        );
         eprintln!("{row}");
         writeln!(self.report, "{row}").expect("a string takes all");
     }
 
     fn fill(&mut self, tables: u64) -> io::Result<()> {
         let (mut pool, _) = Pool::open(self.server.address, Opening::gently(4))?;
-        let report = pool.run(&mut self.tables, Pace::Closed { outstanding: 2 }, Stop::Count(tables))?;
+        let report =
+            pool.run(&mut self.tables, Pace::Closed { outstanding: 2 }, Stop::Count(tables))?;
         match report.errors {
             0 => pool.close(),
-            errors => Err(io::Error::other(format!("{errors} creates failed, the last with {}", report.last_error))),
+            errors => Err(io::Error::other(format!(
+                "{errors} creates failed, the last with {}",
+                report.last_error
+            ))),
         }
     }
 
@@ -223,21 +270,29 @@ impl Growth {
             _ => frame::read(op::GET_DATA, &path, false),
         });
         let (mut pool, _) = Pool::open(self.server.address, Opening::gently(16))?;
-        let report = pool.run(&mut Repeat::new(frames.collect()), Pace::Closed { outstanding: 4 }, stop)?;
+        let report =
+            pool.run(&mut Repeat::new(frames.collect()), Pace::Closed { outstanding: 4 }, stop)?;
         match report.errors {
             0 => pool.close(),
-            errors => Err(io::Error::other(format!("{errors} requests failed, the last with {}", report.last_error))),
+            errors => Err(io::Error::other(format!(
+                "{errors} requests failed, the last with {}",
+                report.last_error
+            ))),
         }
     }
 
     /// Serves until the server has written another snapshot.
     fn snapshot(&mut self) -> io::Result<()> {
         let directory = self.data();
-        let newest = || files(&directory, "snapshot").map(|found| found.last().map(|(zxid, _)| *zxid));
+        let newest =
+            || files(&directory, "snapshot").map(|found| found.last().map(|(zxid, _)| *zxid));
         let (begun, before) = (Instant::now(), newest()?);
         while newest()? == before {
             if begun.elapsed() > LONGEST_SNAPSHOT {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "the server writes no snapshot"));
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "the server writes no snapshot",
+                ));
             }
             self.serve(Stop::Count(20_000))?;
         }
@@ -255,7 +310,12 @@ impl Growth {
         let (busy_after, all_after) = server::machine_cpu();
         let others = (busy_after - busy) as f64 - server.cpu().as_secs_f64() * 100.0;
         let mut growth = Self { server, settings, tables, report };
-        growth.note("restarted", took, Waits::default(), others.max(0.0) * 100.0 / (all_after - all).max(1) as f64);
+        growth.note(
+            "restarted",
+            took,
+            Waits::default(),
+            others.max(0.0) * 100.0 / (all_after - all).max(1) as f64,
+        );
         Ok(growth)
     }
 }
@@ -281,11 +341,24 @@ mod tests {
     #[test]
     fn a_purge_keeps_what_the_newest_snapshots_need() {
         let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
-        let names = ["snapshot.0", "log.1", "log.a", "snapshot.f", "log.10", "snapshot.20", "log.21", "oxkeeper.new"];
+        let names = [
+            "snapshot.0",
+            "log.1",
+            "log.a",
+            "snapshot.f",
+            "log.10",
+            "snapshot.20",
+            "log.21",
+            "oxkeeper.new",
+        ];
         names.iter().for_each(|name| fs::write(scratch.path().join(name), "").unwrap());
         purge(scratch.path()).unwrap();
-        let mut left: Vec<_> = fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        let mut left: Vec<_> =
+            fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         left.sort();
-        assert_eq!(left, ["log.10", "log.21", "log.a", "oxkeeper.new", "snapshot.20", "snapshot.f"]);
+        assert_eq!(
+            left,
+            ["log.10", "log.21", "log.a", "oxkeeper.new", "snapshot.20", "snapshot.f"]
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Counts latencies in buckets of constant relative width.
 //!
-//! Values are nanoseconds. Each value below 128 has its own bucket; above, each power of two has 128 buckets, so a
-//! quantile is at most 1/128 (0.8 %) too high. Recording costs an index computation and an addition, and does not
-//! allocate.
+//! Values are nanoseconds. Each value below 128 has its own bucket; above, each power of two has
+//! 128 buckets, so a quantile is at most 1/128 (0.8 %) too high. Recording costs an index
+//! computation and an addition, and does not allocate.
 
 const SUB_BUCKET_BITS: u32 = 7;
 const SUB_BUCKETS: usize = 1 << SUB_BUCKET_BITS;
@@ -26,7 +26,13 @@ impl Default for Histogram {
 
 impl Histogram {
     pub fn new() -> Self {
-        Self { counts: vec![0; BUCKETS].into_boxed_slice(), total: 0, sum: 0, min: u64::MAX, max: 0 }
+        Self {
+            counts: vec![0; BUCKETS].into_boxed_slice(),
+            total: 0,
+            sum: 0,
+            min: u64::MAX,
+            max: 0,
+        }
     }
 
     #[inline]
@@ -72,8 +78,8 @@ impl Histogram {
         if self.is_empty() { 0.0 } else { self.sum as f64 / self.total as f64 }
     }
 
-    /// The upper edge of the bucket with the value of rank `ceil(fraction * len)`, at most the maximum; 0 if nothing
-    /// was recorded. `fraction` is from 0 to 1: 0.5 is the median.
+    /// The upper edge of the bucket with the value of rank `ceil(fraction * len)`, at most the
+    /// maximum; 0 if nothing was recorded. `fraction` is from 0 to 1: 0.5 is the median.
     pub fn quantile(&self, fraction: f64) -> u64 {
         let rank = ((fraction * self.total as f64).ceil() as u64).clamp(1, self.total.max(1));
         let mut seen = 0;
@@ -131,7 +137,9 @@ mod tests {
         assert_eq!(histogram.len(), 1000);
         assert_eq!((histogram.min(), histogram.max()), (1, 1000));
         assert_eq!(histogram.mean(), 500.5);
-        for (fraction, exact) in [(0.0, 1), (0.1, 100), (0.5, 500), (0.99, 990), (0.999, 999), (1.0, 1000)] {
+        for (fraction, exact) in
+            [(0.0, 1), (0.1, 100), (0.5, 500), (0.99, 990), (0.999, 999), (1.0, 1000)]
+        {
             let told = histogram.quantile(fraction);
             assert!(told >= exact && told - exact <= exact / 128, "{fraction}: {told} for {exact}");
         }
@@ -139,7 +147,8 @@ mod tests {
 
     #[test]
     fn merging_is_recording_both() {
-        let (mut left, mut right, mut both) = (Histogram::new(), Histogram::new(), Histogram::new());
+        let (mut left, mut right, mut both) =
+            (Histogram::new(), Histogram::new(), Histogram::new());
         for value in 0..500u64 {
             let value = value * value;
             if value % 2 == 0 {
@@ -151,12 +160,18 @@ mod tests {
         }
         left.merge(&right);
         assert_eq!(left.counts, both.counts);
-        assert_eq!((left.len(), left.min(), left.max(), left.mean()), (both.len(), both.min(), both.max(), both.mean()));
+        assert_eq!(
+            (left.len(), left.min(), left.max(), left.mean()),
+            (both.len(), both.min(), both.max(), both.mean())
+        );
     }
 
     #[test]
     fn an_empty_histogram_answers_zero() {
         let histogram = Histogram::new();
-        assert_eq!((histogram.quantile(0.5), histogram.min(), histogram.max(), histogram.mean()), (0, 0, 0, 0.0));
+        assert_eq!(
+            (histogram.quantile(0.5), histogram.min(), histogram.max(), histogram.mean()),
+            (0, 0, 0, 0.0)
+        );
     }
 }

@@ -1,14 +1,15 @@
 //! The load generator, and the comparison of servers.
 //!
-//! [`pool`] drives many ZooKeeper sessions from one thread, in closed or open loop; [`swarm`] opens hostile sockets.
-//! [`server`] and [`ensemble`] start, measure and stop the servers, and [`echo`] is a minimal server that shows the
-//! machine's limits. [`workload`] lists the workloads and the expected results; [`compare`] (single servers) and
-//! [`trio`] (ensembles of three) run them on all servers in turn, and [`report`] writes the results. [`counts`] counts
-//! instructions, [`elections`] measures what clients notice when a leader goes, [`secured`] compares clients over TLS, and
-//! [`endpoint`] is how they connect. [`standstill`] detects pauses of the machine.
+//! [`pool`] drives many ZooKeeper sessions from one thread, in closed or open loop; [`swarm`] opens
+//! hostile sockets. [`server`] and [`ensemble`] start, measure and stop the servers, and [`echo`]
+//! is a minimal server that shows the machine's limits. [`workload`] lists the workloads and the
+//! expected results; [`compare`] (single servers) and [`trio`] (ensembles of three) run them on all
+//! servers in turn, and [`report`] writes the results. [`counts`] counts instructions,
+//! [`elections`] measures what clients notice when a leader goes, [`secured`] compares clients over
+//! TLS, and [`endpoint`] is how they connect. [`standstill`] detects pauses of the machine.
 //!
-//! Frames are encoded before the measurement starts: the generator must be much cheaper than any server, and each
-//! report states its cost.
+//! Frames are encoded before the measurement starts: the generator must be much cheaper than any
+//! server, and each report states its cost.
 
 #![forbid(unsafe_code)]
 

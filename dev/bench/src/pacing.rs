@@ -1,8 +1,9 @@
-//! The schedule of the open loop: which requests are due, and the time from which their latency counts.
+//! The schedule of the open loop: which requests are due, and the time from which their latency
+//! counts.
 //!
-//! Requests leave in small bursts at a fixed mean rate, whatever the server does. A latency counts from the scheduled
-//! time, so a stalled server is charged for every request that had to wait (no coordinated omission). Time is an
-//! argument.
+//! Requests leave in small bursts at a fixed mean rate, whatever the server does. A latency counts
+//! from the scheduled time, so a stalled server is charged for every request that had to wait (no
+//! coordinated omission). Time is an argument.
 
 /// A schedule of `per_second` requests a second, grouped into ticks.
 pub struct Pacer {
@@ -19,8 +20,8 @@ impl Pacer {
         Self { per_second, tick_ns, next_tick: 1, released: 0 }
     }
 
-    /// Returns the next burst due at or before `now_ns`: its scheduled time and number of requests, which is 0 in some
-    /// ticks at low rates.
+    /// Returns the next burst due at or before `now_ns`: its scheduled time and number of requests,
+    /// which is 0 in some ticks at low rates.
     pub fn due(&mut self, now_ns: u64) -> Option<(u64, u64)> {
         let at = self.next_tick * self.tick_ns;
         if at > now_ns {
@@ -40,7 +41,9 @@ mod tests {
 
     #[test]
     fn the_rate_is_kept_at_any_tick() {
-        for (per_second, tick_ns) in [(20_000.0, 200_000), (1.0, 200_000), (333_333.0, 1_000_000), (7.5, 50_000_000)] {
+        for (per_second, tick_ns) in
+            [(20_000.0, 200_000), (1.0, 200_000), (333_333.0, 1_000_000), (7.5, 50_000_000)]
+        {
             let mut pacer = Pacer::new(per_second, tick_ns);
             let mut released = 0;
             while let Some((_, burst)) = pacer.due(10_000_000_000) {

@@ -1,7 +1,9 @@
-//! Measures etcd beside Java's server and ours: the same work on one member and on three, in one run.
+//! Measures etcd beside Java's server and ours: the same work on one member and on three, in one
+//! run.
 //!
-//! Each server has the load generator of its own protocol: etcd its `benchmark`, the others [`Pool`](crate::pool::Pool). Both keep the
-//! same number of requests in flight on as many connections. Reads are answered by the member that is asked, as in ZooKeeper
+//! Each server has the load generator of its own protocol: etcd its `benchmark`, the others
+//! [`Pool`](crate::pool::Pool). Both keep the same number of requests in flight on as many
+//! connections. Reads are answered by the member that is asked, as in ZooKeeper
 //! (`--consistency=s`).
 
 use crate::command::Options;
@@ -28,9 +30,24 @@ struct PeerWork {
 }
 
 const WORK: &[PeerWork] = &[
-    PeerWork { title: "read 100 B, 16 x 16", requests: Requests::GetData, sessions: 16, outstanding: 16 },
-    PeerWork { title: "write 100 B, 16 x 16", requests: Requests::SetData(100), sessions: 16, outstanding: 16 },
-    PeerWork { title: "write 100 B, one outstanding", requests: Requests::SetData(100), sessions: 1, outstanding: 1 },
+    PeerWork {
+        title: "read 100 B, 16 x 16",
+        requests: Requests::GetData,
+        sessions: 16,
+        outstanding: 16,
+    },
+    PeerWork {
+        title: "write 100 B, 16 x 16",
+        requests: Requests::SetData(100),
+        sessions: 16,
+        outstanding: 16,
+    },
+    PeerWork {
+        title: "write 100 B, one outstanding",
+        requests: Requests::SetData(100),
+        sessions: 1,
+        outstanding: 1,
+    },
 ];
 
 /// Number of written keys, as of the nodes that the other servers write.
@@ -59,12 +76,18 @@ enum Peer {
 
 /// Measures all servers, and prints a table. `--etcd` and `--etcd-benchmark` name the programs.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let program = |name: &str| options.text(name).map(PathBuf::from).ok_or(format!("--{name} is missing: use cargo xtask bench peers"));
+    let program = |name: &str| {
+        options
+            .text(name)
+            .map(PathBuf::from)
+            .ok_or(format!("--{name} is missing: use cargo xtask bench peers"))
+    };
     let (etcd, generator) = (program("etcd")?, program("etcd-benchmark")?);
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
     let scratch = Scratch::new(&directory).map_err(|error| error.to_string())?;
     let oxkeeper = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let servers = ["java-3.8.0", "oxkeeper"].map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path()));
+    let servers =
+        ["java-3.8.0", "oxkeeper"].map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path()));
     let settings = Settings {
         connections: None,
         servers: servers.into_iter().collect::<Result<_, _>>()?,
@@ -75,20 +98,33 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         warm_up: options.seconds("warm", 20.0)?,
         directory,
     };
-    println!("| work | members | server | ops/s | p50 us | p99 us | server CPU us/op | others' CPU % |\n|---|---|---|---|---|---|---|---|");
+    println!(
+        "| work | members | server | ops/s | p50 us | p99 us | server CPU us/op | others' CPU % \
+         |\n|---|---|---|---|---|---|---|---|"
+    );
     for members in [1, 3] {
-        let table = measure(&settings, &etcd, &generator, members).map_err(|error| error.to_string())?;
+        let table =
+            measure(&settings, &etcd, &generator, members).map_err(|error| error.to_string())?;
         print!("{table}");
     }
     Ok(())
 }
 
 /// Measures ensembles of this size in turn. Returns the rows of the table.
-fn measure(settings: &Settings, etcd: &Path, generator: &Path, members: usize) -> io::Result<String> {
+fn measure(
+    settings: &Settings,
+    etcd: &Path,
+    generator: &Path,
+    members: usize,
+) -> io::Result<String> {
     let mut peers = Vec::new();
     for kind in &settings.servers {
         eprintln!("starting {} with {members} members", kind.name());
-        let duration = if kind.is_java() { settings.warm_up } else { settings.warm_up.min(Duration::from_secs(1)) };
+        let duration = if kind.is_java() {
+            settings.warm_up
+        } else {
+            settings.warm_up.min(Duration::from_secs(1))
+        };
         let peer = if members == 1 {
             Peer::One(Server::start(kind, &settings.directory)?)
         } else {
@@ -99,7 +135,10 @@ fn measure(settings: &Settings, etcd: &Path, generator: &Path, members: usize) -
         peers.push((kind.name(), peer));
     }
     eprintln!("starting etcd with {members} members");
-    peers.push(("etcd".to_owned(), Peer::Etcd(Etcd::start(etcd, generator, &settings.directory, members)?)));
+    peers.push((
+        "etcd".to_owned(),
+        Peer::Etcd(Etcd::start(etcd, generator, &settings.directory, members)?),
+    ));
     let mut rows = String::new();
     for work in WORK {
         let mut all: Vec<Vec<Figures>> = vec![Vec::new(); peers.len()];
@@ -110,10 +149,16 @@ fn measure(settings: &Settings, etcd: &Path, generator: &Path, members: usize) -
             }
         }
         for ((name, _), figures) in peers.iter().zip(&all) {
-            let median = |value: fn(&Figures) -> f64| median(&figures.iter().map(value).collect::<Vec<_>>());
-            let (per_second, p50, p99) = (median(|f| f.per_second), median(|f| f.p50_us), median(|f| f.p99_us));
+            let median =
+                |value: fn(&Figures) -> f64| median(&figures.iter().map(value).collect::<Vec<_>>());
+            let (per_second, p50, p99) =
+                (median(|f| f.per_second), median(|f| f.p50_us), median(|f| f.p99_us));
             let (cpu, others) = (median(|f| f.server_cpu_us), median(|f| f.others_percent));
-            let row = format!("| {} | {members} | {name} | {per_second:.0} | {p50:.0} | {p99:.0} | {cpu:.1} | {others:.0} |", work.title);
+            let row = format!(
+                "| {} | {members} | {name} | {per_second:.0} | {p50:.0} | {p99:.0} | {cpu:.1} | \
+                 {others:.0} |",
+                work.title
+            );
             writeln!(rows, "{row}").expect("a string takes all");
         }
     }
@@ -137,7 +182,9 @@ impl Peer {
         match self {
             Self::One(server) => server.cpu(),
             Self::Three(ensemble) => ensemble.cpu(),
-            Self::Etcd(etcd) => etcd.members.iter().filter_map(|member| server::process_cpu(member.id()).ok()).sum(),
+            Self::Etcd(etcd) => {
+                etcd.members.iter().filter_map(|member| server::process_cpu(member.id()).ok()).sum()
+            }
         }
     }
 
@@ -145,7 +192,9 @@ impl Peer {
         match self {
             Self::One(server) => server.memory().0,
             Self::Three(ensemble) => ensemble.memory(),
-            Self::Etcd(etcd) => etcd.members.iter().map(|member| server::resident_bytes(member.id())).sum(),
+            Self::Etcd(etcd) => {
+                etcd.members.iter().map(|member| server::resident_bytes(member.id())).sum()
+            }
         }
     }
 
@@ -155,16 +204,33 @@ impl Peer {
             let total = (trial.per_second * duration.as_secs_f64()).max(TRIAL);
             let (cpu, children, (busy, all)) = (self.cpu(), children_cpu(), server::machine_cpu());
             let figures = etcd.load(work, total as u64)?;
-            let (cpu, children) = (self.cpu().saturating_sub(cpu), children_cpu().saturating_sub(children));
+            let (cpu, children) =
+                (self.cpu().saturating_sub(cpu), children_cpu().saturating_sub(children));
             let (busy_after, all_after) = server::machine_cpu();
             // In ticks of 10 ms, the unit of /proc.
             let others = (busy_after - busy) as f64 - (cpu + children).as_secs_f64() * 100.0;
             let others_percent = others.max(0.0) * 100.0 / (all_after - all).max(1) as f64;
-            return Ok(Figures { server_cpu_us: cpu.as_secs_f64() * 1e6 / total, others_percent, ..figures });
+            return Ok(Figures {
+                server_cpu_us: cpu.as_secs_f64() * 1e6 / total,
+                others_percent,
+                ..figures
+            });
         }
         let pace = Pace::Closed { outstanding: work.outstanding };
-        let sample = compare::measure_load(self.address()?, &|| self.cpu(), work.requests, work.sessions, pace, duration)?;
-        let value = |wanted| sample.iter().find(|(metric, _)| *metric == wanted).map_or(f64::NAN, |(_, value)| *value);
+        let sample = compare::measure_load(
+            self.address()?,
+            &|| self.cpu(),
+            work.requests,
+            work.sessions,
+            pace,
+            duration,
+        )?;
+        let value = |wanted| {
+            sample
+                .iter()
+                .find(|(metric, _)| *metric == wanted)
+                .map_or(f64::NAN, |(_, value)| *value)
+        };
         Ok(Figures {
             per_second: value(Metric::PerSecond),
             p50_us: value(Metric::P50Us),
@@ -178,7 +244,8 @@ impl Peer {
 /// Returns the CPU time of all children that have ended.
 fn children_cpu() -> Duration {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().skip(13).take(2);
+    let fields =
+        stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().skip(13).take(2);
     Duration::from_millis(fields.filter_map(|field| field.parse::<u64>().ok()).sum::<u64>() * 10)
 }
 
@@ -196,18 +263,30 @@ impl Etcd {
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let clients: Vec<u16> = (0..members).map(|_| free_port()).collect::<io::Result<_>>()?;
         let peers: Vec<u16> = (0..members).map(|_| free_port()).collect::<io::Result<_>>()?;
-        let cluster: Vec<String> = peers.iter().enumerate().map(|(index, port)| format!("m{index}={}", url(port))).collect();
+        let cluster: Vec<String> = peers
+            .iter()
+            .enumerate()
+            .map(|(index, port)| format!("m{index}={}", url(port)))
+            .collect();
         let mut etcd = Self {
             generator: generator.to_path_buf(),
             members: Vec::new(),
-            clients: clients.iter().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, *port))).collect(),
+            clients: clients
+                .iter()
+                .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, *port)))
+                .collect(),
             _scratch: scratch,
         };
         for index in 0..members {
             let directory = etcd._scratch.path().join(format!("m{index}"));
             let log = fs::File::create(directory.with_extension("log"))?;
             let mut command = Command::new(program);
-            command.arg("--name").arg(format!("m{index}")).arg("--data-dir").arg(&directory).args(["--log-level", "error"]);
+            command
+                .arg("--name")
+                .arg(format!("m{index}"))
+                .arg("--data-dir")
+                .arg(&directory)
+                .args(["--log-level", "error"]);
             for (option, port) in [
                 ("--listen-client-urls", &clients[index]),
                 ("--advertise-client-urls", &clients[index]),
@@ -216,8 +295,14 @@ impl Etcd {
             ] {
                 command.arg(option).arg(url(port));
             }
-            command.args(["--initial-cluster-state", "new", "--initial-cluster", &cluster.join(",")]);
-            etcd.members.push(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+            command.args([
+                "--initial-cluster-state",
+                "new",
+                "--initial-cluster",
+                &cluster.join(","),
+            ]);
+            etcd.members
+                .push(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         }
         let begun = Instant::now();
         while let Err(error) = etcd.put_first() {
@@ -239,7 +324,11 @@ impl Etcd {
     fn leader(&self) -> io::Result<SocketAddr> {
         for client in &self.clients {
             let status = post(*client, "/v3/maintenance/status", "{}")?;
-            let text = |key: &str| status.split_once(&format!("\"{key}\":\"")).and_then(|(_, rest)| rest.split('"').next());
+            let text = |key: &str| {
+                status
+                    .split_once(&format!("\"{key}\":\""))
+                    .and_then(|(_, rest)| rest.split('"').next())
+            };
             if text("leader").is_some() && text("leader") == text("member_id") {
                 return Ok(*client);
             }
@@ -250,16 +339,24 @@ impl Etcd {
     fn load(&self, work: &PeerWork, total: u64) -> io::Result<Figures> {
         let mut command = Command::new(&self.generator);
         command.arg(format!("--endpoints={}", self.leader()?));
-        command.arg(format!("--conns={}", work.sessions)).arg(format!("--clients={}", work.sessions * work.outstanding));
+        command
+            .arg(format!("--conns={}", work.sessions))
+            .arg(format!("--clients={}", work.sessions * work.outstanding));
         match work.requests {
             Requests::GetData => command.args(["range", "read", "--consistency=s"]),
-            _ => command.args(["put", "--key-size=8", "--val-size=100"]).arg(format!("--key-space-size={KEYS}")),
+            _ => command
+                .args(["put", "--key-size=8", "--val-size=100"])
+                .arg(format!("--key-space-size={KEYS}")),
         };
         let output = command.arg(format!("--total={total}")).stdin(Stdio::null()).output()?;
         let text = String::from_utf8_lossy(&output.stdout);
-        figures_of(&text)
-            .filter(|_| output.status.success())
-            .ok_or_else(|| io::Error::other(format!("{command:?}: {}\n{text}\n{}", output.status, String::from_utf8_lossy(&output.stderr))))
+        figures_of(&text).filter(|_| output.status.success()).ok_or_else(|| {
+            io::Error::other(format!(
+                "{command:?}: {}\n{text}\n{}",
+                output.status,
+                String::from_utf8_lossy(&output.stderr)
+            ))
+        })
     }
 }
 
@@ -276,7 +373,10 @@ impl Drop for Etcd {
 fn post(member: SocketAddr, path: &str, body: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&member, Duration::from_secs(1))?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    let head = format!("POST {path} HTTP/1.1\r\nHost: {member}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nHost: {member}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
     stream.write_all((head + body).as_bytes())?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
@@ -293,8 +393,14 @@ fn figures_of(text: &str) -> Option<Figures> {
         let line = text.lines().find_map(|line| line.trim().strip_prefix(from))?;
         line.trim().trim_end_matches(to).trim().parse().ok()
     };
-    let percentile = |name: &str| value(&format!("{name} in "), "secs.").map(|seconds| seconds * 1e6);
-    Some(Figures { per_second: value("Requests/sec:", "")?, p50_us: percentile("50%")?, p99_us: percentile("99%")?, ..Figures::default() })
+    let percentile =
+        |name: &str| value(&format!("{name} in "), "secs.").map(|seconds| seconds * 1e6);
+    Some(Figures {
+        per_second: value("Requests/sec:", "")?,
+        p50_us: percentile("50%")?,
+        p99_us: percentile("99%")?,
+        ..Figures::default()
+    })
 }
 
 #[cfg(test)]
@@ -303,10 +409,15 @@ mod tests {
 
     #[test]
     fn the_summary_of_etcds_benchmark() {
-        let text = "\nSummary:\n  Total:\t0.3241 secs.\n  Slowest:\t0.0218 secs.\n  Requests/sec:\t30851.2\n\nResponse time histogram:\n\
-                    \nLatency distribution:\n  10% in 0.0040 secs.\n  50% in 0.0078 secs.\n  99% in 0.0188 secs.\n  99.9% in 0.0210 secs.\n";
+        let text = "\nSummary:\n  Total:\t0.3241 secs.\n  Slowest:\t0.0218 secs.\n  \
+                    Requests/sec:\t30851.2\n\nResponse time histogram:\n\nLatency distribution:\n  \
+                    10% in 0.0040 secs.\n  50% in 0.0078 secs.\n  99% in 0.0188 secs.\n  99.9% in \
+                    0.0210 secs.\n";
         let figures = figures_of(text).expect("a summary");
-        assert_eq!((figures.per_second, figures.p50_us.round(), figures.p99_us.round()), (30851.2, 7800.0, 18800.0));
+        assert_eq!(
+            (figures.per_second, figures.p50_us.round(), figures.p99_us.round()),
+            (30851.2, 7800.0, 18800.0)
+        );
         assert_eq!(figures_of("Error: no endpoint"), None);
     }
 }

@@ -1,7 +1,8 @@
-//! Drives many sessions from one thread: opens them, sends requests in closed or open loop, and measures watch events.
+//! Drives many sessions from one thread: opens them, sends requests in closed or open loop, and
+//! measures watch events.
 //!
-//! There is one edge-triggered poll. Each connection is read until it is empty, then all requests that its replies
-//! allow leave in one write. [`Source`] produces the requests.
+//! There is one edge-triggered poll. Each connection is read until it is empty, then all requests
+//! that its replies allow leave in one write. [`Source`] produces the requests.
 
 use crate::endpoint::{Endpoint, Handshake};
 use crate::frame::{self, NOTIFICATION_XID, PING_XID, Reply, ReplyScanner};
@@ -32,7 +33,8 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit of a connection attempt, as in real clients: the session timeout.
 const ATTEMPT_NS: u64 = 30_000_000_000;
 
-/// Source address of a client socket: 127.1.0.1 and so on, so that the server's limits per address apply.
+/// Source address of a client socket: 127.1.0.1 and so on, so that the server's limits per address
+/// apply.
 pub fn source_address(index: usize, addresses: usize) -> Ipv4Addr {
     let index = index % addresses.max(1);
     Ipv4Addr::new(127, 1, (index / 250) as u8, 1 + (index % 250) as u8)
@@ -66,7 +68,13 @@ pub struct Opening {
 impl Opening {
     /// 32 at a time, from 200 addresses, with a timeout of 30 s.
     pub fn gently(sessions: usize) -> Self {
-        Self { sessions, addresses: 200, window: 32, timeout_ms: 30_000, within: Duration::from_secs(120) }
+        Self {
+            sessions,
+            addresses: 200,
+            window: 32,
+            timeout_ms: 30_000,
+            within: Duration::from_secs(120),
+        }
     }
 
     /// All at once, as after a restart of the server.
@@ -145,14 +153,17 @@ impl Connection {
         self.pending.push_back(at_ns);
     }
 
-    /// Matches a reply to the oldest request and returns that request's scheduled time. Replies out of order are
-    /// errors.
+    /// Matches a reply to the oldest request and returns that request's scheduled time. Replies out
+    /// of order are errors.
     #[inline]
     pub fn answered(&mut self, reply: &Reply) -> io::Result<u64> {
         self.answered_xid += 1;
         match self.pending.pop_front() {
             Some(at_ns) if reply.xid == self.answered_xid => Ok(at_ns),
-            _ => Err(io::Error::other(format!("a reply to xid {} instead of {}", reply.xid, self.answered_xid))),
+            _ => Err(io::Error::other(format!(
+                "a reply to xid {} instead of {}",
+                reply.xid, self.answered_xid
+            ))),
         }
     }
 
@@ -246,7 +257,10 @@ pub struct Pool {
 impl Pool {
     /// Opens the sessions. Failed attempts are repeated after up to a second, as real clients do.
     pub fn open(server: impl Into<Endpoint>, opening: Opening) -> io::Result<(Self, Opened)> {
-        let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
+        let timer = rustix::time::timerfd_create(
+            TimerfdClockId::Monotonic,
+            TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
+        )?;
         let poll = Poll::new()?;
         poll.registry().register(&mut SourceFd(&timer.as_raw_fd()), TIMER, Interest::READABLE)?;
         let origin = Instant::now();
@@ -267,7 +281,8 @@ impl Pool {
         let begin = self.now_ns();
         let hello = frame::connect(opening.timeout_ms);
         // Scheduled attempts: (negated time, index), so that the earliest is on top.
-        let mut waiting: BinaryHeap<(i64, usize)> = (0..opening.sessions).map(|index| (0, index)).collect();
+        let mut waiting: BinaryHeap<(i64, usize)> =
+            (0..opening.sessions).map(|index| (0, index)).collect();
         let (mut under_way, mut open, mut retries) = (0usize, 0usize, 0u64);
         let mut jitter = Jitter::new(opening.sessions as u64);
         let mut swept = begin;
@@ -276,13 +291,23 @@ impl Pool {
             if now - begin > opening.within.as_nanos() as u64 {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
-                    format!("{open} of {} sessions open after {:?}, {retries} retries", opening.sessions, opening.within),
+                    format!(
+                        "{open} of {} sessions open after {:?}, {retries} retries",
+                        opening.sessions, opening.within
+                    ),
                 ));
             }
-            while under_way < opening.window && waiting.peek().is_some_and(|(due, _)| -due <= now as i64) {
+            while under_way < opening.window
+                && waiting.peek().is_some_and(|(due, _)| -due <= now as i64)
+            {
                 let (_, index) = waiting.pop().expect("peeked before");
-                let mut stream = connect_from(source_address(index, opening.addresses), server.address)?;
-                self.poll.registry().register(&mut stream, Token(index), Interest::READABLE | Interest::WRITABLE)?;
+                let mut stream =
+                    connect_from(source_address(index, opening.addresses), server.address)?;
+                self.poll.registry().register(
+                    &mut stream,
+                    Token(index),
+                    Interest::READABLE | Interest::WRITABLE,
+                )?;
                 self.connections[index] = Some(Connection::new(stream, now));
                 under_way += 1;
             }
@@ -360,8 +385,9 @@ impl Pool {
         }
     }
 
-    /// Waits for events for at most `timeout`, passes every reply with its time to `on_reply`, and sends what that has
-    /// queued. Replies to pings are not passed on. A session closed by the server is an error.
+    /// Waits for events for at most `timeout`, passes every reply with its time to `on_reply`, and
+    /// sends what that has queued. Replies to pings are not passed on. A session closed by the
+    /// server is an error.
     pub fn pump(
         &mut self,
         timeout: Duration,
@@ -404,9 +430,12 @@ impl Pool {
                         on_reply(index, connection, reply, now)?;
                     }
                 }
-                // A short read has emptied the socket, and new bytes cause a new edge. An end of stream that has
-                // already arrived does not, so it must be read now.
-                if count < self.buffer.len() && !event.is_read_closed() && !connection.stream.has_more() {
+                // A short read has emptied the socket, and new bytes cause a new edge. An end of
+                // stream that has already arrived does not, so it must be read now.
+                if count < self.buffer.len()
+                    && !event.is_read_closed()
+                    && !connection.stream.has_more()
+                {
                     break;
                 }
             }
@@ -455,8 +484,8 @@ impl Pool {
         }
     }
 
-    /// Sends one frame on every session, `window` of them at a time, and waits for all replies. Watch events in
-    /// between are dropped.
+    /// Sends one frame on every session, `window` of them at a time, and waits for all replies.
+    /// Watch events in between are dropped.
     pub fn on_all(&mut self, frame: &[u8], window: usize) -> io::Result<()> {
         let mut next = 0;
         let mut outstanding = 0;
@@ -491,8 +520,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Writes on session 0 and measures until every session has received the event. Each must have one watch that
-    /// matches.
+    /// Writes on session 0 and measures until every session has received the event. Each must have
+    /// one watch that matches.
     pub fn fan_out(&mut self, write: &[u8]) -> io::Result<Duration> {
         let begin = self.now_ns();
         let mut pending = self.len();
@@ -505,7 +534,9 @@ impl Pool {
         while pending > 0 || !replied {
             self.pump(Duration::from_millis(100), |_, connection, reply, now| {
                 if reply.xid == NOTIFICATION_XID {
-                    pending = pending.checked_sub(1).ok_or_else(|| io::Error::other("more events than watches"))?;
+                    pending = pending
+                        .checked_sub(1)
+                        .ok_or_else(|| io::Error::other("more events than watches"))?;
                     last = now;
                 } else {
                     connection.answered(&reply)?;
@@ -518,9 +549,14 @@ impl Pool {
         Ok(Duration::from_nanos(last - begin))
     }
 
-    /// Runs a load until every request has been answered. Replies after the end of `Stop::After` do not count. Error
-    /// replies count as errors and in the latencies.
-    pub fn run(&mut self, source: &mut dyn Source, pace: Pace, stop: Stop) -> io::Result<LoadReport> {
+    /// Runs a load until every request has been answered. Replies after the end of `Stop::After` do
+    /// not count. Error replies count as errors and in the latencies.
+    pub fn run(
+        &mut self,
+        source: &mut dyn Source,
+        pace: Pace,
+        stop: Stop,
+    ) -> io::Result<LoadReport> {
         let cpu_before = own_cpu();
         let begin = self.now_ns();
         let (deadline, mut left) = match stop {
@@ -582,7 +618,10 @@ impl Pool {
                 }
             }
             if now.saturating_sub(last_reply) > SILENCE_LIMIT.as_nanos() as u64 {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, format!("{in_flight} requests unanswered")));
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    format!("{in_flight} requests unanswered"),
+                ));
             }
             // Only idle sessions need pings, and they occur only in open loop at a low rate.
             self.ping_if_due()?;
@@ -603,7 +642,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Sends closeSession on each session, then waits for the server to close the connections, for at most 10 s.
+    /// Sends closeSession on each session, then waits for the server to close the connections, for
+    /// at most 10 s.
     pub fn close(mut self) -> io::Result<()> {
         for connection in self.connections.iter_mut().flatten() {
             connection.last_xid += 1;
@@ -612,7 +652,9 @@ impl Pool {
             connection.phase = Phase::Closing;
         }
         let begin = Instant::now();
-        while self.connections.iter().any(Option::is_some) && begin.elapsed() < Duration::from_secs(10) {
+        while self.connections.iter().any(Option::is_some)
+            && begin.elapsed() < Duration::from_secs(10)
+        {
             self.pump(Duration::from_millis(100), |_, _, _, _| Ok(()))?;
         }
         Ok(())
@@ -627,7 +669,12 @@ fn check_silence(heard: Instant) -> io::Result<()> {
 }
 
 /// Advances an opening connection. After an error, the caller starts again.
-fn step_opening(mut connection: Connection, server: &Endpoint, hello: &[u8], buffer: &mut [u8]) -> io::Result<Connection> {
+fn step_opening(
+    mut connection: Connection,
+    server: &Endpoint,
+    hello: &[u8],
+    buffer: &mut [u8],
+) -> io::Result<Connection> {
     if connection.phase == Phase::Connecting {
         if let Some(error) = connection.stream.take_error()? {
             return Err(error);
@@ -645,7 +692,8 @@ fn step_opening(mut connection: Connection, server: &Endpoint, hello: &[u8], buf
     if connection.phase == Phase::Securing {
         connection.flush()?;
         if let Some(handshake) = &mut connection.handshake {
-            let is_complete = handshake.advance(&mut connection.stream, buffer, &mut connection.out)?;
+            let is_complete =
+                handshake.advance(&mut connection.stream, buffer, &mut connection.out)?;
             connection.flush()?;
             if !is_complete || !connection.out.is_empty() {
                 return Ok(connection);

@@ -1,7 +1,9 @@
-//! Evaluates samples (medians, ratios within an alternation, expected results) and writes them to documents.
+//! Evaluates samples (medians, ratios within an alternation, expected results) and writes them to
+//! documents.
 //!
-//! A document has a summary row and a section for each workload. A run replaces those of its own workloads only, so
-//! that a long table can be measured in parts; each section says when and how it was measured.
+//! A document has a summary row and a section for each workload. A run replaces those of its own
+//! workloads only, so that a long table can be measured in parts; each section says when and how it
+//! was measured.
 
 use crate::compare::{Outcome, Sample, Series};
 use crate::workload::{Bound, ENSEMBLES, Expectation, Metric, WORKLOADS, Workload};
@@ -97,15 +99,24 @@ impl Outcome {
         let (met, text) = match expectation.bound {
             Bound::AtLeastTimesJava(times) => {
                 let ratio = Spread::of(&ratios(ours, self.java()?, metric))?;
-                (ratio.median >= times, format!("{title} {:.2} x Java, expected >= {times}", ratio.median))
+                (
+                    ratio.median >= times,
+                    format!("{title} {:.2} x Java, expected >= {times}", ratio.median),
+                )
             }
             Bound::AtMostTimesJava(times) => {
                 let ratio = Spread::of(&ratios(ours, self.java()?, metric))?;
-                (ratio.median <= times, format!("{title} {:.3} x Java, expected <= {times}", ratio.median))
+                (
+                    ratio.median <= times,
+                    format!("{title} {:.3} x Java, expected <= {times}", ratio.median),
+                )
             }
             Bound::AtLeastTimesEcho(times) => {
                 let ratio = Spread::of(&ratios(ours, self.echo()?, metric))?;
-                (ratio.median >= times, format!("{title} {:.2} x echo, expected >= {times}", ratio.median))
+                (
+                    ratio.median >= times,
+                    format!("{title} {:.2} x echo, expected >= {times}", ratio.median),
+                )
             }
             Bound::AtMost(limit) => {
                 let measured = Spread::of(&values(ours, metric))?.median;
@@ -114,7 +125,10 @@ impl Outcome {
             Bound::AtMostOnEchoScale { limit, echo } => {
                 let measured = Spread::of(&values(ours, metric))?.median;
                 let scaled = limit * Spread::of(&values(self.echo()?, metric))?.median / echo;
-                (measured <= scaled, format!("{title} {}, expected <= {}", number(measured), number(scaled)))
+                (
+                    measured <= scaled,
+                    format!("{title} {}, expected <= {}", number(measured), number(scaled)),
+                )
             }
         };
         Some(if met { Verdict::Met(text) } else { Verdict::Short(text) })
@@ -124,8 +138,14 @@ impl Outcome {
     pub fn section(&self) -> String {
         let main = self.workload.main;
         let mut text = format!("### {}\n\n", self.workload.title);
-        let mut metrics: Vec<Metric> =
-            self.series.iter().flat_map(|series| &series.samples).flatten().flatten().map(|(metric, _)| *metric).collect();
+        let mut metrics: Vec<Metric> = self
+            .series
+            .iter()
+            .flat_map(|series| &series.samples)
+            .flatten()
+            .flatten()
+            .map(|(metric, _)| *metric)
+            .collect();
         metrics.sort();
         metrics.dedup();
         let mut header = "| server | n |".to_string();
@@ -135,14 +155,18 @@ impl Outcome {
         let _ = writeln!(text, "{header} {0} / Java | {0} / echo |", main.title());
         let _ = writeln!(text, "|---|---|{}---|---|", "---|".repeat(metrics.len()));
         for series in &self.series {
-            let _ = write!(text, "| {} | {} |", series.server, series.samples.iter().flatten().count());
+            let _ =
+                write!(text, "| {} | {} |", series.server, series.samples.iter().flatten().count());
             for metric in &metrics {
-                let cell = Spread::of(&values(series, *metric))
-                    .map_or("-".to_string(), |spread| if *metric == main { ranged(spread) } else { number(spread.median) });
+                let cell = Spread::of(&values(series, *metric)).map_or("-".to_string(), |spread| {
+                    if *metric == main { ranged(spread) } else { number(spread.median) }
+                });
                 let _ = write!(text, " {cell} |");
             }
             for other in [self.java(), self.echo()] {
-                let ratio = other.filter(|other| !std::ptr::eq(*other, series)).and_then(|other| Spread::of(&ratios(series, other, main)));
+                let ratio = other
+                    .filter(|other| !std::ptr::eq(*other, series))
+                    .and_then(|other| Spread::of(&ratios(series, other, main)));
                 let _ = write!(text, " {} |", ratio.map_or("-".to_string(), ratio_text));
             }
             text.push('\n');
@@ -152,18 +176,26 @@ impl Outcome {
             && let Some(first) = self.series_of(|name| name == again.server)
             && let Some(spread) = Spread::of(&ratios(again, first, main))
         {
-            let _ = writeln!(text, "A/A ({} measured twice): {}.\n", again.server, ratio_text(spread));
+            let _ =
+                writeln!(text, "A/A ({} measured twice): {}.\n", again.server, ratio_text(spread));
         }
         for series in &self.series {
             for error in series.samples.iter().filter_map(|sample| sample.as_ref().err()) {
                 let _ = writeln!(text, "- {} failed: {error}", series.server);
             }
         }
-        let disturbances: Vec<f64> = self.series.iter().flat_map(|series| values(series, Metric::OthersCpuPercent)).collect();
-        if let Some(spread) = Spread::of(&disturbances).filter(|spread| spread.median > DISTURBED_PERCENT) {
+        let disturbances: Vec<f64> = self
+            .series
+            .iter()
+            .flat_map(|series| values(series, Metric::OthersCpuPercent))
+            .collect();
+        if let Some(spread) =
+            Spread::of(&disturbances).filter(|spread| spread.median > DISTURBED_PERCENT)
+        {
             let _ = writeln!(
                 text,
-                "**Disturbed**: other programs used {:.0} % of the machine ({:.0} to {:.0}), so these figures are unreliable.\n",
+                "**Disturbed**: other programs used {:.0} % of the machine ({:.0} to {:.0}), so \
+                 these figures are unreliable.\n",
                 spread.median, spread.min, spread.max
             );
         }
@@ -184,13 +216,19 @@ impl Outcome {
         let main = self.workload.main;
         let cell = |series: Option<&Series>| {
             let spread = series.and_then(|series| Spread::of(&values(series, main)));
-            spread.map_or("-".to_string(), |spread| format!("{} {}", number(spread.median), main.title()))
+            spread.map_or("-".to_string(), |spread| {
+                format!("{} {}", number(spread.median), main.title())
+            })
         };
         let ratio = |other: Option<&Series>| {
-            let spread = self.ours().zip(other).and_then(|(ours, other)| Spread::of(&ratios(ours, other, main)));
+            let spread = self
+                .ours()
+                .zip(other)
+                .and_then(|(ours, other)| Spread::of(&ratios(ours, other, main)));
             spread.map_or("-".to_string(), ratio_text)
         };
-        let verdicts: Vec<Verdict> = self.workload.expectations.iter().map(|each| self.judge(each)).collect();
+        let verdicts: Vec<Verdict> =
+            self.workload.expectations.iter().map(|each| self.judge(each)).collect();
         let short: Vec<&str> = verdicts
             .iter()
             .filter_map(|verdict| match verdict {
@@ -248,7 +286,8 @@ pub struct Subject {
 /// Single servers.
 pub const SERVERS: Subject = Subject { workloads: WORKLOADS, introduction: INTRODUCTION };
 /// Three servers.
-pub const TRIOS: Subject = Subject { workloads: ENSEMBLES, introduction: INTRODUCTION_OF_ENSEMBLES };
+pub const TRIOS: Subject =
+    Subject { workloads: ENSEMBLES, introduction: INTRODUCTION_OF_ENSEMBLES };
 
 impl Subject {
     pub fn named(&self, key: &str) -> Option<&'static Workload> {
@@ -342,14 +381,16 @@ impl Document {
     /// Replaces the parts of a workload. `conditions` describes where and how it was measured.
     pub fn put(&mut self, outcome: &Outcome, conditions: &str) {
         self.rows.insert(outcome.workload.key, outcome.summary_row());
-        self.sections.insert(outcome.workload.key, format!("{}\n{}", outcome.section(), conditions.trim()));
+        self.sections
+            .insert(outcome.workload.key, format!("{}\n{}", outcome.section(), conditions.trim()));
     }
 
     pub fn text(&self) -> String {
         let mut text = format!("{}{TABLE_HEAD}", self.subject.introduction);
         for workload in self.subject.workloads {
             let unmeasured = || {
-                let (title, java, expected) = (workload.title, workload.java_reference, workload.expected);
+                let (title, java, expected) =
+                    (workload.title, workload.java_reference, workload.expected);
                 format!("| {title} | {java} | - | - | - | - | - | {expected} | not measured |")
             };
             let row = self.rows.get(workload.key).cloned().unwrap_or_else(unmeasured);
@@ -378,13 +419,20 @@ mod tests {
     use super::*;
 
     fn series(server: &str, metric: Metric, values: &[f64]) -> Series {
-        Series { server: server.to_string(), samples: values.iter().map(|value| Ok(vec![(metric, *value)])).collect() }
+        Series {
+            server: server.to_string(),
+            samples: values.iter().map(|value| Ok(vec![(metric, *value)])).collect(),
+        }
     }
 
     fn outcome(key: &str, metric: Metric, java: &[f64], ours: &[f64], echo: &[f64]) -> Outcome {
         Outcome {
             workload: SERVERS.named(key).unwrap(),
-            series: vec![series("java-3.8.0", metric, java), series("oxkeeper", metric, ours), series("echo", metric, echo)],
+            series: vec![
+                series("java-3.8.0", metric, java),
+                series("oxkeeper", metric, ours),
+                series("echo", metric, echo),
+            ],
             again: Some(series("java-3.8.0", metric, java)),
         }
     }
@@ -409,12 +457,16 @@ mod tests {
     #[test]
     fn expected_against_measured() {
         let times = |bound| Expectation { metric: Metric::PerSecond, bound };
-        let good = outcome("get-200x1", Metric::PerSecond, &[10.0, 11.0], &[30.0, 33.0], &[35.0, 35.0]);
+        let good =
+            outcome("get-200x1", Metric::PerSecond, &[10.0, 11.0], &[30.0, 33.0], &[35.0, 35.0]);
         assert!(matches!(good.judge(&times(Bound::AtLeastTimesJava(2.2))), Verdict::Met(_)));
         assert!(matches!(good.judge(&times(Bound::AtLeastTimesJava(3.1))), Verdict::Short(_)));
         assert!(matches!(good.judge(&times(Bound::AtLeastTimesEcho(0.8))), Verdict::Met(_)));
         assert!(matches!(good.judge(&times(Bound::AtMost(30.0))), Verdict::Short(_)));
-        let latency = |limit| Expectation { metric: Metric::P50Us, bound: Bound::AtMostOnEchoScale { limit, echo: 70.0 } };
+        let latency = |limit| Expectation {
+            metric: Metric::P50Us,
+            bound: Bound::AtMostOnEchoScale { limit, echo: 70.0 },
+        };
         // The echo server takes half of the reference's 70 us here, so the limit is halved too.
         let scaled = outcome("get-1x1", Metric::P50Us, &[80.0], &[44.0], &[35.0]);
         assert!(matches!(scaled.judge(&latency(90.0)), Verdict::Met(_)));
@@ -423,7 +475,8 @@ mod tests {
 
     #[test]
     fn missing_and_failed_samples_never_meet_expectations() {
-        let expectation = Expectation { metric: Metric::PerSecond, bound: Bound::AtLeastTimesJava(0.0) };
+        let expectation =
+            Expectation { metric: Metric::PerSecond, bound: Bound::AtLeastTimesJava(0.0) };
         let mut outcome = outcome("get-200x1", Metric::PerSecond, &[1.0], &[1.0], &[1.0]);
         outcome.series[1].samples.push(Err("gone".into()));
         assert_eq!(outcome.judge(&expectation), Verdict::Short("failed: gone".into()));
@@ -435,7 +488,8 @@ mod tests {
     #[test]
     fn a_busy_machine_is_reported() {
         for (percent, told) in [(9.0, false), (30.0, true)] {
-            let busy = outcome("get-200x1", Metric::OthersCpuPercent, &[percent], &[percent], &[percent]);
+            let busy =
+                outcome("get-200x1", Metric::OthersCpuPercent, &[percent], &[percent], &[percent]);
             assert_eq!(busy.section().contains("**Disturbed**"), told);
         }
     }
@@ -451,7 +505,9 @@ mod tests {
     #[test]
     fn under_ten_percent_is_no_difference() {
         assert!(ratio_text(Spread { median: 1.09, min: 0.9, max: 1.2 }).ends_with("no difference"));
-        assert!(!ratio_text(Spread { median: 0.89, min: 0.8, max: 1.2 }).ends_with("no difference"));
+        assert!(
+            !ratio_text(Spread { median: 0.89, min: 0.8, max: 1.2 }).ends_with("no difference")
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Measures clients over TLS: on a Java server and on ours, and on the plain port of ours for comparison.
+//! Measures clients over TLS: on a Java server and on ours, and on the plain port of ours for
+//! comparison.
 //!
-//! The servers of the loads run at the same time and each has both ports. An alternation measures one port after the other, and ratios
-//! are taken within it.
+//! The servers of the loads run at the same time and each has both ports. An alternation measures
+//! one port after the other, and ratios are taken within it.
 
 use crate::compare::{self, NODES, Outcome, SETTLE, Sample, Series, Settings};
 use crate::endpoint::{Certificates, Endpoint};
@@ -41,11 +42,23 @@ struct Secured {
 }
 
 impl Secured {
-    fn start(kind: &Kind, settings: &Settings, certificates: &Certificates, context: &Arc<Context>) -> io::Result<Self> {
+    fn start(
+        kind: &Kind,
+        settings: &Settings,
+        certificates: &Certificates,
+        context: &Arc<Context>,
+    ) -> io::Result<Self> {
         let port = free_port()?;
-        let mut server = Server::spawn(kind, Scratch::new(&settings.directory)?, &certificates.server_settings(port))?;
+        let mut server = Server::spawn(
+            kind,
+            Scratch::new(&settings.directory)?,
+            &certificates.server_settings(port),
+        )?;
         server.wait_ready(Duration::from_secs(60))?;
-        let tls = Endpoint { address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), tls: Some(context.clone()) };
+        let tls = Endpoint {
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+            tls: Some(context.clone()),
+        };
         Ok(Self { server, tls })
     }
 
@@ -65,7 +78,8 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
     let (idle, others): (Vec<&Workload>, Vec<&Workload>) =
         settings.workloads.iter().partition(|workload| matches!(workload.work, Work::Idle { .. }));
     if !others.is_empty() {
-        let ours = settings.servers.iter().find(|kind| !kind.is_java()).unwrap_or(&settings.servers[0]);
+        let ours =
+            settings.servers.iter().find(|kind| !kind.is_java()).unwrap_or(&settings.servers[0]);
         let bystander = Server::start(ours, &settings.directory)?;
         compare::populate(bystander.address)?;
         let mut servers = Vec::new();
@@ -73,14 +87,23 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
             eprintln!("starting and warming {}", kind.name());
             let server = start(kind)?;
             compare::populate(server.server.address)?;
-            let warm_up = if kind.is_java() { settings.warm_up } else { settings.warm_up.min(Duration::from_secs(1)) };
+            let warm_up = if kind.is_java() {
+                settings.warm_up
+            } else {
+                settings.warm_up.min(Duration::from_secs(1))
+            };
             compare::warm(server.tls.clone(), settings, warm_up)?;
             servers.push(server);
         }
         for workload in others {
             done(&section(&alternate(settings, workload, |index, is_over_tls| {
                 if let Work::Reconnect { sessions } = workload.work {
-                    return reconnect(&servers[index], &bystander, settings.connections.unwrap_or(sessions), settings.duration);
+                    return reconnect(
+                        &servers[index],
+                        &bystander,
+                        settings.connections.unwrap_or(sessions),
+                        settings.duration,
+                    );
                 }
                 measure(&servers[index], is_over_tls, workload.work, settings)
             })));
@@ -94,15 +117,29 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
     Ok(())
 }
 
-/// Measures the TLS port of each server and the plain one of ours in turn, beginning with another one each time.
-fn alternate(settings: &Settings, workload: &'static Workload, mut measure: impl FnMut(usize, bool) -> io::Result<Sample>) -> Outcome {
-    let mut ports: Vec<(usize, bool)> = (0..settings.servers.len()).map(|index| (index, true)).collect();
+/// Measures the TLS port of each server and the plain one of ours in turn, beginning with another
+/// one each time.
+fn alternate(
+    settings: &Settings,
+    workload: &'static Workload,
+    mut measure: impl FnMut(usize, bool) -> io::Result<Sample>,
+) -> Outcome {
+    let mut ports: Vec<(usize, bool)> =
+        (0..settings.servers.len()).map(|index| (index, true)).collect();
     if !matches!(workload.work, Work::Reconnect { .. }) {
-        ports.extend((0..settings.servers.len()).filter(|index| !settings.servers[*index].is_java()).map(|index| (index, false)));
+        ports.extend(
+            (0..settings.servers.len())
+                .filter(|index| !settings.servers[*index].is_java())
+                .map(|index| (index, false)),
+        );
     }
-    let name = |(index, is_over_tls): (usize, bool)| format!("{}{}", settings.servers[index].name(), if is_over_tls { "" } else { PLAIN });
-    let mut series: Vec<Series> = ports.iter().map(|port| Series { server: name(*port), samples: Vec::new() }).collect();
-    let times = if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
+    let name = |(index, is_over_tls): (usize, bool)| {
+        format!("{}{}", settings.servers[index].name(), if is_over_tls { "" } else { PLAIN })
+    };
+    let mut series: Vec<Series> =
+        ports.iter().map(|port| Series { server: name(*port), samples: Vec::new() }).collect();
+    let times =
+        if workload.work.is_heavy() { settings.heavy_alternations } else { settings.alternations };
     for turn in 0..times {
         for step in 0..ports.len() {
             let place = (turn + step) % ports.len();
@@ -123,23 +160,44 @@ fn section(outcome: &Outcome) -> String {
     let plain = outcome.series_of(|name| name.ends_with(PLAIN));
     let over_tls = outcome.series_of(|name| name == "oxkeeper");
     if let Some((over_tls, plain)) = over_tls.zip(plain)
-        && let Some(Spread { median, min, max }) = Spread::of(&ratios(over_tls, plain, outcome.workload.main))
+        && let Some(Spread { median, min, max }) =
+            Spread::of(&ratios(over_tls, plain, outcome.workload.main))
     {
         let verdict = match LEAST_OF_PLAIN {
-            (key, least) if key == outcome.workload.key && median >= least => format!("met, expected >= {least}: "),
-            (key, least) if key == outcome.workload.key => format!("**falls short**, expected >= {least}: "),
+            (key, least) if key == outcome.workload.key && median >= least => {
+                format!("met, expected >= {least}: ")
+            }
+            (key, least) if key == outcome.workload.key => {
+                format!("**falls short**, expected >= {least}: ")
+            }
             _ => String::new(),
         };
-        let _ = writeln!(text, "- {verdict}{} {median:.2} x the plain port ({min:.2} to {max:.2})", outcome.workload.main.title());
+        let _ = writeln!(
+            text,
+            "- {verdict}{} {median:.2} x the plain port ({min:.2} to {max:.2})",
+            outcome.workload.main.title()
+        );
     }
     text
 }
 
-fn measure(server: &Secured, is_over_tls: bool, work: Work, settings: &Settings) -> io::Result<Sample> {
+fn measure(
+    server: &Secured,
+    is_over_tls: bool,
+    work: Work,
+    settings: &Settings,
+) -> io::Result<Sample> {
     match work {
         Work::Closed { requests, sessions, outstanding } => {
             let (endpoint, pace) = (server.endpoint(is_over_tls), Pace::Closed { outstanding });
-            compare::measure_load(endpoint, &|| server.server.cpu(), requests, sessions, pace, settings.duration)
+            compare::measure_load(
+                endpoint,
+                &|| server.server.cpu(),
+                requests,
+                sessions,
+                pace,
+                settings.duration,
+            )
         }
         _ => unreachable!("the table has no other workloads"),
     }
@@ -155,17 +213,24 @@ struct Readers {
 impl Readers {
     fn open(server: &Server) -> io::Result<Self> {
         let (mut pool, _) = Pool::open(server.address, Opening::gently(READERS))?;
-        pool.run(&mut source::reads(op::GET_DATA, NODES), Pace::Open { per_second: READS_PER_SECOND }, Stop::After(SETTLE))?;
+        pool.run(
+            &mut source::reads(op::GET_DATA, NODES),
+            Pace::Open { per_second: READS_PER_SECOND },
+            Stop::After(SETTLE),
+        )?;
         Ok(Self { pool, latency: Histogram::new() })
     }
 
-    /// Makes some reads, which count unless the host has stopped the machine meanwhile. It does that when all processors are busy, and
-    /// it says nothing about a server. Returns the percentage of the time that it took.
+    /// Makes some reads, which count unless the host has stopped the machine meanwhile. It does
+    /// that when all processors are busy, and it says nothing about a server. Returns the
+    /// percentage of the time that it took.
     ///
     /// The end is a number of reads and not a time, so that the latest replies count as well.
     fn read(&mut self) -> io::Result<f64> {
-        let (mut reads, pace) = (source::reads(op::GET_DATA, NODES), Pace::Open { per_second: READS_PER_SECOND });
-        let (part, stood_still) = standstill::measure(|| self.pool.run(&mut reads, pace, Stop::Count(READS_AT_ONCE)));
+        let (mut reads, pace) =
+            (source::reads(op::GET_DATA, NODES), Pace::Open { per_second: READS_PER_SECOND });
+        let (part, stood_still) =
+            standstill::measure(|| self.pool.run(&mut reads, pace, Stop::Count(READS_AT_ONCE)));
         let part = part?;
         if stood_still == 0.0 {
             self.latency.merge(&part.latency);
@@ -176,15 +241,22 @@ impl Readers {
     /// Returns the 99th percentile in microseconds since the last call.
     fn p99_us(&mut self) -> io::Result<f64> {
         match std::mem::take(&mut self.latency) {
-            latency if latency.is_empty() => Err(io::Error::other("the machine stood still again and again")),
+            latency if latency.is_empty() => {
+                Err(io::Error::other("the machine stood still again and again"))
+            }
             latency => Ok(latency.quantile(0.99) as f64 / 1e3),
         }
     }
 }
 
-/// Opens sessions over TLS all at once, and compares the latency of plain reads meanwhile with that before, and with that of another
-/// server that has nothing else to do.
-fn reconnect(server: &Secured, bystander: &Server, sessions: usize, duration: Duration) -> io::Result<Sample> {
+/// Opens sessions over TLS all at once, and compares the latency of plain reads meanwhile with that
+/// before, and with that of another server that has nothing else to do.
+fn reconnect(
+    server: &Secured,
+    bystander: &Server,
+    sessions: usize,
+    duration: Duration,
+) -> io::Result<Sample> {
     let mut readers = Readers::open(&server.server)?;
     let mut others = Readers::open(bystander)?;
     let end = Instant::now() + duration;
@@ -223,8 +295,15 @@ fn reconnect(server: &Secured, bystander: &Server, sessions: usize, duration: Du
 }
 
 /// Measures how much the memory of a new server grows with each idle session.
-fn measure_idle(server: &Secured, is_over_tls: bool, work: Work, settings: &Settings) -> io::Result<Sample> {
-    let Work::Idle { sessions } = work else { unreachable!("the other workloads share their servers") };
+fn measure_idle(
+    server: &Secured,
+    is_over_tls: bool,
+    work: Work,
+    settings: &Settings,
+) -> io::Result<Sample> {
+    let Work::Idle { sessions } = work else {
+        unreachable!("the other workloads share their servers")
+    };
     let sessions = settings.connections.unwrap_or(sessions);
     let endpoint = server.endpoint(is_over_tls);
     let open = |sessions| Pool::open(endpoint.clone(), Opening::gently(sessions));
@@ -245,11 +324,19 @@ mod tests {
 
     #[test]
     fn throughput_is_compared_with_the_plain_port() {
-        let series =
-            |server: &str, per_second: f64| Series { server: server.into(), samples: vec![Ok(vec![(Metric::PerSecond, per_second)])] };
-        for (over_tls, expected) in [(75.0, "met, expected >= 0.6: ops/s 0.75 x"), (50.0, "**falls short**, expected >= 0.6: ops/s 0.50 x")]
-        {
-            let series = vec![series("java-3.9.5", 5.0), series("oxkeeper", over_tls), series("oxkeeper without TLS", 100.0)];
+        let series = |server: &str, per_second: f64| Series {
+            server: server.into(),
+            samples: vec![Ok(vec![(Metric::PerSecond, per_second)])],
+        };
+        for (over_tls, expected) in [
+            (75.0, "met, expected >= 0.6: ops/s 0.75 x"),
+            (50.0, "**falls short**, expected >= 0.6: ops/s 0.50 x"),
+        ] {
+            let series = vec![
+                series("java-3.9.5", 5.0),
+                series("oxkeeper", over_tls),
+                series("oxkeeper without TLS", 100.0),
+            ];
             let text = section(&Outcome { workload: &OVER_TLS[0], series, again: None });
             assert!(text.contains(expected), "{text}");
             assert!(text.contains("x Java, expected >= 10"), "{text}");

@@ -26,18 +26,31 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Parses a name of the command line: `java-<version>`, `oxkeeper`, `echo`, or the path of another build of Oxkeeper.
+    /// Parses a name of the command line: `java-<version>`, `oxkeeper`, `echo`, or the path of
+    /// another build of Oxkeeper.
     pub fn named(name: &str, oxkeeper: &Path, heap: &str, scratch: &Path) -> Result<Self, String> {
         match name {
-            "oxkeeper" if oxkeeper.is_file() => Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf() }),
-            "oxkeeper" => Err(format!("{} does not exist: run cargo build --release", oxkeeper.display())),
-            "echo" => std::env::current_exe().map(|program| Self::Echo { program }).map_err(|error| format!("own program: {error}")),
-            _ if name.contains('/') && Path::new(name).is_file() => Ok(Self::OtherBuild { program: name.into() }),
+            "oxkeeper" if oxkeeper.is_file() => {
+                Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf() })
+            }
+            "oxkeeper" => {
+                Err(format!("{} does not exist: run cargo build --release", oxkeeper.display()))
+            }
+            "echo" => std::env::current_exe()
+                .map(|program| Self::Echo { program })
+                .map_err(|error| format!("own program: {error}")),
+            _ if name.contains('/') && Path::new(name).is_file() => {
+                Ok(Self::OtherBuild { program: name.into() })
+            }
             _ => match name.strip_prefix("java-") {
-                Some(version) => {
-                    Ok(Self::Java { version: version.to_string(), class_path: class_path(version, scratch)?, heap: heap.to_string() })
-                }
-                None => Err(format!("{name}: not java-<version>, oxkeeper, echo or the path of a program")),
+                Some(version) => Ok(Self::Java {
+                    version: version.to_string(),
+                    class_path: class_path(version, scratch)?,
+                    heap: heap.to_string(),
+                }),
+                None => Err(format!(
+                    "{name}: not java-<version>, oxkeeper, echo or the path of a program"
+                )),
             },
         }
     }
@@ -62,9 +75,11 @@ impl Kind {
     /// Returns the same kind with another heap size, if it has one.
     pub fn with_heap(&self, heap: &str) -> Self {
         match self {
-            Self::Java { version, class_path, .. } => {
-                Self::Java { version: version.clone(), class_path: class_path.clone(), heap: heap.to_string() }
-            }
+            Self::Java { version, class_path, .. } => Self::Java {
+                version: version.clone(),
+                class_path: class_path.clone(),
+                heap: heap.to_string(),
+            },
             other => other.clone(),
         }
     }
@@ -74,9 +89,14 @@ impl Kind {
         match self {
             Self::Java { class_path, heap, .. } => {
                 let mut command = Command::new("java");
-                command.arg(format!("-Xmx{heap}")).arg("-XX:+UseG1GC").arg("-Dzookeeper.admin.enableServer=false");
+                command
+                    .arg(format!("-Xmx{heap}"))
+                    .arg("-XX:+UseG1GC")
+                    .arg("-Dzookeeper.admin.enableServer=false");
                 command.arg("-cp").arg(format!("{}:{class_path}", directory.display()));
-                command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(directory.join("zoo.cfg"));
+                command
+                    .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
+                    .arg(directory.join("zoo.cfg"));
                 command
             }
             Self::Oxkeeper { program } | Self::OtherBuild { program } => {
@@ -86,14 +106,20 @@ impl Kind {
             }
             Self::Echo { program } => {
                 let mut command = Command::new(program);
-                command.arg("echo").arg("--port").arg(port.to_string()).arg("--directory").arg(directory.join("data"));
+                command
+                    .arg("echo")
+                    .arg("--port")
+                    .arg(port.to_string())
+                    .arg("--directory")
+                    .arg(directory.join("data"));
                 command
             }
         }
     }
 }
 
-/// Returns the class path of a Java server: Debian's package if it has this version, else from Maven.
+/// Returns the class path of a Java server: Debian's package if it has this version, else from
+/// Maven.
 fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
     let debian = Path::new("/usr/share/java");
     if debian.join(format!("zookeeper-{version}.jar")).exists() {
@@ -102,8 +128,8 @@ fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
     let (pom, list) = (scratch.join("pom.xml"), scratch.join("class-path"));
     let dependency = |group: &str, artifact: &str, version: &str| {
         format!(
-            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
-             <version>{version}</version></dependency>"
+            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</\
+             artifactId><version>{version}</version></dependency>"
         )
     };
     // The server needs the last two at run time, but does not declare them.
@@ -124,9 +150,14 @@ fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
         .output()
         .map_err(|error| format!("mvn: {error}"))?;
     if !output.status.success() {
-        return Err(format!("mvn found no ZooKeeper {version}: {}", String::from_utf8_lossy(&output.stdout)));
+        return Err(format!(
+            "mvn found no ZooKeeper {version}: {}",
+            String::from_utf8_lossy(&output.stdout)
+        ));
     }
-    fs::read_to_string(&list).map(|text| text.trim().to_string()).map_err(|error| format!("{}: {error}", list.display()))
+    fs::read_to_string(&list)
+        .map(|text| text.trim().to_string())
+        .map_err(|error| format!("{}: {error}", list.display()))
 }
 
 /// A temporary directory, removed when dropped.
@@ -164,14 +195,16 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server with default settings in an empty directory below `parent`, and waits until it answers.
+    /// Starts a server with default settings in an empty directory below `parent`, and waits until
+    /// it answers.
     pub fn start(kind: &Kind, parent: &Path) -> io::Result<Self> {
         let mut server = Self::spawn(kind, Scratch::new(parent)?, "")?;
         server.wait_ready(Duration::from_secs(60))?;
         Ok(server)
     }
 
-    /// Starts a server in a directory (its data is in `data`) with additional lines of zoo.cfg, without waiting.
+    /// Starts a server in a directory (its data is in `data`) with additional lines of zoo.cfg,
+    /// without waiting.
     pub fn spawn(kind: &Kind, directory: Scratch, settings: &str) -> io::Result<Self> {
         let port = ports::free_port()?;
         let path = directory.path();
@@ -179,7 +212,11 @@ impl Server {
         fs::create_dir_all(&data)?;
         fs::write(
             path.join("zoo.cfg"),
-            format!("tickTime=2000\ndataDir={}\nclientPort={port}\n4lw.commands.whitelist=*\n{settings}", data.display()),
+            format!(
+                "tickTime=2000\ndataDir={}\nclientPort={port}\n4lw.commands.whitelist=*\n\
+                 {settings}",
+                data.display()
+            ),
         )?;
         // Configures the logger of Debian's 3.8. 3.9 has no logging backend here.
         fs::write(path.join("log4j.properties"), "log4j.rootLogger=OFF\n")?;
@@ -203,8 +240,8 @@ impl Server {
         Ok(())
     }
 
-    /// Tries every half millisecond to open a session. A starting Java server may accept a connect request and never
-    /// answer it, so attempts time out after 50 ms, later ones after longer.
+    /// Tries every half millisecond to open a session. A starting Java server may accept a connect
+    /// request and never answer it, so attempts time out after 50 ms, later ones after longer.
     pub fn first_session(&mut self, within: Duration) -> io::Result<BlockingSession> {
         let begin = Instant::now();
         let mut timeout = Duration::from_millis(50);
@@ -212,14 +249,20 @@ impl Server {
             match BlockingSession::open_within(self.address, timeout) {
                 Ok(session) => return Ok(session),
                 Err(error) if begin.elapsed() > within || !self.is_alive() => {
-                    let output = fs::read_to_string(self.directory.path().join("output")).unwrap_or_default();
+                    let output = fs::read_to_string(self.directory.path().join("output"))
+                        .unwrap_or_default();
                     let tail: String = output.lines().rev().take(3).collect::<Vec<_>>().join(" | ");
                     return Err(io::Error::new(
                         error.kind(),
-                        format!("{} opened no session within {within:?}: {error}; last output: {tail}", self.kind.name()),
+                        format!(
+                            "{} opened no session within {within:?}: {error}; last output: {tail}",
+                            self.kind.name()
+                        ),
                     ));
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => timeout = timeout.mul_f64(1.1),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    timeout = timeout.mul_f64(1.1)
+                }
                 Err(_) => std::thread::sleep(Duration::from_micros(500)),
             }
         }
@@ -343,23 +386,26 @@ fn kilobytes(status: &str, key: &str) -> u64 {
 
 /// Returns the resident memory of a process, or 0 if it has ended.
 pub fn resident_bytes(pid: u32) -> u64 {
-    kilobytes(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default(), "VmRSS:") * 1024
+    kilobytes(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default(), "VmRSS:")
+        * 1024
 }
 
 /// Returns the CPU time of a process, in steps of 10 ms.
 pub fn process_cpu(pid: u32) -> io::Result<Duration> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    ticks(&text).map(|ticks| Duration::from_millis(ticks * 10)).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    ticks(&text)
+        .map(|ticks| Duration::from_millis(ticks * 10))
+        .ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Returns the ticks that all processors have spent on programs (or that the host has taken), and all ticks, since
-/// boot.
+/// Returns the ticks that all processors have spent on programs (or that the host has taken), and
+/// all ticks, since boot.
 pub fn machine_cpu() -> (u64, u64) {
     machine_ticks(&fs::read_to_string("/proc/stat").unwrap_or_default())
 }
 
-/// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal (guest time is within
-/// user).
+/// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal
+/// (guest time is within user).
 fn machine_ticks(stat: &str) -> (u64, u64) {
     let fields = stat.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);
     let ticks: Vec<u64> = fields.filter_map(|field| field.parse().ok()).collect();
@@ -369,7 +415,8 @@ fn machine_ticks(stat: &str) -> (u64, u64) {
     (busy, total)
 }
 
-/// Adds fields 14 and 15 of /proc/<pid>/stat. The name may contain anything and ends at the last parenthesis.
+/// Adds fields 14 and 15 of /proc/<pid>/stat. The name may contain anything and ends at the last
+/// parenthesis.
 fn ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
@@ -405,8 +452,8 @@ pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
     Ok(times[times.len() / 2])
 }
 
-/// Measures fdatasyncs in three files at once, in nanoseconds, on an idle machine: each overwrites 16 KiB, syncs, and
-/// pauses for 0.3 ms. This is the limit for three members on one disk.
+/// Measures fdatasyncs in three files at once, in nanoseconds, on an idle machine: each overwrites
+/// 16 KiB, syncs, and pauses for 0.3 ms. This is the limit for three members on one disk.
 pub fn disk_syncs_of_three(parent: &Path, duration: Duration) -> io::Result<Histogram> {
     const FILE_BYTES: usize = 4 << 20;
     const WRITE_BYTES: usize = 16 << 10;

@@ -34,11 +34,13 @@ impl Source for Repeat {
 
 /// Creates numbered nodes, `per_frame` in each request (1: create, more: multi).
 ///
-/// Node `n` is `<prefix>p<n / 1000>/n<n>` with 4 and 8 digits if `directories`, else `<prefix>n<n>`. A parent gets a
-/// thousand children, so that the length of its child list does not dominate.
+/// Node `n` is `<prefix>p<n / 1000>/n<n>` with 4 and 8 digits if `directories`, else
+/// `<prefix>n<n>`. A parent gets a thousand children, so that the length of its child list does not
+/// dominate.
 pub struct Creates {
     template: Vec<u8>,
-    /// Offset of the parent's digits, if any, and of the name's digits, for each create in the frame.
+    /// Offset of the parent's digits, if any, and of the name's digits, for each create in the
+    /// frame.
     stamps: Vec<(Option<usize>, usize)>,
     next: u64,
 }
@@ -51,7 +53,11 @@ pub const NAME_BYTES: usize = 1 + NAME_DIGITS;
 
 impl Creates {
     pub fn new(prefix: &str, directories: bool, data: &[u8], per_frame: usize, first: u64) -> Self {
-        let parent = if directories { format!("{prefix}p{}/", "x".repeat(PARENT_DIGITS)) } else { prefix.to_string() };
+        let parent = if directories {
+            format!("{prefix}p{}/", "x".repeat(PARENT_DIGITS))
+        } else {
+            prefix.to_string()
+        };
         let path = format!("{parent}n{}", "y".repeat(NAME_DIGITS));
         let template = match per_frame {
             1 => frame::create(&path, data),
@@ -59,7 +65,9 @@ impl Creates {
         };
         let mut stamps = Vec::new();
         let mut from = 0;
-        while let Some(found) = template[from..].windows(path.len()).position(|window| window == path.as_bytes()) {
+        while let Some(found) =
+            template[from..].windows(path.len()).position(|window| window == path.as_bytes())
+        {
             let at = from + found;
             let name = at + parent.len() + 1;
             stamps.push((directories.then(|| at + parent.len() - 1 - PARENT_DIGITS), name));
@@ -84,7 +92,10 @@ impl Source for Creates {
         frame::set_xid(frame, xid);
         for &(parent, name) in &self.stamps {
             if let Some(parent) = parent {
-                write_digits(&mut frame[parent..parent + PARENT_DIGITS], self.next / CHILDREN_OF_A_PARENT);
+                write_digits(
+                    &mut frame[parent..parent + PARENT_DIGITS],
+                    self.next / CHILDREN_OF_A_PARENT,
+                );
             }
             write_digits(&mut frame[name..name + NAME_DIGITS], self.next);
             self.next += 1;
@@ -115,16 +126,22 @@ pub fn writes(parent: &str, count: usize, data: &[u8]) -> Repeat {
 
 /// Four reads, then a write.
 pub fn mixed(parent: &str, count: usize, data: &[u8]) -> Repeat {
-    let frames = paths(parent, count).into_iter().enumerate().map(|(index, path)| match index % 5 {
-        4 => frame::set_data(&path, data),
-        _ => frame::read(op::GET_DATA, &path, false),
-    });
+    let frames =
+        paths(parent, count).into_iter().enumerate().map(|(index, path)| match index % 5 {
+            4 => frame::set_data(&path, data),
+            _ => frame::read(op::GET_DATA, &path, false),
+        });
     Repeat::new(frames.collect())
 }
 
 pub fn multis(parent: &str, count: usize, per_frame: usize, data: &[u8]) -> Repeat {
     let paths = paths(parent, count);
-    Repeat::new(paths.chunks(per_frame).map(|group| frame::multi_set_data(group.iter().map(String::as_str), data)).collect())
+    Repeat::new(
+        paths
+            .chunks(per_frame)
+            .map(|group| frame::multi_set_data(group.iter().map(String::as_str), data))
+            .collect(),
+    )
 }
 
 #[cfg(test)]
@@ -141,14 +158,20 @@ mod tests {
             frame::set_xid(&mut expected, xid);
             assert_eq!(out[3..], expected);
         }
-        assert_eq!(Creates::parents("/fill/", 1001).collect::<Vec<_>>(), ["/fill/p0000", "/fill/p0001"]);
+        assert_eq!(
+            Creates::parents("/fill/", 1001).collect::<Vec<_>>(),
+            ["/fill/p0000", "/fill/p0001"]
+        );
     }
 
     #[test]
     fn many_creates_in_one_frame() {
         let mut out = Vec::new();
         Creates::new("/", false, b"d", 3, 5).append(&mut out, 0);
-        assert_eq!(out, frame::multi_create(["/n00000005", "/n00000006", "/n00000007"].into_iter(), b"d"));
+        assert_eq!(
+            out,
+            frame::multi_create(["/n00000005", "/n00000006", "/n00000007"].into_iter(), b"d")
+        );
     }
 
     #[test]
@@ -156,6 +179,9 @@ mod tests {
         let mut paths = paths("/bench", 1000);
         paths.sort();
         paths.dedup();
-        assert_eq!((paths.len(), paths[0].as_str(), paths[999].as_str()), (1000, "/bench/n000000", "/bench/n000999"));
+        assert_eq!(
+            (paths.len(), paths[0].as_str(), paths[999].as_str()),
+            (1000, "/bench/n000000", "/bench/n000999")
+        );
     }
 }

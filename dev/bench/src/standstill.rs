@@ -1,5 +1,6 @@
-//! Detects pauses of the machine during a load. A host may stop a processor of a virtual machine for some milliseconds when the
-//! machine has used up its share. The kernel does not count this time, but it appears in the tail of every latency.
+//! Detects pauses of the machine during a load. A host may stop a processor of a virtual machine
+//! for some milliseconds when the machine has used up its share. The kernel does not count this
+//! time, but it appears in the tail of every latency.
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +8,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const NAP: Duration = Duration::from_millis(1);
-/// With the highest priority, a delay of this length is not caused by other programs: the kernel lets none run longer.
+/// With the highest priority, a delay of this length is not caused by other programs: the kernel
+/// lets none run longer.
 const LATE: Duration = Duration::from_millis(3);
 
 /// Runs `work` and returns the percentage of its time during which a processor was paused.
@@ -24,7 +26,13 @@ pub fn measure<T>(work: impl FnOnce() -> T) -> (T, f64) {
             .collect();
         let done = work();
         is_over.store(true, Ordering::Relaxed);
-        (done, watchers.into_iter().map(|watcher| watcher.join().expect("it does not panic")).fold(0.0, f64::max))
+        (
+            done,
+            watchers
+                .into_iter()
+                .map(|watcher| watcher.join().expect("it does not panic"))
+                .fold(0.0, f64::max),
+        )
     })
 }
 
@@ -40,7 +48,9 @@ fn watch(processor: usize, is_over: &AtomicBool) -> f64 {
     while !is_over.load(Ordering::Relaxed) {
         let before = Instant::now();
         thread::sleep(NAP);
-        stood_still += Some(before.elapsed().saturating_sub(NAP)).filter(|late| *late >= LATE).unwrap_or_default();
+        stood_still += Some(before.elapsed().saturating_sub(NAP))
+            .filter(|late| *late >= LATE)
+            .unwrap_or_default();
     }
     stood_still.as_secs_f64() * 100.0 / begin.elapsed().as_secs_f64()
 }

@@ -29,7 +29,8 @@ struct State {
 }
 
 impl Swarm {
-    /// Opens `sockets` sockets from `addresses` addresses. Those that the server closes reconnect within a second.
+    /// Opens `sockets` sockets from `addresses` addresses. Those that the server closes reconnect
+    /// within a second.
     pub fn send(server: SocketAddr, sockets: usize, addresses: usize) -> Self {
         let state = Arc::new(State::default());
         let shared = state.clone();
@@ -75,7 +76,8 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(1024);
     let mut hostiles: Vec<Option<Hostile>> = (0..sockets).map(|_| None).collect();
-    let mut waiting: VecDeque<(Instant, usize)> = (0..sockets).map(|index| (Instant::now(), index)).collect();
+    let mut waiting: VecDeque<(Instant, usize)> =
+        (0..sockets).map(|index| (Instant::now(), index)).collect();
     let mut under_way = 0;
     let mut announcement = (MAX_FRAME as u32).to_be_bytes().to_vec();
     announcement.extend_from_slice(&[0; 12]);
@@ -86,7 +88,11 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
         while under_way < WINDOW && waiting.front().is_some_and(|(due, _)| *due <= Instant::now()) {
             let (_, index) = waiting.pop_front().expect("one was seen");
             let mut stream = connect_from(source_address(index, addresses), server)?;
-            poll.registry().register(&mut stream, Token(index), Interest::READABLE | Interest::WRITABLE)?;
+            poll.registry().register(
+                &mut stream,
+                Token(index),
+                Interest::READABLE | Interest::WRITABLE,
+            )?;
             hostiles[index] = Some(Hostile { stream, standing: false });
             under_way += 1;
         }
@@ -114,7 +120,10 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
                     } else {
                         under_way -= 1;
                     }
-                    waiting.push_back((Instant::now() + Duration::from_millis(jitter.below(1000)), index));
+                    waiting.push_back((
+                        Instant::now() + Duration::from_millis(jitter.below(1000)),
+                        index,
+                    ));
                 }
             }
         }

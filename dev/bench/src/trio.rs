@@ -1,8 +1,8 @@
-//! Runs the workloads of ensembles of three: loads through the leader and a follower, failover, and the latency of
-//! writes during repeated failovers, snapshots and the start of an empty member.
+//! Runs the workloads of ensembles of three: loads through the leader and a follower, failover, and
+//! the latency of writes during repeated failovers, snapshots and the start of an empty member.
 //!
-//! As in `compare`, the ensembles of all kinds run at the same time and are measured in turn. The echo server takes
-//! part alone, as a limit for requests that one server answers.
+//! As in `compare`, the ensembles of all kinds run at the same time and are measured in turn. The
+//! echo server takes part alone, as a limit for requests that one server answers.
 
 use crate::compare::{self, Outcome, Sample, Settings};
 use crate::ensemble::{Ensemble, MEMBERS, Mode, mode_at};
@@ -21,7 +21,8 @@ use std::time::{Duration, Instant};
 /// With `SNAPSHOT_WRITES`, every member writes several snapshots during a measurement.
 const SNAP_COUNT: u64 = 10_000;
 const SNAPSHOT_WRITES: f64 = 2_000.0;
-/// Longer than the 30 s after which the kernel writes back unsynced data, which is a part of a snapshot's cost.
+/// Longer than the 30 s after which the kernel writes back unsynced data, which is a part of a
+/// snapshot's cost.
 const SNAPSHOT_SECONDS: u64 = 45;
 /// Too few writes to cause a snapshot.
 const JOIN_WRITES: f64 = 250.0;
@@ -46,7 +47,8 @@ enum Participant {
 
 /// Runs the workloads and calls `done` after each.
 pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()> {
-    let mut sizes: Vec<u64> = settings.workloads.iter().map(|workload| trio_of(workload).znodes()).collect();
+    let mut sizes: Vec<u64> =
+        settings.workloads.iter().map(|workload| trio_of(workload).znodes()).collect();
     sizes.sort_unstable();
     sizes.dedup();
     for znodes in sizes {
@@ -60,11 +62,14 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()
             participants.push(start(kind, settings, seed.as_ref(), znodes)?);
         }
         settle_disk()?;
-        for workload in settings.workloads.iter().filter(|workload| trio_of(workload).znodes() == znodes) {
-            let outcome = compare::alternate(settings, workload, |index| match &mut participants[index] {
-                Participant::Three(ensemble) => measure(ensemble, trio_of(workload), settings),
-                Participant::Echo(echo) => measure_echo(echo, trio_of(workload), settings),
-            });
+        for workload in
+            settings.workloads.iter().filter(|workload| trio_of(workload).znodes() == znodes)
+        {
+            let outcome =
+                compare::alternate(settings, workload, |index| match &mut participants[index] {
+                    Participant::Three(ensemble) => measure(ensemble, trio_of(workload), settings),
+                    Participant::Echo(echo) => measure_echo(echo, trio_of(workload), settings),
+                });
             done(&outcome);
         }
     }
@@ -78,7 +83,12 @@ fn trio_of(workload: &Workload) -> Trio {
     }
 }
 
-fn start(kind: &Kind, settings: &Settings, seed: Option<&Scratch>, znodes: u64) -> io::Result<Participant> {
+fn start(
+    kind: &Kind,
+    settings: &Settings,
+    seed: Option<&Scratch>,
+    znodes: u64,
+) -> io::Result<Participant> {
     if kind.is_echo() {
         return Server::start(kind, &settings.directory).map(Participant::Echo);
     }
@@ -92,7 +102,11 @@ fn start(kind: &Kind, settings: &Settings, seed: Option<&Scratch>, znodes: u64) 
     let ensemble = Ensemble::start(&kind, &settings.directory, data.as_deref(), &lines)?;
     compare::populate(ensemble.address(0))?;
     if znodes == 0 {
-        let duration = if kind.is_java() { settings.warm_up } else { settings.warm_up.min(Duration::from_secs(1)) };
+        let duration = if kind.is_java() {
+            settings.warm_up
+        } else {
+            settings.warm_up.min(Duration::from_secs(1))
+        };
         for address in ensemble.addresses() {
             compare::warm(address, settings, duration / MEMBERS as u32)?;
         }
@@ -101,16 +115,27 @@ fn start(kind: &Kind, settings: &Settings, seed: Option<&Scratch>, znodes: u64) 
 }
 
 fn measure(ensemble: &mut Ensemble, trio: Trio, settings: &Settings) -> io::Result<Sample> {
-    let megabytes = |ensemble: &Ensemble| (Metric::Megabytes, ensemble.memory() as f64 / compare::MEGABYTE);
+    let megabytes =
+        |ensemble: &Ensemble| (Metric::Megabytes, ensemble.memory() as f64 / compare::MEGABYTE);
     match trio {
         Trio::Load { requests, sessions, outstanding, through } => {
             let leader = ensemble.leader()?;
             let index = if through == Seat::Leader { leader } else { (leader + 1) % MEMBERS };
             let pace = Pace::Closed { outstanding };
-            compare::measure_load(ensemble.address(index), &|| ensemble.cpu(), requests, sessions, pace, settings.duration)
+            compare::measure_load(
+                ensemble.address(index),
+                &|| ensemble.cpu(),
+                requests,
+                sessions,
+                pace,
+                settings.duration,
+            )
         }
         Trio::Memory { .. } => Ok(vec![megabytes(ensemble)]),
-        Trio::Failover { .. } => Ok(vec![(Metric::Milliseconds, failover(ensemble)?.as_secs_f64() * 1e3), megabytes(ensemble)]),
+        Trio::Failover { .. } => Ok(vec![
+            (Metric::Milliseconds, failover(ensemble)?.as_secs_f64() * 1e3),
+            megabytes(ensemble),
+        ]),
         Trio::FailoverAgain => repeated_failover(ensemble, settings),
         Trio::Snapshots { .. } => write_during_snapshots(ensemble),
         Trio::Join { .. } => write_during_join(ensemble),
@@ -121,16 +146,27 @@ fn measure_echo(echo: &Server, trio: Trio, settings: &Settings) -> io::Result<Sa
     match trio {
         Trio::Load { requests, sessions, outstanding, .. } => {
             let pace = Pace::Closed { outstanding };
-            compare::measure_load(echo.address, &|| echo.cpu(), requests, sessions, pace, settings.duration)
+            compare::measure_load(
+                echo.address,
+                &|| echo.cpu(),
+                requests,
+                sessions,
+                pace,
+                settings.duration,
+            )
         }
         _ => unreachable!("the echo server only runs loads"),
     }
 }
 
-/// Kills the leader and returns the time until the next acknowledged write. Then restores the ensemble.
+/// Kills the leader and returns the time until the next acknowledged write. Then restores the
+/// ensemble.
 fn failover(ensemble: &mut Ensemble) -> io::Result<Duration> {
     let leader = ensemble.leader()?;
-    let others: Vec<SocketAddr> = (0..MEMBERS).filter(|index| *index != leader).map(|index| ensemble.address(index)).collect();
+    let others: Vec<SocketAddr> = (0..MEMBERS)
+        .filter(|index| *index != leader)
+        .map(|index| ensemble.address(index))
+        .collect();
     let begin = Instant::now();
     ensemble.kill(leader)?;
     let mut turn = 0;
@@ -139,7 +175,10 @@ fn failover(ensemble: &mut Ensemble) -> io::Result<Duration> {
             break begin.elapsed();
         }
         if begin.elapsed() > WRITE_TIMEOUT {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "no write after the leader was killed"));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "no write after the leader was killed",
+            ));
         }
         turn += 1;
         std::thread::sleep(PAUSE);
@@ -155,15 +194,17 @@ fn write_in_new_session(address: SocketAddr) -> io::Result<()> {
     session.must(frame::set_data("/bench", b"failover"))
 }
 
-/// Writes at a fixed rate while the leader is killed every ten seconds. A writer that loses its session opens one at
-/// the next member. Latency counts from a write's scheduled time.
+/// Writes at a fixed rate while the leader is killed every ten seconds. A writer that loses its
+/// session opens one at the next member. Latency counts from a write's scheduled time.
 fn repeated_failover(ensemble: &mut Ensemble, settings: &Settings) -> io::Result<Sample> {
     let kills = settings.duration.as_secs().clamp(2, 6) as u32;
     let addresses = ensemble.addresses();
     let begin = Instant::now();
     let end = begin + KILL_EVERY * kills;
     std::thread::scope(|scope| {
-        let writers: Vec<_> = (0..WRITERS).map(|first| scope.spawn(move || keep_writing(addresses, first, begin, end))).collect();
+        let writers: Vec<_> = (0..WRITERS)
+            .map(|first| scope.spawn(move || keep_writing(addresses, first, begin, end)))
+            .collect();
         for kill in 0..kills {
             sleep_until(begin + KILL_EVERY * kill + KILL_EVERY / 2);
             let leader = ensemble.leader()?;
@@ -186,7 +227,12 @@ fn repeated_failover(ensemble: &mut Ensemble, settings: &Settings) -> io::Result
     })
 }
 
-fn keep_writing(addresses: [SocketAddr; MEMBERS], first: usize, begin: Instant, end: Instant) -> io::Result<Histogram> {
+fn keep_writing(
+    addresses: [SocketAddr; MEMBERS],
+    first: usize,
+    begin: Instant,
+    end: Instant,
+) -> io::Result<Histogram> {
     let mut latency = Histogram::new();
     let (mut session, mut turn) = (None, first);
     let mut due = begin + WRITE_EVERY / WRITERS as u32 * first as u32;
@@ -219,12 +265,14 @@ fn sleep_until(time: Instant) {
     std::thread::sleep(time.saturating_duration_since(Instant::now()));
 }
 
-/// Writes at a fixed rate through the leader, fast enough that all members write snapshots. At least one snapshot must
-/// be complete soon after the load.
+/// Writes at a fixed rate through the leader, fast enough that all members write snapshots. At
+/// least one snapshot must be complete soon after the load.
 fn write_during_snapshots(ensemble: &mut Ensemble) -> io::Result<Sample> {
     // Prevents the kernel from writing back another server's data during the measurement.
     settle_disk()?;
-    let count = |ensemble: &Ensemble| -> usize { (0..MEMBERS).map(|index| snapshots(&ensemble.data(index)).len()).sum() };
+    let count = |ensemble: &Ensemble| -> usize {
+        (0..MEMBERS).map(|index| snapshots(&ensemble.data(index)).len()).sum()
+    };
     let before = count(ensemble);
     let sample = paced_writes(ensemble, SNAPSHOT_WRITES, Duration::from_secs(SNAPSHOT_SECONDS))?;
     wait_for_snapshot(|| count(ensemble) > before)?;
@@ -268,7 +316,8 @@ fn write_during_join(ensemble: &mut Ensemble) -> io::Result<Sample> {
     });
     let mut sample = sample?;
     ensemble.wait()?;
-    let joined = joined.ok_or_else(|| io::Error::other("the member did not join during the load"))?;
+    let joined =
+        joined.ok_or_else(|| io::Error::other("the member did not join during the load"))?;
     sample.push((Metric::Milliseconds, joined.as_secs_f64() * 1e3));
     Ok(sample)
 }
@@ -276,17 +325,28 @@ fn write_during_join(ensemble: &mut Ensemble) -> io::Result<Sample> {
 fn paced_writes(ensemble: &Ensemble, per_second: f64, duration: Duration) -> io::Result<Sample> {
     let address = ensemble.address(ensemble.leader()?);
     let requests = Requests::SetData(100);
-    compare::measure_load(address, &|| ensemble.cpu(), requests, 16, Pace::Open { per_second }, duration)
+    compare::measure_load(
+        address,
+        &|| ensemble.cpu(),
+        requests,
+        16,
+        Pace::Open { per_second },
+        duration,
+    )
 }
 
 /// Prepares a directory, see [`prepare_by`]. Uses our server if it takes part, since it is faster.
 pub(crate) fn prepare(settings: &Settings, znodes: u64) -> io::Result<Scratch> {
     let makers = || settings.servers.iter().filter(|kind| !kind.is_echo());
-    let maker = makers().find(|kind| !kind.is_java()).or(makers().next()).ok_or_else(|| io::Error::other("no server has a tree"))?;
+    let maker = makers()
+        .find(|kind| !kind.is_java())
+        .or(makers().next())
+        .ok_or_else(|| io::Error::other("no server has a tree"))?;
     prepare_by(maker, settings, znodes)
 }
 
-/// Has a server make a directory with `znodes` znodes: the newest snapshot, which contains all, and the log after it.
+/// Has a server make a directory with `znodes` znodes: the newest snapshot, which contains all, and
+/// the log after it.
 pub(crate) fn prepare_by(maker: &Kind, settings: &Settings, znodes: u64) -> io::Result<Scratch> {
     eprintln!("{} prepares {znodes} znodes", maker.name());
     let server = Server::start(maker, &settings.directory)?;
@@ -315,8 +375,11 @@ fn snapshots(data: &Path) -> Vec<u64> {
 
 fn numbered(data: &Path, prefix: &str) -> Vec<u64> {
     let entries = fs::read_dir(data.join("version-2")).into_iter().flatten().flatten();
-    let mut zxids: Vec<u64> =
-        entries.filter_map(|entry| u64::from_str_radix(entry.file_name().to_str()?.strip_prefix(prefix)?, 16).ok()).collect();
+    let mut zxids: Vec<u64> = entries
+        .filter_map(|entry| {
+            u64::from_str_radix(entry.file_name().to_str()?.strip_prefix(prefix)?, 16).ok()
+        })
+        .collect();
     zxids.sort_unstable();
     zxids
 }
@@ -328,7 +391,8 @@ fn keep_newest(data: &Path) -> io::Result<()> {
     let logs = numbered(data, "log.");
     let first_read = logs.iter().rev().find(|zxid| *zxid <= newest).copied().unwrap_or(0);
     let stale = older.iter().map(|zxid| format!("snapshot.{zxid:x}"));
-    let stale = stale.chain(logs.iter().filter(|zxid| **zxid < first_read).map(|zxid| format!("log.{zxid:x}")));
+    let stale = stale
+        .chain(logs.iter().filter(|zxid| **zxid < first_read).map(|zxid| format!("log.{zxid:x}")));
     for name in stale {
         fs::remove_file(data.join("version-2").join(name))?;
     }

@@ -155,7 +155,10 @@ impl Trio {
     pub fn znodes(self) -> u64 {
         match self {
             Self::Load { .. } | Self::FailoverAgain => 0,
-            Self::Memory { znodes } | Self::Failover { znodes } | Self::Snapshots { znodes } | Self::Join { znodes } => znodes,
+            Self::Memory { znodes }
+            | Self::Failover { znodes }
+            | Self::Snapshots { znodes }
+            | Self::Join { znodes } => znodes,
         }
     }
 }
@@ -168,9 +171,13 @@ pub enum Seat {
 }
 
 impl Work {
-    /// Whether the workload runs on the servers that all workloads share. The others start their own.
+    /// Whether the workload runs on the servers that all workloads share. The others start their
+    /// own.
     pub fn shares_server(self) -> bool {
-        matches!(self, Self::Closed { .. } | Self::Open { .. } | Self::FanOut { .. } | Self::Storm { .. })
+        matches!(
+            self,
+            Self::Closed { .. } | Self::Open { .. } | Self::FanOut { .. } | Self::Storm { .. }
+        )
     }
 
     /// Whether the workload takes many seconds regardless of the requested duration.
@@ -181,8 +188,8 @@ impl Work {
         }
     }
 
-    /// Whether the echo server can take part. It has no tree to fill or recover, and no peers, which matters only for
-    /// writes.
+    /// Whether the echo server can take part. It has no tree to fill or recover, and no peers,
+    /// which matters only for writes.
     pub fn suits_echo(self) -> bool {
         match self {
             Self::Trio(trio) => matches!(trio, Trio::Load { requests: Requests::GetData, .. }),
@@ -213,7 +220,8 @@ const fn expect(metric: Metric, bound: Bound) -> Expectation {
 
 use Bound::{AtLeastTimesEcho, AtLeastTimesJava, AtMost, AtMostOnEchoScale, AtMostTimesJava};
 use Metric::{
-    ConnectionBytes, Megabytes, Milliseconds, P50Us, P99Growth, P99OfBystander, P99Us, P999Us, PerSecond, ServerCpuUs, ZnodeBytes,
+    ConnectionBytes, Megabytes, Milliseconds, P50Us, P99Growth, P99OfBystander, P99Us, P999Us,
+    PerSecond, ServerCpuUs, ZnodeBytes,
 };
 
 /// No latency may be worse than Java's. Differences below 10 % are noise.
@@ -242,7 +250,11 @@ pub const WORKLOADS: &[Workload] = &[
         java_reference: "73 k/s",
         expected: ">= 2.2 x Java, >= 80 % of echo",
         main: PerSecond,
-        expectations: &[expect(PerSecond, AtLeastTimesJava(2.2)), expect(PerSecond, AtLeastTimesEcho(0.8)), NO_WORSE],
+        expectations: &[
+            expect(PerSecond, AtLeastTimesJava(2.2)),
+            expect(PerSecond, AtLeastTimesEcho(0.8)),
+            NO_WORSE,
+        ],
     },
     Workload {
         key: "exists-16x16",
@@ -260,7 +272,11 @@ pub const WORKLOADS: &[Workload] = &[
         java_reference: "76 k/s, 19 us CPU",
         expected: ">= 3.5 x Java, >= 65 % of echo",
         main: PerSecond,
-        expectations: &[expect(PerSecond, AtLeastTimesJava(3.5)), expect(PerSecond, AtLeastTimesEcho(0.65)), NO_WORSE],
+        expectations: &[
+            expect(PerSecond, AtLeastTimesJava(3.5)),
+            expect(PerSecond, AtLeastTimesEcho(0.65)),
+            NO_WORSE,
+        ],
     },
     Workload {
         key: "set1k-16x16",
@@ -332,7 +348,11 @@ pub const WORKLOADS: &[Workload] = &[
         java_reference: "24 k/s",
         expected: ">= 5 x Java, >= 45 % of echo",
         main: PerSecond,
-        expectations: &[expect(PerSecond, AtLeastTimesJava(5.0)), expect(PerSecond, AtLeastTimesEcho(0.45)), NO_WORSE],
+        expectations: &[
+            expect(PerSecond, AtLeastTimesJava(5.0)),
+            expect(PerSecond, AtLeastTimesEcho(0.45)),
+            NO_WORSE,
+        ],
     },
     Workload {
         key: "children10k",
@@ -377,11 +397,16 @@ pub const WORKLOADS: &[Workload] = &[
         java_reference: "2,589 MB, p99.9 200 ms",
         expected: "<= 260 MB, <= 120 B a znode beside name and data, p99.9 <= 10 ms",
         main: Megabytes,
-        expectations: &[expect(Megabytes, AtMost(260.0)), expect(ZnodeBytes, AtMost(120.0)), expect(P999Us, AtMost(10_000.0))],
+        expectations: &[
+            expect(Megabytes, AtMost(260.0)),
+            expect(ZnodeBytes, AtMost(120.0)),
+            expect(P999Us, AtMost(10_000.0)),
+        ],
     },
     Workload {
         key: "start-full",
-        title: "start to the first write: 1,000,000 znodes after kill -9, snapshot + 124,000 transactions",
+        title: "start to the first write: 1,000,000 znodes after kill -9, snapshot + 124,000 \
+                transactions",
         work: Work::StartFull { znodes: 1_000_000, transactions: 124_000 },
         java_reference: "5.1 s",
         expected: "<= 0.3 s, CPU <= 0.5 us for a znode",
@@ -399,7 +424,8 @@ pub const WORKLOADS: &[Workload] = &[
     },
     Workload {
         key: "hostile",
-        title: "10,000 sockets from 200 addresses announce 1 MiB frames; 4 clients x 1 getData beside them",
+        title: "10,000 sockets from 200 addresses announce 1 MiB frames; 4 clients x 1 getData \
+                beside them",
         work: Work::Hostile { sockets: 10_000 },
         java_reference: "",
         expected: "memory grows <= 200 MB, p99 does not double",
@@ -605,8 +631,12 @@ pub const OVER_TLS: &[Workload] = &[
         work: Work::Reconnect { sessions: 10_000 },
         main: Milliseconds,
         java_reference: "",
-        expected: "<= 1/3 of Java's time, p99 of the reads <= 2 times that of an uninvolved server on the same busy machine",
-        expectations: &[expect(Milliseconds, AtMostTimesJava(1.0 / 3.0)), expect(P99OfBystander, AtMost(2.0))],
+        expected: "<= 1/3 of Java's time, p99 of the reads <= 2 times that of an uninvolved \
+                   server on the same busy machine",
+        expectations: &[
+            expect(Milliseconds, AtMostTimesJava(1.0 / 3.0)),
+            expect(P99OfBystander, AtMost(2.0)),
+        ],
     },
     Workload {
         key: "idle",

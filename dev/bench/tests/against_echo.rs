@@ -23,7 +23,8 @@ struct Running {
 impl Running {
     fn start() -> Self {
         let scratch = Scratch::new(&std::env::temp_dir()).unwrap();
-        let echo = Echo::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), scratch.path()).unwrap();
+        let echo =
+            Echo::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), scratch.path()).unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, echo.local_addr().unwrap().port()));
         let stop = Arc::new(AtomicBool::new(false));
         let told = stop.clone();
@@ -55,7 +56,8 @@ fn each_request_gets_one_reply() {
     ];
     for source in &mut sources {
         for outstanding in [1, 16] {
-            let report = pool.run(&mut **source, Pace::Closed { outstanding }, Stop::Count(500)).unwrap();
+            let report =
+                pool.run(&mut **source, Pace::Closed { outstanding }, Stop::Count(500)).unwrap();
             assert_eq!((report.completed, report.errors, report.latency.len()), (500, 0, 500));
         }
     }
@@ -65,7 +67,9 @@ fn each_request_gets_one_reply() {
 #[test]
 fn a_crew_counts_the_requests_of_all_its_threads() {
     let echo = Running::start();
-    let mut crew = Crew::open(&echo.address.into(), 250, &|| Box::new(source::reads(op::GET_DATA, 10))).unwrap();
+    let mut crew =
+        Crew::open(&echo.address.into(), 250, &|| Box::new(source::reads(op::GET_DATA, 10)))
+            .unwrap();
     let report = crew.run(Pace::Closed { outstanding: 1 }, Duration::from_millis(500)).unwrap();
     assert!(report.completed > 0);
     assert_eq!((report.errors, report.latency.len()), (0, report.completed));
@@ -77,10 +81,13 @@ fn the_open_loop_keeps_its_rate() {
     let echo = Running::start();
     let (mut pool, _) = Pool::open(echo.address, Opening::gently(3)).unwrap();
     let mut reads = source::reads(op::GET_DATA, 10);
-    let report = pool.run(&mut reads, Pace::Open { per_second: 5000.0 }, Stop::Count(1000)).unwrap();
+    let report =
+        pool.run(&mut reads, Pace::Open { per_second: 5000.0 }, Stop::Count(1000)).unwrap();
     assert_eq!((report.completed, report.errors), (1000, 0));
     // A closed loop on the same sessions must not see replies of the open one.
-    let report = pool.run(&mut reads, Pace::Closed { outstanding: 2 }, Stop::After(Duration::from_millis(50))).unwrap();
+    let report = pool
+        .run(&mut reads, Pace::Closed { outstanding: 2 }, Stop::After(Duration::from_millis(50)))
+        .unwrap();
     assert_eq!((report.completed > 0, report.errors), (true, 0));
 }
 

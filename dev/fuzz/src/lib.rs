@@ -1,5 +1,5 @@
-//! The fuzz targets and their invariants: no panic, and memory in proportion to the input. `cargo xtask fuzz` runs
-//! them under libFuzzer.
+//! The fuzz targets and their invariants: no panic, and memory in proportion to the input.
+//! `cargo xtask fuzz` runs them under libFuzzer.
 
 #![forbid(unsafe_code)]
 
@@ -12,8 +12,9 @@ use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_config as config;
 use oxkeeper_java_text::properties;
 use oxkeeper_proto::records::{
-    AuthPacket, CheckVersionRequest, ConnectRequest, CreateRequest, CreateTtlRequest, DeleteRequest, GetDataRequest, ReconfigRequest,
-    RequestHeader, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
+    AuthPacket, CheckVersionRequest, ConnectRequest, CreateRequest, CreateTtlRequest,
+    DeleteRequest, GetDataRequest, ReconfigRequest, RequestHeader, SetAclRequest, SetDataRequest,
+    SetWatches, SetWatches2,
 };
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
@@ -25,7 +26,9 @@ use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
-use oxkeeper_zab::{Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid};
+use oxkeeper_zab::{
+    Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid,
+};
 use peak_alloc::PeakAlloc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -36,9 +39,9 @@ static MEMORY: PeakAlloc = PeakAlloc;
 /// Memory that any decoder may use in addition to the proportional part.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// Runs a decoder, whose memory must stay within `factor` times its input and 64 KiB. Factors above 1 are for records
-/// that are shorter on the wire than in memory: an absent string in a vector takes 4 bytes there and 24 here, twice
-/// while the vector grows.
+/// Runs a decoder, whose memory must stay within `factor` times its input and 64 KiB. Factors above
+/// 1 are for records that are shorter on the wire than in memory: an absent string in a vector
+/// takes 4 bytes there and 24 here, twice while the vector grows.
 fn within<T>(bytes: &[u8], factor: usize, decode: impl FnOnce(&[u8]) -> T) -> T {
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
@@ -73,9 +76,13 @@ pub fn records(bytes: &[u8]) {
         one::<SetWatches>(bytes);
         one::<SetWatches2>(bytes);
     });
-    let _ = within(bytes, RECORD_FACTOR, |bytes| read_multi(&mut Reader::with_max_length(bytes, MAX_LENGTH)).map(|_| ()));
+    let _ = within(bytes, RECORD_FACTOR, |bytes| {
+        read_multi(&mut Reader::with_max_length(bytes, MAX_LENGTH)).map(|_| ())
+    });
     let written = within(bytes, RECORD_FACTOR, |bytes| {
-        LoggedTxn::read(bytes).ok().map(|logged| txn::encode(&logged.header, &logged.txn, logged.digest.map(|d| d.tree_digest as u64)))
+        LoggedTxn::read(bytes).ok().map(|logged| {
+            txn::encode(&logged.header, &logged.txn, logged.digest.map(|d| d.tree_digest as u64))
+        })
     });
     // Our encoding of it must be readable.
     if let Some(written) = written {
@@ -87,7 +94,8 @@ pub fn records(bytes: &[u8]) {
     }
 }
 
-/// A transaction log: as a file, as the newest log of a directory, and as the payload of a valid record.
+/// A transaction log: as a file, as the newest log of a directory, and as the payload of a valid
+/// record.
 pub fn log(bytes: &[u8]) {
     within(bytes, 24, |bytes| {
         let (records, _) = log_format::decode_log(bytes);
@@ -95,12 +103,19 @@ pub fn log(bytes: &[u8]) {
             let _ = LoggedTxn::read(record.payload);
         }
     });
-    let trust_empty = OpenOptions { autocreate_directories: true, autocreate_database: true, trust_empty_snapshot: true };
+    let trust_empty = OpenOptions {
+        autocreate_directories: true,
+        autocreate_database: true,
+        trust_empty_snapshot: true,
+    };
     for first in [1u64, 0x1_0000_0001] {
         let name = format!("log.{first:x}");
         if let Ok(recovered) = recovery::recover(&[(&name, bytes)], &trust_empty) {
             for piece in &recovered.history.pieces {
-                assert!(piece.from <= piece.to && piece.to <= bytes.len(), "a piece lies in its file");
+                assert!(
+                    piece.from <= piece.to && piece.to <= bytes.len(),
+                    "a piece lies in its file"
+                );
             }
         }
     }
@@ -121,21 +136,29 @@ pub fn log(bytes: &[u8]) {
 /// A snapshot's framing, its body as a tree, and the file in a directory.
 pub fn snapshot(bytes: &[u8]) {
     let _ = within(bytes, 2, store_snapshot::decode_snapshot_framing);
-    // A node of 60 bytes needs a record, a place in the table, and one among its parent's children. Tables grow in
-    // segments.
+    // A node of 60 bytes needs a record, a place in the table, and one among its parent's children.
+    // Tables grow in segments.
     let options = TreeOptions::default();
     let before = MEMORY.current_usage();
     MEMORY.reset_peak_usage();
     let loaded = oxkeeper_tree::snapshot::load(&mut &bytes[..], options);
     let most = MEMORY.peak_usage().saturating_sub(before);
-    assert!(most <= bytes.len() * 64 + (2 << 20), "{} bytes of input needed {most} bytes of memory", bytes.len());
+    assert!(
+        most <= bytes.len() * 64 + (2 << 20),
+        "{} bytes of input needed {most} bytes of memory",
+        bytes.len()
+    );
     if let Ok(tree) = loaded {
         let _ = (tree.digest(), tree.node_count());
     }
     for name in ["snapshot.0", "snapshot.1.gz", "snapshot.1.snappy"] {
         let _ = recovery::recover(
             &[(name, bytes)],
-            &OpenOptions { autocreate_directories: true, autocreate_database: true, trust_empty_snapshot: false },
+            &OpenOptions {
+                autocreate_directories: true,
+                autocreate_database: true,
+                trust_empty_snapshot: false,
+            },
         );
     }
 }
@@ -148,15 +171,16 @@ pub fn config(bytes: &[u8]) {
     }
     let path = std::env::temp_dir().join(format!("oxkeeper-fuzz-{}.cfg", std::process::id()));
     std::fs::write(&path, bytes).expect("a temporary file can be written");
-    let request = config::args::Request { source: config::args::Source::File(path), ..Default::default() };
+    let request =
+        config::args::Request { source: config::args::Source::File(path), ..Default::default() };
     match config::load(&request) {
         Ok(loaded) => assert!(loaded.config.tick_time_ms > 0),
         Err(refused) => assert!(!refused.message.is_empty() && refused.exit_code != 0),
     }
 }
 
-/// The election port: the first message of a connection, a notification with its configuration, and an election that
-/// receives it. The first byte selects the sender and the delay.
+/// The election port: the first message of a connection, a notification with its configuration, and
+/// an election that receives it. The first byte selects the sender and the delay.
 pub fn election(bytes: &[u8]) {
     let _ = within(bytes, 64, Opening::decode);
     let Some((control, message)) = bytes.split_first() else { return };
@@ -173,7 +197,8 @@ pub fn election(bytes: &[u8]) {
         }
         let _ = config.quorum().is_reached(|sid| sid.0 % 2 == 0);
     }
-    let config = Config::parse("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2").expect("a configuration");
+    let config =
+        Config::parse("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2").expect("a configuration");
     let mut election = Election::new(Sid(2), false, ElectionOptions::default(), &config);
     election.start(0, Candidate { zxid: 5, epoch: 1, has_gap: control & 0x80 != 0 });
     for round in 0..3 {
@@ -202,7 +227,11 @@ pub fn java_string(bytes: &[u8]) {
         match unit {
             0..=0x7f => expected.push(unit as u8),
             0x80..=0x7ff => expected.extend([0xc0 | (unit >> 6) as u8, 0x80 | (unit & 0x3f) as u8]),
-            _ => expected.extend([0xe0 | (unit >> 12) as u8, 0x80 | (unit >> 6 & 0x3f) as u8, 0x80 | (unit & 0x3f) as u8]),
+            _ => expected.extend([
+                0xe0 | (unit >> 12) as u8,
+                0x80 | (unit >> 6 & 0x3f) as u8,
+                0x80 | (unit & 0x3f) as u8,
+            ]),
         }
     }
     assert_eq!(&*written, expected);
@@ -210,10 +239,11 @@ pub fn java_string(bytes: &[u8]) {
 
 /// Frames of clients, processed by a standalone server without sockets and disk.
 ///
-/// The input is a list of messages: a control byte, two bytes of length, and a frame. The control byte selects one of
-/// four connections, and whether the frame waits for earlier requests. The first frame of a connection follows a valid
-/// connect request, unless the control byte says that it is the connect request. Invariants: replies are whole frames,
-/// no connection gets more replies than it sent requests, and a second tree that applies the log is equal.
+/// The input is a list of messages: a control byte, two bytes of length, and a frame. The control
+/// byte selects one of four connections, and whether the frame waits for earlier requests. The
+/// first frame of a connection follows a valid connect request, unless the control byte says that
+/// it is the connect request. Invariants: replies are whole frames, no connection gets more replies
+/// than it sent requests, and a second tree that applies the log is equal.
 pub fn client_frames(bytes: &[u8]) {
     let before = MEMORY.current_usage();
     let mut machine = Machine::new();
@@ -245,8 +275,8 @@ pub fn server_replies(bytes: &[u8]) {
     }
     machine.finish();
     let most = MEMORY.peak_usage().saturating_sub(before);
-    // A result of a multi takes 9 bytes on the wire and a Stat in memory; the path of a watch is stored, sent and sent
-    // again.
+    // A result of a multi takes 9 bytes on the wire and a Stat in memory; the path of a watch is
+    // stored, sent and sent again.
     let allowed = bytes.len() * 128 + (256 << 10);
     assert!(most <= allowed, "{} bytes of input needed {most} bytes of memory", bytes.len());
 }
@@ -302,7 +332,12 @@ impl Machine {
         let options = TreeOptions { extended_types: true, ..TreeOptions::default() };
         let (tree, second) = (Tree::new(options), Tree::new(options));
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("SHA1 is known"));
-        let prepare = PrepareOptions { extended_types: true, emulate_353_ttl: false, enforce_quota: true, reconfig_enabled: true };
+        let prepare = PrepareOptions {
+            extended_types: true,
+            emulate_353_ttl: false,
+            enforce_quota: true,
+            reconfig_enabled: true,
+        };
         let core_options = CoreOptions {
             tick_ms: 500,
             sid: 1,
@@ -327,7 +362,8 @@ impl Machine {
             local_sessions: false,
             reports: Arc::default(),
         };
-        let front = Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
+        let front =
+            Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
         Self {
             now,
             tree,
@@ -349,11 +385,18 @@ impl Machine {
             let peer = "127.0.0.1:1".parse().expect("an address");
             let slot = self.front.accept(self.now, peer);
             self.sockets.out(slot).clear();
-            self.connections[at] = Some(Connection { slot, unanswered: 0, connected: false, open: true });
+            self.connections[at] =
+                Some(Connection { slot, unanswered: 0, connected: false, open: true });
             if control & 0x40 == 0 {
                 let mut connect = Vec::new();
-                ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out: 5000, session_id: 0, passwd: Some(&[0; 16]) }
-                    .write(&mut connect);
+                ConnectRequest {
+                    protocol_version: 0,
+                    last_zxid_seen: 0,
+                    time_out: 5000,
+                    session_id: 0,
+                    passwd: Some(&[0; 16]),
+                }
+                .write(&mut connect);
                 self.frame(at, &connect);
                 self.finish_work();
             }
@@ -370,13 +413,20 @@ impl Machine {
     }
 
     fn frame(&mut self, at: usize, frame: &[u8]) {
-        let Some(connection) = self.connections[at].as_mut().filter(|connection| connection.open) else { return };
+        let Some(connection) = self.connections[at].as_mut().filter(|connection| connection.open)
+        else {
+            return;
+        };
         let slot = connection.slot;
         connection.unanswered += 1;
         let first = !std::mem::replace(&mut connection.connected, true);
         let flow = self.front.frame(self.now, &self.tree, slot, frame, self.sockets.out(slot));
         if frame.len() < 8 && !matches!(flow, Flow::Pause) {
-            assert_eq!(flow, Flow::Drop, "what is too short for a header ends its connection (first: {first})");
+            assert_eq!(
+                flow,
+                Flow::Drop,
+                "what is too short for a header ends its connection (first: {first})"
+            );
         }
         match flow {
             Flow::Continue => {}
@@ -415,7 +465,13 @@ impl Machine {
                         self.logged.push((zxid, payload));
                     }
                     Output::Apply(commits) => self.commits.extend(commits),
-                    Output::Front { item, .. } => self.shared.inbox.lock().expect("no other thread has the lock").items.push(item),
+                    Output::Front { item, .. } => self
+                        .shared
+                        .inbox
+                        .lock()
+                        .expect("no other thread has the lock")
+                        .items
+                        .push(item),
                     other => unreachable!("a standalone server has no peers: {other:?}"),
                 }
             }
@@ -431,12 +487,19 @@ impl Machine {
                     MAX_LENGTH,
                     &mut (),
                 );
-                self.core.handle(self.now, &self.tree, Input::Applied { through: self.tree.last_zxid() });
+                self.core.handle(
+                    self.now,
+                    &self.tree,
+                    Input::Applied { through: self.tree.last_zxid() },
+                );
             }
             self.front.drain(self.now, &self.tree, &mut self.sockets);
             let mut worked_off = false;
             for at in 0..CONNECTIONS {
-                let Some(slot) = self.connections[at].as_ref().filter(|connection| connection.open).map(|connection| connection.slot)
+                let Some(slot) = self.connections[at]
+                    .as_ref()
+                    .filter(|connection| connection.open)
+                    .map(|connection| connection.slot)
                 else {
                     continue;
                 };
@@ -457,9 +520,13 @@ impl Machine {
         }
     }
 
-    /// Checks that the output of a connection consists of whole frames, with no more replies than requests.
+    /// Checks that the output of a connection consists of whole frames, with no more replies than
+    /// requests.
     fn check_output(&mut self, at: usize) {
-        let Some(connection) = self.connections[at].as_mut().filter(|connection| connection.open) else { return };
+        let Some(connection) = self.connections[at].as_mut().filter(|connection| connection.open)
+        else {
+            return;
+        };
         let mut out = &std::mem::take(self.sockets.out(connection.slot))[..];
         while !out.is_empty() {
             let length = i32::from_be_bytes(*out.first_chunk().expect("a length"));
@@ -468,7 +535,8 @@ impl Machine {
             assert!(frame.len() >= 16, "every reply and connect response has at least 16 bytes");
             // Clients may use xid -1, the one of events.
             if i32::from_be_bytes(*frame.first_chunk().expect("an xid")) != -1 {
-                connection.unanswered = connection.unanswered.checked_sub(1).expect("no more replies than requests");
+                connection.unanswered =
+                    connection.unanswered.checked_sub(1).expect("no more replies than requests");
             }
         }
     }

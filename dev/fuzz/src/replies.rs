@@ -1,11 +1,12 @@
 //! A hostile server and connection for the client's state machine.
 //!
-//! The input is a list of messages: a byte for the kind, two bytes of length, and the data. Invariants: every accepted
-//! request ends exactly once and in order, there is one connection at a time, and memory stays in proportion to the
-//! input.
+//! The input is a list of messages: a byte for the kind, two bytes of length, and the data.
+//! Invariants: every accepted request ends exactly once and in order, there is one connection at a
+//! time, and memory stays in proportion to the input.
 
 use oxkeeper_client::{
-    AddWatchMode, Chroot, Client, HostPort, Input, Operation, Options, Output, PendingRequests, WatcherId, WatchesToRemove, reply,
+    AddWatchMode, Chroot, Client, HostPort, Input, Operation, Options, Output, PendingRequests,
+    WatcherId, WatchesToRemove, reply,
 };
 use oxkeeper_proto::{ErrorCode, SessionId, Write};
 use std::collections::VecDeque;
@@ -99,7 +100,11 @@ impl Machine {
             0 => Operation::GetData { path, watch },
             1 => Operation::Exists { path, watch },
             2 => Operation::GetChildren { path, watch, with_stat: true },
-            3 => Operation::AddWatch { path, mode: AddWatchMode::PersistentRecursive, watcher: WatcherId(3) },
+            3 => Operation::AddWatch {
+                path,
+                mode: AddWatchMode::PersistentRecursive,
+                watcher: WatcherId(3),
+            },
             4 => Operation::Multi(&[]),
             5 => {
                 self.open_auth.push(tag);
@@ -110,7 +115,11 @@ impl Machine {
             }
             6 => {
                 self.open.push_back(tag);
-                if self.client.remove_watches(self.now_ms, tag, path, WatchesToRemove::Any, None, false).is_err() {
+                if self
+                    .client
+                    .remove_watches(self.now_ms, tag, path, WatchesToRemove::Any, None, false)
+                    .is_err()
+                {
                     self.open.pop_back();
                 }
                 return self.drain();
@@ -141,7 +150,11 @@ impl Machine {
                     if let Some(at) = self.open_auth.iter().position(|tag| *tag == completion.tag) {
                         self.open_auth.remove(at);
                     } else {
-                        assert_eq!(self.open.pop_front(), Some(completion.tag), "requests end in order, each once");
+                        assert_eq!(
+                            self.open.pop_front(),
+                            Some(completion.tag),
+                            "requests end in order, each once"
+                        );
                     }
                 }
                 Output::Connect(_) => {
@@ -149,7 +162,9 @@ impl Machine {
                     self.is_primed = false;
                     self.due.clear();
                 }
-                Output::Disconnect => assert!(std::mem::take(&mut self.is_linked), "only a link is dropped"),
+                Output::Disconnect => {
+                    assert!(std::mem::take(&mut self.is_linked), "only a link is dropped")
+                }
                 Output::Watch(event) => assert!(!event.watchers.is_empty()),
                 _ => {}
             }
@@ -195,7 +210,14 @@ fn answer(xid: i32, error: ErrorCode, body: &[u8]) -> Vec<u8> {
 
 /// Runs every parser of reply bodies.
 fn read_all(body: &[u8]) {
-    let _ = (reply::created(body), reply::stat(body), reply::data(body), reply::path(body), reply::number(body), reply::acl(body));
+    let _ = (
+        reply::created(body),
+        reply::stat(body),
+        reply::data(body),
+        reply::path(body),
+        reply::number(body),
+        reply::acl(body),
+    );
     let _ = reply::identities(body);
     if let Ok((strings, _)) = reply::strings(body) {
         assert_eq!(strings.len(), strings.count());

@@ -4,8 +4,9 @@ use crate::within;
 use oxkeeper_kerberos::Kerberos;
 use oxkeeper_keystore::{Certificate, is_name};
 use oxkeeper_sasl::{
-    Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiative, Initiator, JaasFile, KerberosLogin, Login, Members, Progress,
-    QuorumAcceptor, QuorumInitiator, Refusal, Service, Users, Verdict,
+    Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiative, Initiator, JaasFile,
+    KerberosLogin, Login, Members, Progress, QuorumAcceptor, QuorumInitiator, Refusal, Service,
+    Users, Verdict,
 };
 use oxkeeper_tls::{Context, Family, FirstBytes, Options, Phase, PortMode, Side, first_bytes};
 use sha1::{Digest, Sha1};
@@ -13,7 +14,8 @@ use std::sync::{Arc, LazyLock};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/keystore/tests/stores/");
 
-/// The beginning of a connection to a port with TLS. The first byte selects the port's mode and how the rest is cut.
+/// The beginning of a connection to a port with TLS. The first byte selects the port's mode and how
+/// the rest is cut.
 pub fn tls(bytes: &[u8]) {
     static SERVER: LazyLock<Context> = LazyLock::new(|| {
         let store = |name: &str| match name {
@@ -21,12 +23,17 @@ pub fn tls(bytes: &[u8]) {
             "ssl.trustStore.location" => Some(format!("{STORES}ca.pem")),
             _ => None,
         };
-        Context::open(Options::read(Family::Client, true, &store).expect("options"), Side::Server).expect("stores")
+        Context::open(Options::read(Family::Client, true, &store).expect("options"), Side::Server)
+            .expect("stores")
     });
     let Some((control, bytes)) = bytes.split_first() else { return };
     // What the first bytes have told stays true.
-    let told: Vec<FirstBytes> = (0..=bytes.len().min(8)).map(|count| first_bytes(&bytes[..count])).collect();
-    assert!(told.windows(2).all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]), "{told:?}");
+    let told: Vec<FirstBytes> =
+        (0..=bytes.len().min(8)).map(|count| first_bytes(&bytes[..count])).collect();
+    assert!(
+        told.windows(2).all(|pair| pair[0] == FirstBytes::Unclear || pair[0] == pair[1]),
+        "{told:?}"
+    );
     let mode = if control & 1 == 0 { PortMode::Tls } else { PortMode::Either };
     let mut session = SERVER.accept(mode, &[]);
     let (mut plain, mut unsent, mut sent) = (Vec::new(), Vec::new(), 0);
@@ -38,20 +45,29 @@ pub fn tls(bytes: &[u8]) {
     }
     assert_ne!(session.phase(), Phase::Open, "clients need a certificate");
     assert_eq!(plain, if session.phase() == Phase::Plain { &bytes[..sent] } else { &[] });
-    assert!(unsent.len() < 10_000 && session.waiting_bytes() <= 2 * sent.max(64), "{} {}", unsent.len(), session.waiting_bytes());
+    assert!(
+        unsent.len() < 10_000 && session.waiting_bytes() <= 2 * sent.max(64),
+        "{} {}",
+        unsent.len(),
+        session.waiting_bytes()
+    );
 }
 
 /// A JAAS file. What was read is written in a plain form, and must mean the same.
 pub fn jaas(bytes: &[u8]) {
     let property = |name: &str| (name.len() < 4).then(|| "value".to_owned());
     let text = String::from_utf8_lossy(bytes);
-    let Ok(file) = within(text.as_bytes(), 64, |_| JaasFile::parse(&text, &property)) else { return };
+    let Ok(file) = within(text.as_bytes(), 64, |_| JaasFile::parse(&text, &property)) else {
+        return;
+    };
     for section in ["Server", "Client", "QuorumServer", "QuorumLearner", ""] {
         let Some(modules) = file.section(section) else { continue };
         let mut written = format!("{} {{\n", quoted(section));
         for module in modules {
             written += &format!("{} required", quoted(&module.class));
-            module.options.iter().for_each(|(name, value)| written += &format!(" {}={}", quoted(name), quoted(value)));
+            module.options.iter().for_each(|(name, value)| {
+                written += &format!(" {}={}", quoted(name), quoted(value))
+            });
             written += ";\n";
         }
         let _ = file.login(section);
@@ -76,7 +92,8 @@ fn quoted(text: &str) -> String {
     format!("\"{escaped}\"")
 }
 
-/// A JKS store with the right checksum, or a PEM store. PKCS12 is left out, since its keys take long to derive on purpose.
+/// A JKS store with the right checksum, or a PEM store. PKCS12 is left out, since its keys take
+/// long to derive on purpose.
 pub fn key_store(bytes: &[u8]) {
     const PASSWORD: &str = "changeit";
     let mut store = bytes.to_vec();
@@ -84,7 +101,12 @@ pub fn key_store(bytes: &[u8]) {
         && let Some((signed, checksum)) = store.split_last_chunk_mut::<20>()
     {
         let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        *checksum = Sha1::new().chain_update(password).chain_update("Mighty Aphrodite").chain_update(signed).finalize().into();
+        *checksum = Sha1::new()
+            .chain_update(password)
+            .chain_update("Mighty Aphrodite")
+            .chain_update(signed)
+            .finalize()
+            .into();
         let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, PASSWORD, None));
     } else if bytes.first() != Some(&0x30) {
         let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, "", None));
@@ -99,13 +121,18 @@ pub fn certificate(bytes: &[u8]) {
     };
     let (time, empty) = (element(23, &[b"260101000000Z"]), element(0x30, &[]));
     let dates = element(0x30, &[&time, &time]);
-    let named = element(0x30, &[&element(0x30, &[&[2, 1, 1], &empty, &empty, &dates, bytes, &empty])]);
+    let named =
+        element(0x30, &[&element(0x30, &[&[2, 1, 1], &empty, &empty, &dates, bytes, &empty])]);
     for der in [bytes, &named] {
         let Ok(certificate) = within(der, 32, Certificate::from_der) else { continue };
-        // A byte is at most an escaped character, and a number of an object identifier has up to 39 digits.
+        // A byte is at most an escaped character, and a number of an object identifier has up to 39
+        // digits.
         let subject = within(der, 128, |_| certificate.subject());
         // Java does not read the escaped carriage return that it writes, either.
-        assert!(subject.contains("\\\r") || is_name(&subject), "no ACL could have the id {subject:?}");
+        assert!(
+            subject.contains("\\\r") || is_name(&subject),
+            "no ACL could have the id {subject:?}"
+        );
         let _ = (certificate.names_host("localhost"), certificate.names_host("127.0.0.1"));
     }
     let _ = is_name(&String::from_utf8_lossy(bytes));
@@ -114,8 +141,10 @@ pub fn certificate(bytes: &[u8]) {
 /// Users of whom nobody knows the password.
 fn users() -> Arc<Users> {
     static USERS: LazyLock<Arc<Users>> = LazyLock::new(|| {
-        let file = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"nobody knows\"; };";
-        match JaasFile::parse(file, &|_| None).expect("a file").login("Server").expect("a section") {
+        let file = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
+                    user_bob=\"nobody knows\"; };";
+        match JaasFile::parse(file, &|_| None).expect("a file").login("Server").expect("a section")
+        {
             Login::Digest(users) => Arc::new(users),
             Login::Kerberos(_) => unreachable!("the module is another one"),
         }
@@ -140,14 +169,15 @@ pub fn digest_login(bytes: &[u8]) {
     }
 }
 
-/// Packets of a login between servers. The first byte says whether a login is required, and how the rest is cut, which must make no
-/// difference.
+/// Packets of a login between servers. The first byte says whether a login is required, and how the
+/// rest is cut, which must make no difference.
 pub fn quorum_login(bytes: &[u8]) {
     let Some((control, bytes)) = bytes.split_first() else { return };
     let accept = |piece: usize| {
         let digest = DigestAcceptor::new(Service::Servers, users(), [7; 30]);
         let mut server = QuorumAcceptor::new(Box::new(digest), Members::AnyUser, control & 1 == 0);
-        let (mut received, mut unsent, mut progress) = (Vec::new(), Vec::new(), Ok(Progress::Waiting));
+        let (mut received, mut unsent, mut progress) =
+            (Vec::new(), Vec::new(), Ok(Progress::Waiting));
         for part in bytes.chunks(piece) {
             received.extend_from_slice(part);
             progress = server.receive(&mut received, &mut unsent);
@@ -165,14 +195,24 @@ pub fn quorum_login(bytes: &[u8]) {
     assert!(!matches!(client.receive(&mut bytes.to_vec(), &mut unsent), Ok(Progress::LoggedIn(_))));
 }
 
-/// A client's first token for Kerberos, as the system's library gets it. The keytab opens the tickets among the seeds, which come years too
-/// late.
+/// A client's first token for Kerberos, as the system's library gets it. The keytab opens the
+/// tickets among the seeds, which come years too late.
 pub fn kerberos_token(bytes: &[u8]) {
     static ACCEPTOR: LazyLock<oxkeeper_kerberos::Acceptor> = LazyLock::new(|| {
-        let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/kerberos/tests/tickets/zookeeper.keytab").to_owned();
+        let keytab = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../crates/kerberos/tests/tickets/zookeeper.keytab"
+        )
+        .to_owned();
         let principal = "zookeeper/localhost@TEST.LOCAL".to_owned();
-        let login = KerberosLogin { principal: Some(principal), keytab: Some(keytab), ..KerberosLogin::default() };
-        Kerberos::load().and_then(|library| library.acceptor(&login)).unwrap_or_else(|error| panic!("{error}"))
+        let login = KerberosLogin {
+            principal: Some(principal),
+            keytab: Some(keytab),
+            ..KerberosLogin::default()
+        };
+        Kerberos::load()
+            .and_then(|library| library.acceptor(&login))
+            .unwrap_or_else(|error| panic!("{error}"))
     });
     let mut server = GssAcceptor::new(ACCEPTOR.context());
     if let Ok(Verdict::Continue(_)) = server.step(bytes) {

@@ -16,7 +16,8 @@ struct Answered {
 /// The requests of all sessions.
 #[derive(Default)]
 pub struct Asked {
-    /// Writes by the role of the server that has read them and by session, as long as the server's tree may not show them.
+    /// Writes by the role of the server that has read them and by session, as long as the server's
+    /// tree may not show them.
     writes: BTreeMap<(u64, i64), Vec<i32>>,
     /// The writes before each read that was not answered yet.
     before: BTreeMap<Name, Vec<i32>>,
@@ -24,9 +25,15 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// Notes that a server has read a request. `life` numbers the server's role, and `is_shown` tells whether its tree shows a
-    /// write.
-    pub fn taken(&mut self, life: u64, session: SessionId, frame: &[u8], is_shown: impl Fn(Name) -> bool) {
+    /// Notes that a server has read a request. `life` numbers the server's role, and `is_shown`
+    /// tells whether its tree shows a write.
+    pub fn taken(
+        &mut self,
+        life: u64,
+        session: SessionId,
+        frame: &[u8],
+        is_shown: impl Fn(Name) -> bool,
+    ) {
         let Some((xid, op)) = frame.first_chunk::<8>().map(|head| head.split_at(4)) else { return };
         let number = |bytes: &[u8]| i32::from_be_bytes(bytes.try_into().expect("four bytes"));
         let (xid, op) = (number(xid), OpCode(number(op)));
@@ -50,7 +57,8 @@ impl Asked {
         self.answered.extend(writes.into_iter().map(|write| Answered { read, write, zxid }));
     }
 
-    /// Checks all answers against the history, in which `zxid_of` finds the zxid of a write. Returns the number of checks.
+    /// Checks all answers against the history, in which `zxid_of` finds the zxid of a write.
+    /// Returns the number of checks.
     ///
     /// # Panics
     /// When a read does not show an earlier write of its session.
@@ -59,8 +67,8 @@ impl Asked {
             if let Some(written) = zxid_of((*session, *write)) {
                 assert!(
                     written <= *zxid,
-                    "session {session:#x}: read {xid} is answered at {zxid:#x} and does not show write {write} of {written:#x}, which the \
-                     same server had taken before"
+                    "session {session:#x}: read {xid} is answered at {zxid:#x} and does not show \
+                     write {write} of {written:#x}, which the same server had taken before"
                 );
             }
         }

@@ -1,13 +1,14 @@
-//! A client that keeps writing: the state machine of `crates/client` in virtual time. It chooses the server, resumes the session,
-//! sets its watches again, pings and times out. The world carries its frames, one at a time. Its xids go on over reconnects, so
-//! that session and cxid identify a write.
+//! A client that keeps writing: the state machine of `crates/client` in virtual time. It chooses
+//! the server, resumes the session, sets its watches again, pings and times out. The world carries
+//! its frames, one at a time. Its xids go on over reconnects, so that session and cxid identify a
+//! write.
 
 use crate::hearing::{Answer, Hearing, Read, Table};
 use crate::random::Random;
 use crate::trace::trace;
 use oxkeeper_client::{
-    AclRef, AddWatchMode, Chroot, Client as Machine, Completion, CreateMode, HostPort, Input, MultiOp, Operation, Options, Output,
-    PendingRequests, State, WatchEvent, WatcherId, reply,
+    AclRef, AddWatchMode, Chroot, Client as Machine, Completion, CreateMode, HostPort, Input,
+    MultiOp, Operation, Options, Output, PendingRequests, State, WatchEvent, WatcherId, reply,
 };
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::VecDeque;
@@ -115,7 +116,8 @@ pub struct Client {
     seen_zxid: i64,
     /// What it has read, and the events of its watches.
     pub hearing: Hearing,
-    /// Whether its server has no leader and serves reads only. What the client reads there is not compared with anything.
+    /// Whether its server has no leader and serves reads only. What the client reads there is not
+    /// compared with anything.
     is_reading: bool,
     /// The server that it probes for a leader.
     probed: Option<usize>,
@@ -131,7 +133,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Returns a client without a session, for so many servers. It may also accept servers without a leader.
+    /// Returns a client without a session, for so many servers. It may also accept servers without
+    /// a leader.
     pub fn new(index: usize, servers: usize, seed: u64, can_be_read_only: bool) -> Self {
         Self {
             index,
@@ -199,7 +202,10 @@ impl Client {
     /// Notes that the server has refused the connection.
     pub fn refused(&mut self, now_ms: u64) {
         self.wanted = None;
-        self.handle(now_ms, Input::LinkDown { errno: 111, reason: "Connection refused", tls: false });
+        self.handle(
+            now_ms,
+            Input::LinkDown { errno: 111, reason: "Connection refused", tls: false },
+        );
     }
 
     /// Takes the server that it probes for a leader.
@@ -216,7 +222,10 @@ impl Client {
     pub fn hung_up(&mut self, now_ms: u64) {
         if self.line != Line::Down {
             self.line = Line::Down;
-            self.handle(now_ms, Input::LinkDown { errno: 104, reason: "Connection reset by peer", tls: false });
+            self.handle(
+                now_ms,
+                Input::LinkDown { errno: 104, reason: "Connection reset by peer", tls: false },
+            );
         }
     }
 
@@ -240,13 +249,17 @@ impl Client {
     /// Ends the client program without closing the session, and starts another one.
     pub fn die(&mut self, now_ms: u64) {
         self.unanswered.clear();
-        (self.session, self.wanted, self.dropped, self.has_ended) = (SessionId::NONE, None, None, false);
+        (self.session, self.wanted, self.dropped, self.has_ended) =
+            (SessionId::NONE, None, None, false);
         self.begin_again(now_ms);
     }
 
     /// Returns whether it may send another request.
     pub fn can_ask(&self) -> bool {
-        self.readable && !self.is_done && self.closing.is_none() && self.unanswered.len() < MOST_UNANSWERED
+        self.readable
+            && !self.is_done
+            && self.closing.is_none()
+            && self.unanswered.len() < MOST_UNANSWERED
     }
 
     /// Returns whether a request has no answer yet.
@@ -254,7 +267,8 @@ impl Client {
         !self.unanswered.is_empty()
     }
 
-    /// Makes a request, which waits as a frame. `learned` is the highest zxid that any client has learned.
+    /// Makes a request, which waits as a frame. `learned` is the highest zxid that any client has
+    /// learned.
     pub fn ask(&mut self, now_ms: u64, random: &mut Random, learned: i64) {
         if self.is_reading {
             return self.ask_reader(now_ms, random);
@@ -272,10 +286,27 @@ impl Client {
             20..25 => self.ask_reaped(now_ms, random, &own, &data),
             25..50 => self.set(now_ms, &some, &data),
             50..52 => self.set_acl(now_ms, random, &some),
-            52..60 => self.submit(now_ms, &Operation::Delete { path: some.as_bytes(), version: -1 }, OpCode::DELETE, None),
-            60..65 => self.create(now_ms, &format!("{own}/n{node}/s-"), &data, CreateMode::PERSISTENT_SEQUENTIAL),
-            65..72 => self.create(now_ms, &format!("{own}/n{}", 20 + node), &data, CreateMode::EPHEMERAL),
-            72..75 => self.create(now_ms, &format!("/shared{}", random.below(4)), &data, CreateMode::EPHEMERAL),
+            52..60 => self.submit(
+                now_ms,
+                &Operation::Delete { path: some.as_bytes(), version: -1 },
+                OpCode::DELETE,
+                None,
+            ),
+            60..65 => self.create(
+                now_ms,
+                &format!("{own}/n{node}/s-"),
+                &data,
+                CreateMode::PERSISTENT_SEQUENTIAL,
+            ),
+            65..72 => {
+                self.create(now_ms, &format!("{own}/n{}", 20 + node), &data, CreateMode::EPHEMERAL)
+            }
+            72..75 => self.create(
+                now_ms,
+                &format!("/shared{}", random.below(4)),
+                &data,
+                CreateMode::EPHEMERAL,
+            ),
             75..81 => self.multi(now_ms, random, &own),
             81..85 => self.ask_watched(now_ms, random, &data),
             95..97 => self.sync(now_ms, &own, learned),
@@ -287,8 +318,16 @@ impl Client {
                     1..4 => format!("/client{whose}"),
                     _ => format!("/client{whose}/n{node}"),
                 };
-                let what = [What::Data, What::Data, What::Data, What::Exists, What::Exists, What::Children, What::Children, What::Acl]
-                    [random.below(8) as usize];
+                let what = [
+                    What::Data,
+                    What::Data,
+                    What::Data,
+                    What::Exists,
+                    What::Exists,
+                    What::Children,
+                    What::Children,
+                    What::Acl,
+                ][random.below(8) as usize];
                 let watch = random.one_in(2) && !matches!(what, What::Acl);
                 self.read(now_ms, path, what, watch, random.one_in(2));
             }
@@ -311,7 +350,12 @@ impl Client {
         let own = format!("/client{}", self.index);
         match random.below(3) {
             0 => self.set(now_ms, &own, b"errand"),
-            1 => self.create(now_ms, &format!("{own}/errand-"), b"", CreateMode::EPHEMERAL_SEQUENTIAL),
+            1 => self.create(
+                now_ms,
+                &format!("{own}/errand-"),
+                b"",
+                CreateMode::EPHEMERAL_SEQUENTIAL,
+            ),
             _ => self.create(now_ms, &own, b"", CreateMode::PERSISTENT),
         }
         let learned = self.drain(now_ms);
@@ -321,7 +365,12 @@ impl Client {
     /// Makes one write of so many bytes.
     pub fn ask_to_write_much(&mut self, now_ms: u64, bytes: usize) {
         self.number += 1;
-        self.create(now_ms, "/much-", &marked(self.number, bytes), CreateMode::PERSISTENT_SEQUENTIAL);
+        self.create(
+            now_ms,
+            "/much-",
+            &marked(self.number, bytes),
+            CreateMode::PERSISTENT_SEQUENTIAL,
+        );
         let learned = self.drain(now_ms);
         assert_eq!(learned, [], "a request alone shows nothing");
     }
@@ -366,8 +415,16 @@ impl Client {
     }
 
     /// Sends a reconfiguration, which waits as a frame.
-    pub fn reconfigure(&mut self, now_ms: u64, joining: Option<&str>, leaving: Option<&str>, members: Option<&str>, from_config: i64) {
-        let [joining, leaving, members] = [joining, leaving, members].map(|text| text.map(str::as_bytes));
+    pub fn reconfigure(
+        &mut self,
+        now_ms: u64,
+        joining: Option<&str>,
+        leaving: Option<&str>,
+        members: Option<&str>,
+        from_config: i64,
+    ) {
+        let [joining, leaving, members] =
+            [joining, leaving, members].map(|text| text.map(str::as_bytes));
         let operation = Operation::Reconfig { joining, leaving, members, from_config };
         self.submit(now_ms, &operation, OpCode::RECONFIG, None);
         let learned = self.drain(now_ms);
@@ -381,18 +438,33 @@ impl Client {
         let path = if random.one_in(2) { top.clone() } else { below.clone() };
         match random.below(8) {
             0 => self.create(now_ms, &top, data, CreateMode::PERSISTENT),
-            1..3 => self.create(now_ms, &below, data, if random.one_in(2) { CreateMode::EPHEMERAL } else { CreateMode::PERSISTENT }),
-            3 => self.submit(now_ms, &Operation::Delete { path: path.as_bytes(), version: -1 }, OpCode::DELETE, None),
+            1..3 => self.create(
+                now_ms,
+                &below,
+                data,
+                if random.one_in(2) { CreateMode::EPHEMERAL } else { CreateMode::PERSISTENT },
+            ),
+            3 => self.submit(
+                now_ms,
+                &Operation::Delete { path: path.as_bytes(), version: -1 },
+                OpCode::DELETE,
+                None,
+            ),
             4..6 => self.set(now_ms, &path, data),
             6 => self.read(now_ms, path, What::Children, false, true),
             _ => {
                 let is_recursive = random.one_in(2);
-                let mode = if is_recursive { AddWatchMode::PersistentRecursive } else { AddWatchMode::Persistent };
+                let mode = if is_recursive {
+                    AddWatchMode::PersistentRecursive
+                } else {
+                    AddWatchMode::Persistent
+                };
                 let watcher = if is_recursive { BELOW } else { AGAIN };
                 let operation = Operation::AddWatch { path: top.as_bytes(), mode, watcher };
                 // One znode has a persistent watch, and the other a recursive one.
                 if (top == "/watched0") == is_recursive {
-                    let read = Some(Reading { path: top.clone(), what: What::Stays(mode), watch: true });
+                    let read =
+                        Some(Reading { path: top.clone(), what: What::Stays(mode), watch: true });
                     self.submit(now_ms, &operation, OpCode::ADD_WATCH, read);
                 }
             }
@@ -405,10 +477,26 @@ impl Client {
         let below = format!("{}/n", if random.one_in(2) { &container } else { &outlived });
         match random.below(12) {
             0 => self.create(now_ms, &container, data, CreateMode::CONTAINER),
-            1..3 => self.create(now_ms, &below, data, if random.one_in(2) { CreateMode::EPHEMERAL } else { CreateMode::PERSISTENT }),
-            3..5 => self.submit(now_ms, &Operation::Delete { path: below.as_bytes(), version: -1 }, OpCode::DELETE, None),
+            1..3 => self.create(
+                now_ms,
+                &below,
+                data,
+                if random.one_in(2) { CreateMode::EPHEMERAL } else { CreateMode::PERSISTENT },
+            ),
+            3..5 => self.submit(
+                now_ms,
+                &Operation::Delete { path: below.as_bytes(), version: -1 },
+                OpCode::DELETE,
+                None,
+            ),
             5..9 => self.set(now_ms, &outlived, data),
-            _ => self.create_for(now_ms, &outlived, data, CreateMode::PERSISTENT_WITH_TTL, 1 + random.below(1000) as i64),
+            _ => self.create_for(
+                now_ms,
+                &outlived,
+                data,
+                CreateMode::PERSISTENT_WITH_TTL,
+                1 + random.below(1000) as i64,
+            ),
         }
     }
 
@@ -418,8 +506,12 @@ impl Client {
         let (operation, op) = match what {
             What::Data => (Operation::GetData { path, watch: watcher }, OpCode::GET_DATA),
             What::Exists => (Operation::Exists { path, watch: watcher }, OpCode::EXISTS),
-            What::Children if with_stat => (Operation::GetChildren { path, watch: watcher, with_stat }, OpCode::GET_CHILDREN2),
-            What::Children => (Operation::GetChildren { path, watch: watcher, with_stat }, OpCode::GET_CHILDREN),
+            What::Children if with_stat => {
+                (Operation::GetChildren { path, watch: watcher, with_stat }, OpCode::GET_CHILDREN2)
+            }
+            What::Children => {
+                (Operation::GetChildren { path, watch: watcher, with_stat }, OpCode::GET_CHILDREN)
+            }
             What::Acl => (Operation::GetAcl { path }, OpCode::GET_ACL),
             What::Stays(_) => unreachable!("no read"),
         };
@@ -431,7 +523,13 @@ impl Client {
         self.unanswered.back_mut().expect("it was put there just now").least_zxid = Some(learned);
     }
 
-    fn submit(&mut self, now_ms: u64, operation: &Operation<'_>, op: OpCode, read: Option<Reading>) {
+    fn submit(
+        &mut self,
+        now_ms: u64,
+        operation: &Operation<'_>,
+        op: OpCode,
+        read: Option<Reading>,
+    ) {
         let xid = self.next_xid;
         self.next_xid += 1;
         self.unanswered.push_back(Unanswered { xid, op, read, least_zxid: None });
@@ -444,26 +542,47 @@ impl Client {
 
     fn create_for(&mut self, now_ms: u64, path: &str, data: &[u8], mode: CreateMode, ttl_ms: i64) {
         let acl = Some(AclRef::OPEN);
-        let operation = Operation::Create { path: path.as_bytes(), data: Some(data), acl, mode, ttl_ms, with_stat: false };
+        let operation = Operation::Create {
+            path: path.as_bytes(),
+            data: Some(data),
+            acl,
+            mode,
+            ttl_ms,
+            with_stat: false,
+        };
         self.submit(now_ms, &operation, OpCode::CREATE, None);
     }
 
     fn set(&mut self, now_ms: u64, path: &str, data: &[u8]) {
-        self.submit(now_ms, &Operation::SetData { path: path.as_bytes(), data: Some(data), version: -1 }, OpCode::SET_DATA, None);
+        self.submit(
+            now_ms,
+            &Operation::SetData { path: path.as_bytes(), data: Some(data), version: -1 },
+            OpCode::SET_DATA,
+            None,
+        );
     }
 
     /// ACLs that differ and forbid nothing.
     fn set_acl(&mut self, now_ms: u64, random: &mut Random, path: &str) {
         let id = format!("10.0.0.{}", random.below(3));
-        let (anyone, other) = (AclRef::OPEN[0], AclRef { perms: 1 + random.below(30) as i32, scheme: b"ip", id: id.as_bytes() });
+        let (anyone, other) = (
+            AclRef::OPEN[0],
+            AclRef { perms: 1 + random.below(30) as i32, scheme: b"ip", id: id.as_bytes() },
+        );
         let lists = [[anyone, anyone], [other, anyone], [anyone, other]];
         let acl = &lists[random.below(3) as usize][..];
-        self.submit(now_ms, &Operation::SetAcl { path: path.as_bytes(), acl: Some(acl), version: -1 }, OpCode::SET_ACL, None);
+        self.submit(
+            now_ms,
+            &Operation::SetAcl { path: path.as_bytes(), acl: Some(acl), version: -1 },
+            OpCode::SET_ACL,
+            None,
+        );
     }
 
     fn multi(&mut self, now_ms: u64, random: &mut Random, own: &str) {
-        let parts: Vec<(u64, String)> =
-            (0..1 + random.below(3)).map(|_| (random.below(3), format!("{own}/n{}", random.below(12)))).collect();
+        let parts: Vec<(u64, String)> = (0..1 + random.below(3))
+            .map(|_| (random.below(3), format!("{own}/n{}", random.below(12))))
+            .collect();
         let marked = marked(self.number, 10);
         let data = Some(&marked[..]);
         let operations: Vec<MultiOp<'_>> = parts
@@ -505,17 +624,25 @@ impl Client {
             let length = u32::from_be_bytes(bytes[..4].try_into().expect("four bytes")) as usize;
             let (frame, rest) = bytes[PREFIX_BYTES..].split_at(length);
             let mut r = oxkeeper_proto::Reader::new(frame);
-            let (xid, zxid, error) = (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
+            let (xid, zxid, error) =
+                (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
             if xid == closing {
                 self.has_ended = error == 0;
-                return Some(Learned::Write { session: self.session, xid, zxid, error, ends: true });
+                return Some(Learned::Write {
+                    session: self.session,
+                    xid,
+                    zxid,
+                    error,
+                    ends: true,
+                });
             }
             bytes = rest;
         }
         None
     }
 
-    /// Gives the state machine an input and carries out its outputs. Returns what the client has learned.
+    /// Gives the state machine an input and carries out its outputs. Returns what the client has
+    /// learned.
     fn handle(&mut self, now_ms: u64, input: Input<'_>) -> Vec<Learned> {
         self.machine.handle(now_ms, input);
         self.drain(now_ms)
@@ -524,8 +651,31 @@ impl Client {
     fn drain(&mut self, now_ms: u64) -> Vec<Learned> {
         let mut learned = Vec::new();
         let mut is_over = false;
-        let Self { machine, index, line, session, wanted, dropped, unanswered, seen_zxid, hearing, events, syncs, .. } = self;
-        let Self { is_reading, probed, read_only, returns, last, connects, heads_for, has_been_answered, .. } = self;
+        let Self {
+            machine,
+            index,
+            line,
+            session,
+            wanted,
+            dropped,
+            unanswered,
+            seen_zxid,
+            hearing,
+            events,
+            syncs,
+            ..
+        } = self;
+        let Self {
+            is_reading,
+            probed,
+            read_only,
+            returns,
+            last,
+            connects,
+            heads_for,
+            has_been_answered,
+            ..
+        } = self;
         while let Some(output) = machine.poll() {
             match output {
                 Output::Connect(address) => {
@@ -543,17 +693,33 @@ impl Client {
                 }
                 Output::Completed(completion) => {
                     let asked = unanswered.pop_front().expect("no completion without a request");
-                    assert_eq!(completion.tag, asked.xid as u64, "client {index}: completions come in the order of the requests");
+                    assert_eq!(
+                        completion.tag, asked.xid as u64,
+                        "client {index}: completions come in the order of the requests"
+                    );
                     if completion.zxid >= 0 && *is_reading {
                         is_answered_without_leader(*index, &asked, completion.error);
                         *read_only += 1;
                     } else if completion.zxid >= 0 {
-                        assert!(completion.zxid >= *seen_zxid, "client {index}: zxid {:#x} after {seen_zxid:#x}", completion.zxid);
+                        assert!(
+                            completion.zxid >= *seen_zxid,
+                            "client {index}: zxid {:#x} after {seen_zxid:#x}",
+                            completion.zxid
+                        );
                         *seen_zxid = completion.zxid;
-                        trace!("   client {index}: {:?} is answered at {:#x}: {}", asked.op, completion.zxid, completion.error.0);
-                        if let Some(least) = asked.least_zxid.filter(|_| completion.error == ErrorCode::OK) {
+                        trace!(
+                            "   client {index}: {:?} is answered at {:#x}: {}",
+                            asked.op, completion.zxid, completion.error.0
+                        );
+                        if let Some(least) =
+                            asked.least_zxid.filter(|_| completion.error == ErrorCode::OK)
+                        {
                             let zxid = completion.zxid;
-                            assert!(zxid >= least, "client {index}: synchronised to {zxid:#x}, and {least:#x} was known");
+                            assert!(
+                                zxid >= least,
+                                "client {index}: synchronised to {zxid:#x}, and {least:#x} was \
+                                 known"
+                            );
                             *syncs += 1;
                         }
                         *has_been_answered = true;
@@ -564,7 +730,12 @@ impl Client {
                 Output::Probe(address) => *probed = Some(usize::from(address.port() - FIRST_PORT)),
                 Output::Watch(_) if *is_reading => {}
                 Output::Watch(event) => {
-                    trace!("   client {index}: event {:?} {} at {}", event.kind, String::from_utf8_lossy(event.path), event.zxid);
+                    trace!(
+                        "   client {index}: event {:?} {} at {}",
+                        event.kind,
+                        String::from_utf8_lossy(event.path),
+                        event.zxid
+                    );
                     *events += 1;
                     learned.extend(learned_from(&event, hearing));
                 }
@@ -621,7 +792,11 @@ impl Client {
 
     /// Replaces the state machine when it has ended, and keeps the session if it may still live.
     fn begin_again(&mut self, now_ms: u64) {
-        assert!(self.unanswered.is_empty(), "client {}: requests that were never completed", self.index);
+        assert!(
+            self.unanswered.is_empty(),
+            "client {}: requests that were never completed",
+            self.index
+        );
         if std::mem::take(&mut self.has_ended) {
             self.session = SessionId::NONE;
         }
@@ -633,7 +808,14 @@ impl Client {
         self.seen_zxid = 0;
         self.hearing.ended();
         self.seed = self.seed.wrapping_add(1);
-        self.machine = machine(now_ms, self.servers, self.seed, self.session, self.next_xid, self.can_be_read_only);
+        self.machine = machine(
+            now_ms,
+            self.servers,
+            self.seed,
+            self.session,
+            self.next_xid,
+            self.can_be_read_only,
+        );
     }
 }
 
@@ -648,8 +830,17 @@ fn marked(number: u64, size: usize) -> Vec<u8> {
     data
 }
 
-fn machine(now_ms: u64, servers: usize, seed: u64, session: SessionId, first_xid: i32, can_be_read_only: bool) -> Machine {
-    let hosts = (0..servers).map(|at| HostPort { host: Ipv4Addr::LOCALHOST.to_string(), port: FIRST_PORT + at as u16 }).collect();
+fn machine(
+    now_ms: u64,
+    servers: usize,
+    seed: u64,
+    session: SessionId,
+    first_xid: i32,
+    can_be_read_only: bool,
+) -> Machine {
+    let hosts = (0..servers)
+        .map(|at| HostPort { host: Ipv4Addr::LOCALHOST.to_string(), port: FIRST_PORT + at as u16 })
+        .collect();
     let timeout_ms = match seed % 7 {
         0 => SHORT_TIMEOUT_MS + seed % (SESSION_TIMEOUT_MS - SHORT_TIMEOUT_MS),
         1 => SESSION_TIMEOUT_MS,
@@ -667,8 +858,17 @@ fn machine(now_ms: u64, servers: usize, seed: u64, session: SessionId, first_xid
 
 /// A server without a leader answers nothing but reads.
 fn is_answered_without_leader(index: usize, asked: &Unanswered, error: ErrorCode) {
-    let allowed: &[ErrorCode] = if asked.read.is_some() { &[ErrorCode::OK, ErrorCode::NO_NODE] } else { &[ErrorCode::NOT_READ_ONLY] };
-    assert!(allowed.contains(&error), "client {index}: without a leader {:?} is answered with {}", asked.op, error.0);
+    let allowed: &[ErrorCode] = if asked.read.is_some() {
+        &[ErrorCode::OK, ErrorCode::NO_NODE]
+    } else {
+        &[ErrorCode::NOT_READ_ONLY]
+    };
+    assert!(
+        allowed.contains(&error),
+        "client {index}: without a leader {:?} is answered with {}",
+        asked.op,
+        error.0
+    );
 }
 
 fn answered(asked: &Unanswered, completion: &Completion<'_>, session: SessionId) -> Learned {
@@ -676,9 +876,18 @@ fn answered(asked: &Unanswered, completion: &Completion<'_>, session: SessionId)
         return Learned::Read { session, xid: asked.xid, zxid: completion.zxid };
     }
     if asked.op == OpCode::RECONFIG {
-        trace!("   an answer to a reconfiguration: {} at {:#x}", completion.error.0, completion.zxid);
+        trace!(
+            "   an answer to a reconfiguration: {} at {:#x}",
+            completion.error.0, completion.zxid
+        );
     }
-    Learned::Write { session, xid: asked.xid, zxid: completion.zxid, error: completion.error.0, ends: false }
+    Learned::Write {
+        session,
+        xid: asked.xid,
+        zxid: completion.zxid,
+        error: completion.error.0,
+        ends: false,
+    }
 }
 
 /// Notes the content of a reply.
@@ -692,7 +901,9 @@ fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) 
     };
     let body = completion.body;
     let answer = match what {
-        What::Stays(mode) => return hearing.stays(path, *mode == AddWatchMode::PersistentRecursive),
+        What::Stays(mode) => {
+            return hearing.stays(path, *mode == AddWatchMode::PersistentRecursive);
+        }
         _ if !is_there => Answer::NoNode,
         What::Exists => Answer::Stat(reply::stat(body).expect("a Stat")),
         What::Data => {
@@ -702,11 +913,15 @@ fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) 
         What::Acl => {
             let (acl, stat) = reply::acl(body).expect("a list and a Stat");
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-            Answer::Acl(acl.iter().map(|entry| (entry.perms, text(entry.scheme), text(entry.id))).collect(), stat)
+            Answer::Acl(
+                acl.iter().map(|entry| (entry.perms, text(entry.scheme), text(entry.id))).collect(),
+                stat,
+            )
         }
         What::Children => {
             let (names, stat) = reply::strings(body).expect("names");
-            let mut names: Vec<String> = names.map(|name| String::from_utf8(name.to_vec()).expect("a name")).collect();
+            let mut names: Vec<String> =
+                names.map(|name| String::from_utf8(name.to_vec()).expect("a name")).collect();
             names.sort();
             Answer::Children(names, stat)
         }

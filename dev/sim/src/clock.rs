@@ -16,7 +16,10 @@ pub struct Clock {
 impl Clock {
     /// Draws a clock, so that ticks begin at other moments than on other machines.
     pub fn draw(random: &mut Random) -> Self {
-        Self { offset_ms: random.below(100_000) as i64, drift: random.below(2 * MOST_DRIFT + 1) as i64 - MOST_DRIFT as i64 }
+        Self {
+            offset_ms: random.below(100_000) as i64,
+            drift: random.below(2 * MOST_DRIFT + 1) as i64 - MOST_DRIFT as i64,
+        }
     }
 
     /// Returns the time that it shows at a moment of the world.
@@ -46,7 +49,10 @@ mod tests {
             let clock = Clock::draw(&mut Random::new(seed));
             for shown_ms in (86_600_000..).step_by(997).take(50) {
                 let world_ms = clock.world_ms(shown_ms);
-                assert!(clock.at(world_ms) >= shown_ms && clock.at(world_ms - 1) < shown_ms, "{clock:?} {shown_ms}");
+                assert!(
+                    clock.at(world_ms) >= shown_ms && clock.at(world_ms - 1) < shown_ms,
+                    "{clock:?} {shown_ms}"
+                );
             }
         }
     }

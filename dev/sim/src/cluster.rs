@@ -1,5 +1,5 @@
-//! The world of an ensemble: members with simulated disks, links that break, clients that move between members, and faults; all
-//! from one seed.
+//! The world of an ensemble: members with simulated disks, links that break, clients that move
+//! between members, and faults; all from one seed.
 
 mod beginnings;
 mod clients;
@@ -49,7 +49,9 @@ use oxkeeper_replica::request::Now;
 use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{DiskRef, OpenOptions};
-use oxkeeper_zab::{Beat, Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan, lease};
+use oxkeeper_zab::{
+    Beat, Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan, lease,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -71,8 +73,8 @@ pub struct Scenario {
     pub clients: usize,
     /// Whether the ensemble begins with empty directories.
     pub is_first: bool,
-    /// Whether a leader is killed in half of the cases in which a member has just installed its snapshot. The next leader may have the
-    /// log that this one lacked.
+    /// Whether a leader is killed in half of the cases in which a member has just installed its
+    /// snapshot. The next leader may have the log that this one lacked.
     pub kills_snapshot_senders: bool,
 }
 
@@ -81,7 +83,14 @@ impl Scenario {
     pub fn new(seed: u64) -> Self {
         let faults = ClusterFaults::draw_frequent(seed);
         let kills_snapshot_senders = faults.is_some() && seed.is_multiple_of(2);
-        Self { seed, faults, without: BTreeSet::new(), clients: CLIENTS, is_first: false, kills_snapshot_senders }
+        Self {
+            seed,
+            faults,
+            without: BTreeSet::new(),
+            clients: CLIENTS,
+            is_first: false,
+            kills_snapshot_senders,
+        }
     }
 }
 
@@ -196,7 +205,8 @@ struct Link {
     readers: [LinkReader; 2],
     /// Whether the leader's end and the learner's end are open.
     open: [bool; 2],
-    /// Whether bytes were lost on the way to the leader and to the learner, so that nothing behind them arrives.
+    /// Whether bytes were lost on the way to the leader and to the learner, so that nothing behind
+    /// them arrives.
     stalled: [bool; 2],
     /// The sessions that the learner had heard from, for each PING in transit to the leader.
     signs: VecDeque<Signs>,
@@ -274,7 +284,11 @@ pub struct Cluster {
     report: ClusterReport,
 }
 
-fn draw_options(random: &mut Random, reconfig_enabled: bool, observer_masters: bool) -> MemberOptions {
+fn draw_options(
+    random: &mut Random,
+    reconfig_enabled: bool,
+    observer_masters: bool,
+) -> MemberOptions {
     let mut options = MemberOptions {
         tick_ms: 200 + random.below(1800),
         init_limit: 10,
@@ -291,7 +305,8 @@ fn draw_options(random: &mut Random, reconfig_enabled: bool, observer_masters: b
         silence_ms: 700,
     };
     if random.one_in(6) {
-        options.local_sessions = if random.one_in(2) { LocalSessions::On } else { LocalSessions::Upgraded };
+        options.local_sessions =
+            if random.one_in(2) { LocalSessions::On } else { LocalSessions::Upgraded };
     }
     options
 }
@@ -303,29 +318,39 @@ impl Cluster {
         Self::of(Scenario { faults: faults.or(drawn.faults), ..drawn })
     }
 
-    /// Returns the ensemble of a scenario. Its members have empty directories, or ones near the end of an epoch's counter.
+    /// Returns the ensemble of a scenario. Its members have empty directories, or ones near the end
+    /// of an epoch's counter.
     pub fn of(scenario: Scenario) -> Self {
         let mut random = Random::new(scenario.seed);
         let drawn = ClusterFaults::draw(&mut random);
         let mut members = if random.one_in(4) { 5 } else { 3 };
         let mut faults = scenario.faults.unwrap_or(drawn);
-        let has_oracle = drawn.of(FaultKind::Reconfig) == 0 && random.one_in(8) && faults.of(FaultKind::Reconfig) == 0;
+        let has_oracle = drawn.of(FaultKind::Reconfig) == 0
+            && random.one_in(8)
+            && faults.of(FaultKind::Reconfig) == 0;
         if has_oracle {
             members = 2;
         }
         // In some runs followers feed the observers.
         let observer_masters = random.one_in(6);
-        let observers = if observer_masters { 1 + random.below(2) as usize } else { usize::from(random.one_in(4)) };
+        let observers = if observer_masters {
+            1 + random.below(2) as usize
+        } else {
+            usize::from(random.one_in(4))
+        };
         let reconfig_enabled = faults.of(FaultKind::Reconfig) > 0;
         // Servers that may join later.
         let spares = if reconfig_enabled { 2 } else { 0 };
         let total = members + observers + spares;
-        let role = |sid: usize| if sid > members { MemberRole::Observer } else { MemberRole::Participant };
-        let mut config = Config::majority((1..=members + observers).map(|sid| member(sid, role(sid))).collect());
+        let role =
+            |sid: usize| if sid > members { MemberRole::Observer } else { MemberRole::Participant };
+        let mut config =
+            Config::majority((1..=members + observers).map(|sid| member(sid, role(sid))).collect());
         if random.one_in(5) && !has_oracle {
             config = in_groups(&config, &mut random);
         }
-        // The oracle always chooses the same server, since the other does not know what that one has decided alone.
+        // The oracle always chooses the same server, since the other does not know what that one
+        // has decided alone.
         let word_for = has_oracle.then(|| random.below(2) as usize);
         if !any_can_be_spared(&config) && !reconfig_enabled {
             // A member whose history is gone has no vote.
@@ -355,11 +380,25 @@ impl Cluster {
             hosts.iter().for_each(|host| machine::begin_at(&host.disk, origin));
         }
         for (host, sid) in hosts.iter().zip(1..) {
-            ConfigFiles::write_first(&host.disk, &with_observer(&config, sid), has_read_only_files(scenario.seed));
+            ConfigFiles::write_first(
+                &host.disk,
+                &with_observer(&config, sid),
+                has_read_only_files(scenario.seed),
+            );
         }
         let last_counter = options.last_counter;
-        let has_earlier = !scenario.is_first && !has_oracle && origin == Zxid::ZERO && faults.of(FaultKind::Files) > 0 && random.one_in(3);
-        let fails = [FaultKind::Sync, FaultKind::Write, FaultKind::Space, FaultKind::PowerCutInside, FaultKind::PowerCutAt];
+        let has_earlier = !scenario.is_first
+            && !has_oracle
+            && origin == Zxid::ZERO
+            && faults.of(FaultKind::Files) > 0
+            && random.one_in(3);
+        let fails = [
+            FaultKind::Sync,
+            FaultKind::Write,
+            FaultKind::Space,
+            FaultKind::PowerCutInside,
+            FaultKind::PowerCutAt,
+        ];
         let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
         let mut cluster = Self {
             chance: Random::new(random.bits()),
@@ -371,7 +410,14 @@ impl Cluster {
             is_undecided: false,
             disks_fail: fails.iter().any(|kind| faults.of(*kind) > 0),
             clients: (0..CLIENTS)
-                .map(|index| Client::new(index, total, random.bits(), options.read_only_after_ms.is_some() && index % 2 == 0))
+                .map(|index| {
+                    Client::new(
+                        index,
+                        total,
+                        random.bits(),
+                        options.read_only_after_ms.is_some() && index % 2 == 0,
+                    )
+                })
                 .collect(),
             random,
             options,
@@ -420,7 +466,8 @@ impl Cluster {
         Self { fault_log: Some(fault_log.clone()), ..self }
     }
 
-    /// Runs so many steps with faults, then repairs everything and checks that the ensemble recovers.
+    /// Runs so many steps with faults, then repairs everything and checks that the ensemble
+    /// recovers.
     ///
     /// # Panics
     /// At the first violation, with a message that names it.
@@ -446,16 +493,21 @@ impl Cluster {
         self.report.leads = self.oracle.leads;
         self.report.follows = self.oracle.follows;
         self.report.watches = self.clients.iter().map(|client| client.events).sum();
-        self.hosts.iter().filter_map(|host| host.member.as_ref()).for_each(|member| self.report.count_clients(member));
+        self.hosts
+            .iter()
+            .filter_map(|host| host.member.as_ref())
+            .for_each(|member| self.report.count_clients(member));
         self.report.read_only = self.clients.iter().map(|client| client.read_only).sum();
         self.report.syncs = self.clients.iter().map(|client| client.syncs).sum();
         self.report.silences = self.clients.iter().map(|client| client.given_up).sum();
-        self.report.behind_writes = self.asked.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
+        self.report.behind_writes =
+            self.asked.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
         self.report
     }
 
     fn trace(&mut self, what: u64) {
-        self.report.trace = (self.report.trace ^ what).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23);
+        self.report.trace =
+            (self.report.trace ^ what).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23);
     }
 
     fn some_host(&mut self) -> usize {
@@ -463,7 +515,10 @@ impl Cluster {
     }
 
     fn local_now(&self, host: usize) -> Now {
-        Now { mono_ms: self.hosts[host].clock.at(self.now.mono_ms), wall_ms: self.now.wall_ms + self.hosts[host].wall_offset_ms }
+        Now {
+            mono_ms: self.hosts[host].clock.at(self.now.mono_ms),
+            wall_ms: self.now.wall_ms + self.hosts[host].wall_offset_ms,
+        }
     }
 
     /// Lets time pass: slowly while there is something to do, and otherwise to the next timer.
@@ -475,7 +530,8 @@ impl Cluster {
             990..998 => self.random.below(self.options.tick_ms),
             _ => self.random.below(4 * self.options.tick_ms),
         };
-        let passed_ms = if self.random.one_in(10) { passed_ms.max(self.idle_ms()) } else { passed_ms };
+        let passed_ms =
+            if self.random.one_in(10) { passed_ms.max(self.idle_ms()) } else { passed_ms };
         self.pass(passed_ms);
     }
 
@@ -483,7 +539,9 @@ impl Cluster {
     fn step(&mut self) {
         self.pass_time();
         for host in 0..self.hosts.len() {
-            if self.hosts[host].member.is_none() && self.hosts[host].restart_at_ms <= self.now.mono_ms {
+            if self.hosts[host].member.is_none()
+                && self.hosts[host].restart_at_ms <= self.now.mono_ms
+            {
                 self.start(host);
             }
         }
@@ -494,7 +552,8 @@ impl Cluster {
         self.continue_forgetting();
         let host = self.some_host();
         self.beat(host);
-        if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms {
+        if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms
+        {
             return;
         }
         if self.is_power_cut_after_truncation(host) {
@@ -524,11 +583,17 @@ impl Cluster {
         self.judge_outcome(host, outcome);
     }
 
-    /// Returns whether the power is to fail right after a truncation, which chance alone would seldom arrange.
+    /// Returns whether the power is to fail right after a truncation, which chance alone would
+    /// seldom arrange.
     fn is_power_cut_after_truncation(&mut self, host: usize) -> bool {
-        let is_truncated = |member: &Member| member.was_cut && matches!(member.moment, "NEWLEADER" | "following");
-        let is_moment = self.hosts[host].awaited_after_cut && self.hosts[host].member.as_ref().is_some_and(is_truncated);
-        if !is_moment || !self.random.one_in(12) || !std::mem::take(&mut self.hosts[host].awaited_after_cut) {
+        let is_truncated =
+            |member: &Member| member.was_cut && matches!(member.moment, "NEWLEADER" | "following");
+        let is_moment = self.hosts[host].awaited_after_cut
+            && self.hosts[host].member.as_ref().is_some_and(is_truncated);
+        if !is_moment
+            || !self.random.one_in(12)
+            || !std::mem::take(&mut self.hosts[host].awaited_after_cut)
+        {
             return false;
         }
         *self.report.power_gone.entry("after a cut".to_owned()).or_default() += 1;
@@ -567,7 +632,10 @@ impl Cluster {
                     Some(FaultKind::Write) => disk.fail_write(self.random.below(4)),
                     Some(_) => disk.stop_before(self.random.below(16)),
                     // Truncations are rare, and one that fails would be rarer still.
-                    None if self.faults.of(FaultKind::Sync) > 0 && member.is_before_cut() && self.random.one_in(3) => {
+                    None if self.faults.of(FaultKind::Sync) > 0
+                        && member.is_before_cut()
+                        && self.random.one_in(3) =>
+                    {
                         disk.fail_sync(self.random.below(3));
                     }
                     None => {}
@@ -613,9 +681,14 @@ impl Cluster {
             return;
         }
         if let Err(death) = outcome {
-            // A truncation, or the end of an installed snapshot, goes back to files that may be damaged or removed.
+            // A truncation, or the end of an installed snapshot, goes back to files that may be
+            // damaged or removed.
             let Host { is_rotten, is_bare, .. } = self.hosts[host];
-            assert!(self.disks_fail || is_rotten || is_bare, "seed {}: member {host}: {death:?}", self.scenario.seed);
+            assert!(
+                self.disks_fail || is_rotten || is_bare,
+                "seed {}: member {host}: {death:?}",
+                self.scenario.seed
+            );
             if std::mem::take(&mut self.hosts[host].is_full) {
                 self.hosts[host].disk.set_capacity(None);
             }
@@ -627,7 +700,10 @@ impl Cluster {
 
     /// Checks when a leader begins or ends a session.
     fn judge_session(&mut self, host: usize, serves: bool, is_proposed: bool, payload: &Bytes) {
-        let is_leader = self.hosts[host].member.as_ref().is_some_and(|member| member.peer().role() == Role::Leading);
+        let is_leader = self.hosts[host]
+            .member
+            .as_ref()
+            .is_some_and(|member| member.peer().role() == Role::Leading);
         if !serves || !is_leader {
             return;
         }
@@ -635,7 +711,11 @@ impl Cluster {
         match txn {
             Txn::CreateSession(created) => {
                 let awake_ms = self.awake_ms(host);
-                self.hosts[host].lifetimes.prolonged(header.client_id, awake_ms, created.time_out as u64);
+                self.hosts[host].lifetimes.prolonged(
+                    header.client_id,
+                    awake_ms,
+                    created.time_out as u64,
+                );
             }
             Txn::CloseSession(_) if header.cxid == 0 && is_proposed => {
                 self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms);
@@ -676,7 +756,8 @@ impl Cluster {
             return;
         }
         state.stutters -= 1;
-        let (awake_ms, still_ms) = (tick_ms / 4, tick_ms * 6 / 10 + self.random.below(tick_ms / 10));
+        let (awake_ms, still_ms) =
+            (tick_ms / 4, tick_ms * 6 / 10 + self.random.below(tick_ms / 10));
         self.pass(awake_ms);
         self.hosts[host].paused_since_ms = Some(self.now.mono_ms);
         self.pass(still_ms);
@@ -697,10 +778,17 @@ impl Cluster {
     fn check_silent_sessions(&mut self, host: usize) {
         let (awake_ms, now) = (self.awake_ms(host), self.local_now(host));
         // A new leader waits for the leases of short sessions, and for observers that take none.
-        let unleased_ms = if self.had_java { u64::from(self.options.sync_limit) * self.options.tick_ms } else { 0 };
+        let unleased_ms = if self.had_java {
+            u64::from(self.options.sync_limit) * self.options.tick_ms
+        } else {
+            0
+        };
         let Host { member: Some(member), lifetimes, .. } = &mut self.hosts[host] else { return };
-        // A session that a client asks for is touched when it is let in, which may wait for a leader or for earlier writes.
-        for client in self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. })) {
+        // A session that a client asks for is touched when it is let in, which may wait for a
+        // leader or for earlier writes.
+        for client in
+            self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. }))
+        {
             lifetimes.prolonged(client.session.0, awake_ms, client.timeout_ms());
         }
         if !member.is_serving || member.peer().role() != Role::Leading {
@@ -715,7 +803,12 @@ impl Cluster {
             if member.awaits_lease(now, session) {
                 lifetimes.prolonged(session.0, awake_ms, 0);
             }
-            lifetimes.lives(session.0, awake_ms, lease::expiry_ms(timeout_ms as u64) + unleased_ms, self.options.tick_ms);
+            lifetimes.lives(
+                session.0,
+                awake_ms,
+                lease::expiry_ms(timeout_ms as u64) + unleased_ms,
+                self.options.tick_ms,
+            );
         }
     }
 
@@ -732,19 +825,36 @@ impl Cluster {
     fn idle_ms(&self) -> u64 {
         let is_paused = |host: usize| self.hosts[host].paused_until_ms > self.now.mono_ms;
         let is_busy = self.hosts.iter().enumerate().any(|(at, host)| {
-            !is_paused(at) && host.slow_until_ms <= self.now.mono_ms && !host.is_full && host.member.as_ref().is_some_and(Member::has_work)
+            !is_paused(at)
+                && host.slow_until_ms <= self.now.mono_ms
+                && !host.is_full
+                && host.member.as_ref().is_some_and(Member::has_work)
         });
         if is_busy {
             return 0;
         }
-        let timers = self.hosts.iter().filter_map(|host| Some(host.clock.world_ms(host.member.as_ref()?.next_timer_ms()?)));
-        let restarts = self.hosts.iter().filter(|host| host.member.is_none()).map(|host| host.restart_at_ms);
+        let timers = self
+            .hosts
+            .iter()
+            .filter_map(|host| Some(host.clock.world_ms(host.member.as_ref()?.next_timer_ms()?)));
+        let restarts =
+            self.hosts.iter().filter(|host| host.member.is_none()).map(|host| host.restart_at_ms);
         let clients = self.clients.iter().filter_map(Client::next_timer_ms);
         let votes = self.election.iter().map(|((_, to), queue)| (*to, queue.next_ms()));
         let beats = self.beats.iter().map(|((to, _), queue)| (*to, queue.next_ms()));
-        let packets = self.links.values().flat_map(|l| [(l.leader.0, l.to_leader.next_ms()), (l.learner.0, l.to_learner.next_ms())]);
-        let arrivals = votes.chain(beats).chain(packets).filter_map(|(to, at_ms)| at_ms.filter(|_| !is_paused(to)));
-        let next = timers.chain(restarts).chain(clients).chain(arrivals).min().unwrap_or(self.now.mono_ms + 100);
+        let packets = self.links.values().flat_map(|l| {
+            [(l.leader.0, l.to_leader.next_ms()), (l.learner.0, l.to_learner.next_ms())]
+        });
+        let arrivals = votes
+            .chain(beats)
+            .chain(packets)
+            .filter_map(|(to, at_ms)| at_ms.filter(|_| !is_paused(to)));
+        let next = timers
+            .chain(restarts)
+            .chain(clients)
+            .chain(arrivals)
+            .min()
+            .unwrap_or(self.now.mono_ms + 100);
         next.saturating_sub(self.now.mono_ms).min(2_000)
     }
 
@@ -761,7 +871,8 @@ impl Cluster {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return };
         member.watch_lease(now);
-        let (events, steps) = (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
+        let (events, steps) =
+            (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
@@ -795,12 +906,16 @@ impl Cluster {
             if matches!(event, Event::EpochDurable) {
                 let host = &mut self.hosts[host];
                 // Another ensemble may lack what was committed here.
-                let is_kept = !host.is_stranger || !std::mem::take(&mut host.is_replaced) || histories::has_set_aside(&host.disk);
+                let is_kept = !host.is_stranger
+                    || !std::mem::take(&mut host.is_replaced)
+                    || histories::has_set_aside(&host.disk);
                 assert!(is_kept, "the history of another ensemble is gone without a trace");
                 (host.is_lost, host.is_stranger, host.is_odd) = (false, false, false);
             }
-            self.report.fed +=
-                usize::from(matches!(&event, Event::Serving(serving) if serving.role == Role::Observing) && self.is_fed(host));
+            self.report.fed += usize::from(
+                matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
+                    && self.is_fed(host),
+            );
             self.oracle.event(host, event);
         }
         if !serves {
@@ -809,8 +924,13 @@ impl Cluster {
         for step in steps {
             self.carry_out(host, step);
         }
-        if has_installed && self.scenario.kills_snapshot_senders && !self.is_healing && self.random.one_in(2) {
-            let upstream = self.links.values().find(|link| link.learner.0 == host).map(|link| link.leader.0);
+        if has_installed
+            && self.scenario.kills_snapshot_senders
+            && !self.is_healing
+            && self.random.one_in(2)
+        {
+            let upstream =
+                self.links.values().find(|link| link.learner.0 == host).map(|link| link.leader.0);
             upstream.into_iter().for_each(|leader| self.end(leader, None));
         }
         self.show_clients(host);
@@ -823,7 +943,8 @@ fn sid_of(host: usize) -> Sid {
 
 /// Returns a server of the ensemble with ports of its own.
 fn member(sid: usize, role: MemberRole) -> (Sid, oxkeeper_zab::Member) {
-    let mut member = oxkeeper_zab::Member::participant("127.0.0.1", 2000 + sid as u16, 3000 + sid as u16);
+    let mut member =
+        oxkeeper_zab::Member::participant("127.0.0.1", 2000 + sid as u16, 3000 + sid as u16);
     member.role = role;
     member.client = Some(HostPort { host: "127.0.0.1".to_owned(), port: 4000 + sid as u16 });
     (Sid(sid as i64), member)
@@ -844,12 +965,14 @@ fn has_separate_logs(seed: u64) -> bool {
     Random::new(seed ^ 0x5e9a_7a7e).one_in(4)
 }
 
-/// Returns the number of connections that a server accepts from the address that all clients share (`maxClientCnxns`).
+/// Returns the number of connections that a server accepts from the address that all clients share
+/// (`maxClientCnxns`).
 fn connection_limit(seed: u64) -> usize {
     if Random::new(seed ^ 0x11_3175).one_in(4) { CLIENTS / 2 } else { usize::MAX }
 }
 
-/// Returns the configuration in a server's first zoo.cfg. A server that is not a member names itself as an observer.
+/// Returns the configuration in a server's first zoo.cfg. A server that is not a member names
+/// itself as an observer.
 fn with_observer(config: &Config, sid: usize) -> Config {
     let mut config = config.clone();
     let (sid, member) = member(sid, MemberRole::Observer);
@@ -859,8 +982,10 @@ fn with_observer(config: &Config, sid: usize) -> Config {
 
 /// `rename log.1a` -> `rename log`.
 fn without_zxid(operation: &str) -> String {
-    ["log", "snapshot", "dynamic"].iter().fold(operation.to_owned(), |text, name| match text.find(&format!("{name}.")) {
-        Some(at) => text[..at + name.len()].to_owned(),
-        None => text,
+    ["log", "snapshot", "dynamic"].iter().fold(operation.to_owned(), |text, name| {
+        match text.find(&format!("{name}.")) {
+            Some(at) => text[..at + name.len()].to_owned(),
+            None => text,
+        }
     })
 }

@@ -1,5 +1,6 @@
-//! Checks the invariants of an ensemble. There is one list of committed transactions, of which every member applies a prefix with
-//! the same digests; each epoch has one leader; and whatever a client was learned is in the list for good.
+//! Checks the invariants of an ensemble. There is one list of committed transactions, of which
+//! every member applies a prefix with the same digests; each epoch has one leader; and whatever a
+//! client was learned is in the list for good.
 
 use crate::client::{Learned, MARK};
 use crate::hearing::Hearing;
@@ -35,13 +36,16 @@ struct Known {
     installing: Option<Zxid>,
     /// The snapshots that Java has taken of a log with its uncommitted tail.
     dirty: BTreeSet<Zxid>,
-    /// The last durable transaction by the word of the disk. It must be there after any crash (`first-sync-counts`).
+    /// The last durable transaction by the word of the disk. It must be there after any crash
+    /// (`first-sync-counts`).
     durable: Zxid,
     /// Its files were exchanged, and do not count before a leader has synchronised it.
     is_exchanged: bool,
-    /// Its files were exchanged at some time, perhaps for a copy of a snapshot that Java has taken elsewhere.
+    /// Its files were exchanged at some time, perhaps for a copy of a snapshot that Java has taken
+    /// elsewhere.
     was_exchanged: bool,
-    /// What it held before its directory was emptied, since acknowledgements may still be in transit.
+    /// What it held before its directory was emptied, since acknowledgements may still be in
+    /// transit.
     emptied: Option<Box<Known>>,
     /// The transactions that a truncation has removed, in case it is refused.
     cut: BTreeMap<Zxid, Bytes>,
@@ -76,14 +80,15 @@ pub struct ClusterOracle {
     leaders: BTreeMap<i64, usize>,
     /// The promises of members, each of which must be unique (`epoch-promised-once`).
     promises: BTreeSet<(usize, i64)>,
-    /// Sessions whose end was proposed. A leader refuses such a session, as Java's does, though the proposal may be lost with its
-    /// role.
+    /// Sessions whose end was proposed. A leader refuses such a session, as Java's does, though the
+    /// proposal may be lost with its role.
     ends_proposed: BTreeSet<i64>,
     /// The zxid of each committed write by session and cxid, without errors.
     names: BTreeMap<(i64, i32), Zxid>,
     /// The committed errors by session and cxid.
     errors: BTreeSet<(i64, i32)>,
-    /// The zxid of each answered request that was handed on to another leader, which gives its transaction another cxid.
+    /// The zxid of each answered request that was handed on to another leader, which gives its
+    /// transaction another cxid.
     handed_on: BTreeMap<(i64, i32), Zxid>,
     /// Transactions of requests that were handed on.
     committed_again: usize,
@@ -94,7 +99,8 @@ pub struct ClusterOracle {
     pub by_groups: usize,
     /// The highest zxid that any client has learned. Answers behind a sync show at least as much.
     pub highest_learned: i64,
-    /// Observers share the links of their observer master, so a session that moves among them may lose its order, as in Java.
+    /// Observers share the links of their observer master, so a session that moves among them may
+    /// lose its order, as in Java.
     pub shares_links: bool,
     /// Counts roles.
     pub leads: usize,
@@ -107,34 +113,51 @@ impl Known {
         if (self.is_adopting && self.old.is_some()) || begun.is_short {
             return;
         }
-        assert!(begun.last >= self.durable, "member {member}: {} was durable, and its history ends with {}", self.durable, begun.last);
-        let (log, base) = self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
+        assert!(
+            begun.last >= self.durable,
+            "member {member}: {} was durable, and its history ends with {}",
+            self.durable,
+            begun.last
+        );
+        let (log, base) =
+            self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
         for (zxid, payload) in &begun.records {
             let is_same = log.get(zxid).is_none_or(|logged| logged == payload);
-            assert!(is_same || *zxid > self.durable, "member {member}: {zxid} is another transaction than was durable");
-            let is_known = *zxid <= base || log.contains_key(zxid) || self.may_return.contains_key(zxid);
+            assert!(
+                is_same || *zxid > self.durable,
+                "member {member}: {zxid} is another transaction than was durable"
+            );
+            let is_known =
+                *zxid <= base || log.contains_key(zxid) || self.may_return.contains_key(zxid);
             assert!(is_known, "member {member}: {zxid} was cut off for good, and is back");
         }
     }
 
-    /// Returns whether a member has a transaction, durable or not. What it held before its directory was emptied counts, since it
-    /// has no vote until it holds that again.
+    /// Returns whether a member has a transaction, durable or not. What it held before its
+    /// directory was emptied counts, since it has no vote until it holds that again.
     fn has(&self, zxid: Zxid, payload: &Bytes) -> bool {
         let has_had = self.emptied.as_ref().is_some_and(|before| before.has(zxid, payload));
         has_had || self.base >= zxid || self.log.get(&zxid) == Some(payload)
     }
 
     fn has_durably(&self, zxid: Zxid, payload: &Bytes) -> bool {
-        let (log, base) = self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
+        let (log, base) =
+            self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
         let has_had = self.emptied.as_ref().is_some_and(|before| before.has_durably(zxid, payload));
         has_had || (self.durable >= zxid && (base >= zxid || log.get(&zxid) == Some(payload)))
     }
 }
 
 impl ClusterOracle {
-    /// Of so many servers whose history ends here without a single transaction, and of which the configuration names some.
-    /// Epochs end before this counter.
-    pub fn new(members: usize, config: Config, word_for: Option<Sid>, origin: Zxid, last_counter: u32) -> Self {
+    /// Of so many servers whose history ends here without a single transaction, and of which the
+    /// configuration names some. Epochs end before this counter.
+    pub fn new(
+        members: usize,
+        config: Config,
+        word_for: Option<Sid>,
+        origin: Zxid,
+        last_counter: u32,
+    ) -> Self {
         Self {
             config,
             word_for,
@@ -164,7 +187,10 @@ impl ClusterOracle {
 
     /// Whether everything that it has logged is committed.
     pub fn has_nothing_outstanding(&self, member: usize) -> bool {
-        self.members[member].log.last_key_value().is_none_or(|(last, _)| *last <= self.last_committed())
+        self.members[member]
+            .log
+            .last_key_value()
+            .is_none_or(|(last, _)| *last <= self.last_committed())
     }
 
     /// Whether nobody has led since this one began to.
@@ -192,10 +218,13 @@ impl ClusterOracle {
         let records = begun.records.iter().cloned();
         // It may have been adopted right before the end.
         known.dirty.extend(known.installing.filter(|_| known.is_adopting));
-        let is_copy = known.was_exchanged && !known.is_exchanged && self.dirty_histories.contains_key(&begun.snapshot);
+        let is_copy = known.was_exchanged
+            && !known.is_exchanged
+            && self.dirty_histories.contains_key(&begun.snapshot);
         let is_dirty = is_copy || known.dirty.contains(&begun.snapshot);
         if is_dirty {
-            // The log up to there is what it was, even if a cut was asked for that the crash has forestalled.
+            // The log up to there is what it was, even if a cut was asked for that the crash has
+            // forestalled.
             (known.log, known.base) = self.dirty_histories[&begun.snapshot].clone();
             known.log.extend(records);
         } else {
@@ -228,7 +257,8 @@ impl ClusterOracle {
     pub fn emptied(&mut self, member: usize) {
         self.promises.retain(|(of, _)| *of != member);
         let before = std::mem::take(&mut self.members[member]);
-        self.members[member] = Known { durable: Zxid(-1), emptied: Some(Box::new(before)), ..Known::default() };
+        self.members[member] =
+            Known { durable: Zxid(-1), emptied: Some(Box::new(before)), ..Known::default() };
     }
 
     /// Notes that a member's files were exchanged.
@@ -246,7 +276,10 @@ impl ClusterOracle {
     /// Returns the committed transactions that a member has, and the zxid before them.
     pub fn history_of(&self, member: usize) -> (BTreeMap<Zxid, Bytes>, Zxid) {
         let last = self.members[member].durable;
-        (self.committed.range(..=last).map(|(zxid, payload)| (*zxid, payload.clone())).collect(), self.origin)
+        (
+            self.committed.range(..=last).map(|(zxid, payload)| (*zxid, payload.clone())).collect(),
+            self.origin,
+        )
     }
 
     /// Continues the list of an earlier ensemble.
@@ -275,7 +308,8 @@ impl ClusterOracle {
             Event::Installing(zxid) => {
                 let known = &mut self.members[member];
                 known.installing = None;
-                let old = (std::mem::take(&mut known.log), std::mem::replace(&mut known.base, zxid));
+                let old =
+                    (std::mem::take(&mut known.log), std::mem::replace(&mut known.base, zxid));
                 known.old.get_or_insert(old);
                 // A leader that is not established may send a snapshot of Java's.
                 if let Some((log, base)) = self.dirty_histories.get(&zxid) {
@@ -323,14 +357,18 @@ impl ClusterOracle {
             }
             Event::Rebuilt(zxid, digest) => {
                 self.members[member].applied = zxid;
-                // Exchanged files are back if the snapshot that would have replaced them is dropped.
+                // Exchanged files are back if the snapshot that would have replaced them is
+                // dropped.
                 if !self.members[member].is_exchanged {
                     self.same_digest(member, zxid, digest);
                 }
             }
             Event::Applied(zxid, payload, digest) => self.applied(member, zxid, &payload, digest),
             Event::Promised(epoch) => {
-                assert!(self.promises.insert((member, epoch)), "member {member} has promised epoch {epoch} twice");
+                assert!(
+                    self.promises.insert((member, epoch)),
+                    "member {member} has promised epoch {epoch} twice"
+                );
             }
             Event::Serving(serving) => self.serving(member, &serving),
         }
@@ -339,13 +377,19 @@ impl ClusterOracle {
     fn appended(&mut self, member: usize, zxid: Zxid, payload: Bytes) {
         let known = &mut self.members[member];
         let last = known.log.last_key_value().map_or(known.base, |(zxid, _)| *zxid);
-        // Files of an earlier life may begin behind the end of a truncation, which is refused then. A snapshot follows.
+        // Files of an earlier life may begin behind the end of a truncation, which is refused then.
+        // A snapshot follows.
         let is_refused = known.is_exchanged && zxid <= known.base;
         assert!(
-            is_refused || zxid.0 == last.0 + 1 || (zxid.epoch() > last.epoch() && zxid.counter() == 1),
+            is_refused
+                || zxid.0 == last.0 + 1
+                || (zxid.epoch() > last.epoch() && zxid.counter() == 1),
             "member {member}: {zxid} is appended behind {last}"
         );
-        assert!(zxid.counter() < self.last_counter, "member {member}: {zxid} is appended after the last counter of its epoch");
+        assert!(
+            zxid.counter() < self.last_counter,
+            "member {member}: {zxid} is appended after the last counter of its epoch"
+        );
         let header = LoggedTxn::read(&payload).expect("a transaction").header;
         if header.kind == OpCode::CLOSE_SESSION.0 {
             self.ends_proposed.insert(header.client_id);
@@ -359,8 +403,11 @@ impl ClusterOracle {
         let gone = known.log.split_off(&Zxid(to.0 + 1));
         known.cut = gone.clone();
         known.may_return.extend(gone.clone());
-        // A proposal may be committed while a learner that has it is truncated, in order to get it again.
-        for (zxid, payload) in gone.iter().filter(|(zxid, payload)| self.committed.get(zxid) == Some(payload)) {
+        // A proposal may be committed while a learner that has it is truncated, in order to get it
+        // again.
+        for (zxid, payload) in
+            gone.iter().filter(|(zxid, payload)| self.committed.get(zxid) == Some(payload))
+        {
             assert!(
                 self.decides(|sid| self.members[sid.0 as usize - 1].has(*zxid, payload)),
                 "member {member}: {zxid} was committed and is truncated, and no quorum has it"
@@ -381,7 +428,10 @@ impl ClusterOracle {
         let known = &mut self.members[member];
         assert!(zxid > known.applied, "member {member}: {zxid} is applied after {}", known.applied);
         let logged = known.log.get(&zxid);
-        assert!(logged == Some(payload), "member {member}: {zxid} is applied and was not logged so");
+        assert!(
+            logged == Some(payload),
+            "member {member}: {zxid} is applied and was not logged so"
+        );
         let next = known.log.range(Zxid(known.applied.0 + 1)..).next().map(|(zxid, _)| *zxid);
         assert_eq!(next, Some(zxid), "member {member}: what is applied after {}", known.applied);
         known.applied = zxid;
@@ -393,10 +443,17 @@ impl ClusterOracle {
 
     fn commit(&mut self, member: usize, zxid: Zxid, payload: &Bytes) {
         if let Some(committed) = self.committed.get(&zxid) {
-            assert!(committed == payload, "member {member}: another {zxid} is committed than before");
+            assert!(
+                committed == payload,
+                "member {member}: another {zxid} is committed than before"
+            );
             return;
         }
-        assert!(zxid > self.last_committed(), "member {member}: {zxid} is committed behind {}", self.last_committed());
+        assert!(
+            zxid > self.last_committed(),
+            "member {member}: {zxid} is committed behind {}",
+            self.last_committed()
+        );
         self.name(zxid, payload);
         // This must hold even before a client is learned or a crash shows it (`first-sync-counts`).
         self.is_on_a_quorum(zxid, payload, "committed");
@@ -413,16 +470,29 @@ impl ClusterOracle {
         // Whatever becomes of its cxid, the data of a request tells which one it is.
         if let Some(token) = token(payload) {
             let last = self.tokens.insert(name.0, token).unwrap_or(0);
-            assert!(last != token, "session {:#x}: write {token} is committed twice, at last at {zxid}", name.0);
-            assert!(last < token || self.shares_links, "session {:#x}: write {token} is committed at {zxid}, behind {last}", name.0);
+            assert!(
+                last != token,
+                "session {:#x}: write {token} is committed twice, at last at {zxid}",
+                name.0
+            );
+            assert!(
+                last < token || self.shares_links,
+                "session {:#x}: write {token} is committed at {zxid}, behind {last}",
+                name.0
+            );
         }
-        // The leader's own transactions have cxid 0, and requests that were handed on have negative ones.
+        // The leader's own transactions have cxid 0, and requests that were handed on have negative
+        // ones.
         if name.1 <= 0 {
             self.committed_again += usize::from(name.1 < 0);
             return;
         }
         let is_error = is(payload, name.0, OpCode::ERROR);
-        let is_new = if is_error { self.errors.insert(name) } else { self.names.insert(name, zxid).is_none() };
+        let is_new = if is_error {
+            self.errors.insert(name)
+        } else {
+            self.names.insert(name, zxid).is_none()
+        };
         assert!(
             is_new && !(self.errors.contains(&name) && self.names.contains_key(&name)),
             "session {:#x} cxid {} is committed twice",
@@ -430,15 +500,21 @@ impl ClusterOracle {
             name.1
         );
         if !(is_error || self.shares_links)
-            && let Some(((_, later), at)) = self.names.range((name.0, name.1 + 1)..=(name.0, i32::MAX)).next()
+            && let Some(((_, later), at)) =
+                self.names.range((name.0, name.1 + 1)..=(name.0, i32::MAX)).next()
         {
-            panic!("session {:#x}: cxid {} is committed at {zxid}, and cxid {later} before it, at {at}", name.0, name.1);
+            panic!(
+                "session {:#x}: cxid {} is committed at {zxid}, and cxid {later} before it, at \
+                 {at}",
+                name.0, name.1
+            );
         }
     }
 
     /// Returns how many requests of clients are committed, less those that were acknowledged.
     pub fn undecided(&self) -> isize {
-        (self.names.len() + self.errors.len() + self.committed_again) as isize - self.acknowledged as isize
+        (self.names.len() + self.errors.len() + self.committed_again) as isize
+            - self.acknowledged as isize
     }
 
     /// Returns the zxid of a write.
@@ -446,19 +522,38 @@ impl ClusterOracle {
         self.names.get(&name).or_else(|| self.handed_on.get(&name)).copied()
     }
 
-    /// Checks the answer to a request that was handed on: no other transaction is of that request, and none of a later one comes
-    /// before it.
+    /// Checks the answer to a request that was handed on: no other transaction is of that request,
+    /// and none of a later one comes before it.
     fn is_handed_on(&mut self, request: (i64, i32), zxid: Zxid) {
         let other = self.handed_on.insert(request, zxid).filter(|other| *other != zxid);
-        let is_once = other.is_none() && !self.names.contains_key(&request) && !self.errors.contains(&request);
-        assert!(is_once, "session {:#x}: request {} is carried out twice, at last at {zxid}", request.0, request.1);
-        let later = self.names.range((request.0, request.1 + 1)..=(request.0, i32::MAX)).find(|(_, at)| **at < zxid);
-        assert!(later.is_none() || self.shares_links, "session {:#x}: {later:?} is committed before request {}", request.0, request.1);
+        let is_once = other.is_none()
+            && !self.names.contains_key(&request)
+            && !self.errors.contains(&request);
+        assert!(
+            is_once,
+            "session {:#x}: request {} is carried out twice, at last at {zxid}",
+            request.0, request.1
+        );
+        let later = self
+            .names
+            .range((request.0, request.1 + 1)..=(request.0, i32::MAX))
+            .find(|(_, at)| **at < zxid);
+        assert!(
+            later.is_none() || self.shares_links,
+            "session {:#x}: {later:?} is committed before request {}",
+            request.0,
+            request.1
+        );
     }
 
     fn activate(&mut self, config: Config) {
         trace!("in force: {}", config.to_text().replace('\n', " "));
-        assert!(config.version > self.config.version, "version {:x} follows {:x}", config.version, self.config.version);
+        assert!(
+            config.version > self.config.version,
+            "version {:x} follows {:x}",
+            config.version,
+            self.config.version
+        );
         self.reconfigurations += 1;
         self.config = config;
     }
@@ -471,7 +566,8 @@ impl ClusterOracle {
     /// Returns whether the members in favour are a quorum of the configuration in force.
     fn decides(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         let are_two = self.config.voters().count() == 2;
-        self.word_for.is_some_and(|sid| are_two && in_favour(sid)) || decide(&self.config, in_favour)
+        self.word_for.is_some_and(|sid| are_two && in_favour(sid))
+            || decide(&self.config, in_favour)
     }
 
     /// Checks that a quorum of the configuration in force has a transaction durably.
@@ -480,7 +576,8 @@ impl ClusterOracle {
         assert!(self.decides(has_it), "{zxid} was {what} and is not durable on a quorum");
     }
 
-    /// Checks the history of a member that begins to serve: the list or a prefix of it, and for a leader all of it.
+    /// Checks the history of a member that begins to serve: the list or a prefix of it, and for a
+    /// leader all of it.
     fn serving(&mut self, member: usize, serving: &Serving) {
         let Serving { role, epoch, last: zxid, digest, ref config } = *serving;
         if role == Role::Leading {
@@ -493,9 +590,13 @@ impl ClusterOracle {
         let known = &mut self.members[member];
         known.serves = true;
         assert_eq!(known.applied, zxid, "member {member}: where the tree ends");
-        let history: Vec<(Zxid, Bytes)> = known.log.range(..=zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect();
+        let history: Vec<(Zxid, Bytes)> =
+            known.log.range(..=zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect();
         let base = known.base;
-        let mut expected = self.committed.range(Zxid(base.0 + 1)..).map(|(zxid, payload)| (*zxid, payload.clone()));
+        let mut expected = self
+            .committed
+            .range(Zxid(base.0 + 1)..)
+            .map(|(zxid, payload)| (*zxid, payload.clone()));
         let mut behind = Vec::new();
         for (zxid, payload) in history {
             if zxid <= base {
@@ -503,8 +604,14 @@ impl ClusterOracle {
             }
             match expected.next() {
                 Some((next, committed)) => {
-                    assert_eq!(next, zxid, "member {member}: its history has {zxid} where {next} is committed");
-                    assert!(committed == payload, "member {member}: its history has another {zxid} than is committed");
+                    assert_eq!(
+                        next, zxid,
+                        "member {member}: its history has {zxid} where {next} is committed"
+                    );
+                    assert!(
+                        committed == payload,
+                        "member {member}: its history has another {zxid} than is committed"
+                    );
                 }
                 None => behind.push((zxid, payload)),
             }
@@ -512,19 +619,32 @@ impl ClusterOracle {
         let missing = expected.next().map(|(zxid, _)| zxid);
         drop(expected);
         if role == Role::Leading {
-            assert_eq!(missing, None, "member {member} leads epoch {epoch} without what was committed");
+            assert_eq!(
+                missing, None,
+                "member {member} leads epoch {epoch} without what was committed"
+            );
         }
-        // Transactions beyond the list are committed now, by the quorum of a new leader or by the leader of a learner.
+        // Transactions beyond the list are committed now, by the quorum of a new leader or by the
+        // leader of a learner.
         for (zxid, payload) in behind {
             self.commit(member, zxid, &payload);
         }
         self.same_digest(member, zxid, digest);
         if config.version > self.config.version {
-            // A proposed configuration, even if only this server has it, is committed with the epoch, as in Java.
-            assert!(role == Role::Leading, "member {member}: version {:x} is in force and was never committed", config.version);
+            // A proposed configuration, even if only this server has it, is committed with the
+            // epoch, as in Java.
+            assert!(
+                role == Role::Leading,
+                "member {member}: version {:x} is in force and was never committed",
+                config.version
+            );
             self.activate(config.clone());
             if let Some((zxid, payload)) = self.committed.last_key_value() {
-                self.is_on_a_quorum(*zxid, payload, "the end of a history that a new ensemble began with,");
+                self.is_on_a_quorum(
+                    *zxid,
+                    payload,
+                    "the end of a history that a new ensemble began with,",
+                );
             }
         }
     }
@@ -542,14 +662,21 @@ impl ClusterOracle {
 
     /// Checks what a client has learned from this member.
     pub fn learned(&mut self, member: usize, learned: Learned) {
-        if let Learned::Write { zxid, .. } | Learned::Read { zxid, .. } | Learned::Zxid(zxid) = learned {
+        if let Learned::Write { zxid, .. } | Learned::Read { zxid, .. } | Learned::Zxid(zxid) =
+            learned
+        {
             self.highest_learned = self.highest_learned.max(zxid);
         }
         match learned {
             // These answers have no transaction of their own.
-            Learned::Write { error: SESSION_EXPIRED | SESSION_MOVED, .. } | Learned::Read { .. } | Learned::Zxid(_) => {}
+            Learned::Write { error: SESSION_EXPIRED | SESSION_MOVED, .. }
+            | Learned::Read { .. }
+            | Learned::Zxid(_) => {}
             Learned::Write { session, error: EPHEMERAL_ON_LOCAL_SESSION, .. } => {
-                assert!(!self.is_global(session), "{session} is known to all, and was learned that it is not");
+                assert!(
+                    !self.is_global(session),
+                    "{session} is known to all, and was learned that it is not"
+                );
             }
             // A local session has no transaction.
             Learned::Write { session, error: 0, ends: true, .. } if !self.is_global(session) => {}
@@ -557,11 +684,18 @@ impl ClusterOracle {
                 self.acknowledged += 1;
                 self.by_groups += usize::from(self.config.is_hierarchical());
                 let payload = self.committed.get(&Zxid(zxid));
-                let payload =
-                    payload.unwrap_or_else(|| panic!("member {member}: {zxid:#x} was acknowledged and is not committed ({learned:?})"));
+                let payload = payload.unwrap_or_else(|| {
+                    panic!(
+                        "member {member}: {zxid:#x} was acknowledged and is not committed \
+                         ({learned:?})"
+                    )
+                });
                 let name = name(payload);
                 let is_own = name == (session.0, xid) || (name.0 == session.0 && name.1 < 0);
-                assert!(is_own, "{zxid:#x}, of {name:x?}, was acknowledged to another ({learned:?})");
+                assert!(
+                    is_own,
+                    "{zxid:#x}, of {name:x?}, was acknowledged to another ({learned:?})"
+                );
                 self.is_on_a_quorum(Zxid(zxid), payload, "acknowledged");
                 if name.1 < 0 {
                     self.is_handed_on((session.0, xid), Zxid(zxid));
@@ -569,9 +703,13 @@ impl ClusterOracle {
             }
             Learned::Session(_) => {}
             Learned::NoSession(session) => {
-                let of = |kind: OpCode| self.committed.values().any(|payload| is(payload, session.0, kind));
+                let of = |kind: OpCode| {
+                    self.committed.values().any(|payload| is(payload, session.0, kind))
+                };
                 assert!(
-                    !self.is_global(session) || of(OpCode::CLOSE_SESSION) || self.ends_proposed.contains(&session.0),
+                    !self.is_global(session)
+                        || of(OpCode::CLOSE_SESSION)
+                        || self.ends_proposed.contains(&session.0),
                     "{session} lives and was denied by member {member}"
                 );
             }
@@ -619,7 +757,8 @@ fn name(payload: &[u8]) -> (i64, i32) {
     (header.client_id, header.cxid)
 }
 
-/// Returns the number that a client has written into a znode, see [`client::marked`](crate::client::marked).
+/// Returns the number that a client has written into a znode, see
+/// [`client::marked`](crate::client::marked).
 fn token(payload: &[u8]) -> Option<u64> {
     fn of(txn: &Txn<'_>) -> Option<u64> {
         let data = match txn {

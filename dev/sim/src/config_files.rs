@@ -1,5 +1,6 @@
-//! The configuration files of a member: zoo.cfg, the files beside it, and the copy beside the history. Carries out what
-//! `DynamicConfigFiles` and `ConfigCopy` ask for, step by step like `server`.
+//! The configuration files of a member: zoo.cfg, the files beside it, and the copy beside the
+//! history. Carries out what `DynamicConfigFiles` and `ConfigCopy` ask for, step by step like
+//! `server`.
 
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::{Disk, OpenMode};
@@ -48,20 +49,29 @@ impl ConfigFiles {
     /// # Panics
     /// When a file is incomplete, since each is replaced atomically.
     pub fn read(disk: &DiskRef, me: Sid) -> (Self, KnownConfigs) {
-        let text = |path: &Path| String::from_utf8(disk.read(path).expect("a file that is there")).expect("text");
+        let text = |path: &Path| {
+            String::from_utf8(disk.read(path).expect("a file that is there")).expect("text")
+        };
         let whole = |text: &str| Config::parse(text).expect("a whole configuration");
         let first = text(Path::new(CONFIG_FILE));
         let config = match first.strip_prefix(POINTER) {
-            Some(name) => Config { version: DynamicConfigFiles::version_of(name), ..whole(&text(Path::new(name))) },
+            Some(name) => Config {
+                version: DynamicConfigFiles::version_of(name),
+                ..whole(&text(Path::new(name)))
+            },
             None => whole(&first),
         };
         let next = beside(DynamicConfigFiles::NEXT);
         let last_seen = disk.exists(&next).unwrap_or(false).then(|| whole(&text(&next)));
         let copy = Path::new(SNAPSHOTS).join(ConfigCopy::NAME);
         // Like the server, ignores a damaged copy.
-        let copy = disk.read(&copy).ok().and_then(|bytes| ConfigCopy::parse(std::str::from_utf8(&bytes).ok()?).ok());
+        let copy = disk
+            .read(&copy)
+            .ok()
+            .and_then(|bytes| ConfigCopy::parse(std::str::from_utf8(&bytes).ok()?).ok());
         let known = ConfigCopy::begin(me, config, last_seen, copy);
-        let (kept, at_once) = DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
+        let (kept, at_once) =
+            DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
         let mut files = Self { disk: disk.clone(), kept, copy: known.copy.clone(), is_read_only };
         // An old file that remains does no harm.
@@ -108,10 +118,12 @@ impl ConfigFiles {
         }
         match step {
             ConfigFileStep::Replace { suffix, text } => self.replace(&beside(&suffix), &text),
-            ConfigFileStep::Point { suffix, .. } => {
-                self.replace(Path::new(CONFIG_FILE), &format!("{POINTER}{}", beside(&suffix).display()))
-            }
-            ConfigFileStep::ForgetNext => match self.disk.remove(&beside(DynamicConfigFiles::NEXT)) {
+            ConfigFileStep::Point { suffix, .. } => self.replace(
+                Path::new(CONFIG_FILE),
+                &format!("{POINTER}{}", beside(&suffix).display()),
+            ),
+            ConfigFileStep::ForgetNext => match self.disk.remove(&beside(DynamicConfigFiles::NEXT))
+            {
                 Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
                 _ => Ok(()),
             },

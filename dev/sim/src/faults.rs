@@ -1,4 +1,5 @@
-//! The faults of an ensemble and their rates, in one table for drawing, counting, reporting and shrinking.
+//! The faults of an ensemble and their rates, in one table for drawing, counting, reporting and
+//! shrinking.
 
 use crate::random::Random;
 
@@ -35,7 +36,8 @@ pub enum FaultKind {
     Java,
     /// A member loses its power at a rare moment, the next time that it comes to it.
     PowerCutAt,
-    /// A leader is paused and cut off from all others, so that it does not know of another leader when it continues.
+    /// A leader is paused and cut off from all others, so that it does not know of another leader
+    /// when it continues.
     Isolation,
     /// The requests of a client are stuck in one server, and it goes to another one or comes back.
     Errand,
@@ -84,8 +86,8 @@ impl Moment {
 }
 
 impl FaultKind {
-    /// All kinds: the name, the share of runs without it, and the mean number of steps between two. The last one occurs in a
-    /// third of the other runs.
+    /// All kinds: the name, the share of runs without it, and the mean number of steps between two.
+    /// The last one occurs in a third of the other runs.
     pub const ALL: [(Self, &'static str, u64, u64); 20] = [
         (Self::PowerCut, "power cuts", 3, 600),
         (Self::PowerCutInside, "power cuts inside", 3, 500),
@@ -119,22 +121,24 @@ pub struct ClusterFaults(pub [u64; FaultKind::COUNT]);
 impl ClusterFaults {
     /// Draws kinds and rates, so that no two runs are alike and none has everything.
     pub fn draw(random: &mut Random) -> Self {
-        let mut drawn = FaultKind::ALL.map(|(_, _, absent, steps)| if random.one_in(absent) { 0 } else { steps / 2 + random.below(steps) });
+        let mut drawn = FaultKind::ALL.map(|(_, _, absent, steps)| {
+            if random.one_in(absent) { 0 } else { steps / 2 + random.below(steps) }
+        });
         let (all_others, reconfig) = drawn.split_at_mut(FaultKind::Reconfig as usize);
         let changes = random.one_in(3);
         if !changes {
             reconfig[0] = 0;
         }
-        // In some runs faults are rarer, so that the ensemble makes progress between them. A reconfiguration needs that more
-        // often.
+        // In some runs faults are rarer, so that the ensemble makes progress between them. A
+        // reconfiguration needs that more often.
         if random.one_in(if changes { 2 } else { 5 }) {
             all_others.iter_mut().for_each(|steps| *steps *= 4);
         }
         Self(drawn)
     }
 
-    /// Draws a few kinds that are ten times as frequent as otherwise, for one seed in twelve. So faults meet that seldom do, such as one
-    /// during the repair of another.
+    /// Draws a few kinds that are ten times as frequent as otherwise, for one seed in twelve. So
+    /// faults meet that seldom do, such as one during the repair of another.
     pub fn draw_frequent(seed: u64) -> Option<Self> {
         const STEPS: [u64; 5] = [40, 60, 100, 150, 250];
         let mut random = Random::new(seed ^ 0xf4e9_0e47);
@@ -142,7 +146,9 @@ impl ClusterFaults {
             return None;
         }
         let mut faults = Self::default();
-        let mut add = |kind: FaultKind, random: &mut Random| faults.0[kind as usize] = STEPS[random.below(STEPS.len() as u64) as usize];
+        let mut add = |kind: FaultKind, random: &mut Random| {
+            faults.0[kind as usize] = STEPS[random.below(STEPS.len() as u64) as usize]
+        };
         for _ in 0..1 + random.below(4) {
             let (kind, ..) = FaultKind::ALL[random.below(FaultKind::COUNT as u64 - 1) as usize];
             add(kind, &mut random);

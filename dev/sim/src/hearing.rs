@@ -1,4 +1,5 @@
-//! The reads of one client and the events of its watches, in an order that can be compared with the history.
+//! The reads of one client and the events of its watches, in an order that can be compared with the
+//! history.
 
 use oxkeeper_proto::EventType;
 use oxkeeper_proto::records::Stat;
@@ -98,13 +99,25 @@ impl Hearing {
 
     /// Notes that the last answer has set a one-shot watch, unless there was one.
     pub fn armed(&mut self, table: Table, path: &str) {
-        let watch = Watch { table, path: path.to_owned(), since: Some(self.last), until: self.last, event: None };
+        let watch = Watch {
+            table,
+            path: path.to_owned(),
+            since: Some(self.last),
+            until: self.last,
+            event: None,
+        };
         self.open.entry((table, path.to_owned())).or_insert(watch);
     }
 
     /// Notes that the last answer has set a persistent watch.
     pub fn stays(&mut self, path: &str, is_recursive: bool) {
-        let stretch = Stretch { path: path.to_owned(), is_recursive, since: Some(self.last), until: self.last, events: Vec::new() };
+        let stretch = Stretch {
+            path: path.to_owned(),
+            is_recursive,
+            since: Some(self.last),
+            until: self.last,
+            events: Vec::new(),
+        };
         self.staying.entry((path.to_owned(), is_recursive)).or_insert(stretch);
     }
 
@@ -116,7 +129,9 @@ impl Hearing {
         self.is_in_order(path, zxid);
         let tables: &[Table] = match kind {
             _ if kind == EventType::NodeChildrenChanged as i32 => &[Table::Child],
-            _ if kind == EventType::NodeDeleted as i32 => &[Table::Node, Table::Exist, Table::Child],
+            _ if kind == EventType::NodeDeleted as i32 => {
+                &[Table::Node, Table::Exist, Table::Child]
+            }
             _ => &[Table::Node, Table::Exist],
         };
         let mut any = false;
@@ -135,23 +150,37 @@ impl Hearing {
     /// When there is no such watch, or a later answer has come before.
     pub fn persistent_event(&mut self, kind: i32, path: &str, zxid: i64, is_recursive: bool) {
         self.is_in_order(path, zxid);
-        let is_below = |stretch: &Stretch| path.strip_prefix(&stretch.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        let of_it =
-            self.staying.values_mut().filter(|s| s.is_recursive == is_recursive && if is_recursive { is_below(s) } else { s.path == path });
+        let is_below = |stretch: &Stretch| {
+            path.strip_prefix(&stretch.path)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let of_it = self.staying.values_mut().filter(|s| {
+            s.is_recursive == is_recursive
+                && if is_recursive { is_below(s) } else { s.path == path }
+        });
         let mut any = false;
         for stretch in of_it {
             any = true;
             stretch.events.push((zxid, kind, path.to_owned()));
         }
-        assert!(any, "client {}: event {kind} of {path}, which nothing watches for long", self.client);
+        assert!(
+            any,
+            "client {}: event {kind} of {path}, which nothing watches for long",
+            self.client
+        );
     }
 
     fn is_in_order(&self, path: &str, zxid: i64) {
-        assert!(zxid < 0 || zxid > self.last, "client {}: an event of {path} at {zxid:#x} after a reply at {:#x}", self.client, self.last);
+        assert!(
+            zxid < 0 || zxid > self.last,
+            "client {}: an event of {path} at {zxid:#x} after a reply at {:#x}",
+            self.client,
+            self.last
+        );
     }
 
-    /// Notes that the session has a new connection. Its watches are set again; events of persistent ones, and znodes that were
-    /// created and deleted meanwhile, are missed.
+    /// Notes that the session has a new connection. Its watches are set again; events of persistent
+    /// ones, and znodes that were created and deleted meanwhile, are missed.
     pub fn reconnected(&mut self) {
         for stretch in self.staying.values_mut() {
             self.stretches.push(stretch.clone());
@@ -167,7 +196,11 @@ impl Hearing {
     pub fn ended(&mut self) {
         self.stretches.extend(std::mem::take(&mut self.staying).into_values());
         let last = self.last;
-        self.watches.extend(std::mem::take(&mut self.open).into_values().map(|watch| Watch { until: last, ..watch }));
+        self.watches.extend(
+            std::mem::take(&mut self.open)
+                .into_values()
+                .map(|watch| Watch { until: last, ..watch }),
+        );
         self.last = 0;
     }
 }

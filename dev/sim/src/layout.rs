@@ -1,4 +1,5 @@
-//! Where a simulated server keeps its files: all in `dataDir`, or its logs on a disk of their own (`dataLogDir`).
+//! Where a simulated server keeps its files: all in `dataDir`, or its logs on a disk of their own
+//! (`dataLogDir`).
 
 use oxkeeper_store::Directories;
 use oxkeeper_store::disk::Disk;
@@ -38,7 +39,8 @@ pub fn of_history(disk: &dyn Disk) -> BTreeSet<PathBuf> {
 /// Returns the path at which the server looks for a file of this name.
 pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
     let directories = directories(disk);
-    let is_of_logs = name.split('.').any(|part| part == "log") || [CLEAN, RESERVE, TORN].contains(&name);
+    let is_of_logs =
+        name.split('.').any(|part| part == "log") || [CLEAN, RESERVE, TORN].contains(&name);
     if is_of_logs { directories.logs() } else { directories.snapshots() }.join(name)
 }
 

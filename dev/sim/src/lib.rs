@@ -1,9 +1,11 @@
 //! Servers in one thread: the machines that `server` runs, on disks and clocks that a seed drives.
 //!
-//! - `machine`: what every process is made of: reactors, a tree from files, a snapshot being written.
+//! - `machine`: what every process is made of: reactors, a tree from files, a snapshot being
+//!   written.
 //! - `process`: one life of a server process, its threads taken apart into steps.
 //! - `client`: a client that keeps writing, and what it was told.
-//! - `hearing`: what it read, and what its watches told it; `model`: the naive tree that it is compared with.
+//! - `hearing`: what it read, and what its watches told it; `model`: the naive tree that it is
+//!   compared with.
 //! - `oracle`: what must be there after every recovery.
 //! - `member`, `config_files`, `cluster_oracle`, `faults`, `cluster`: the same for an ensemble.
 //! - `shrink`: a failing run of it, made as small as it gets.

@@ -1,7 +1,8 @@
-//! Checks that a session lives for its timeout after the last sign of life that its leader knows, and not much longer.
+//! Checks that a session lives for its timeout after the last sign of life that its leader knows,
+//! and not much longer.
 //!
-//! Each member notes the sessions that it has heard from and those in learners' reports. Overdue sessions are judged by the time
-//! in which the member was not paused.
+//! Each member notes the sessions that it has heard from and those in learners' reports. Overdue
+//! sessions are judged by the time in which the member was not paused.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ pub struct Lifetimes {
     /// When sessions must have ended, in the time in which this member was not paused.
     lives_until_ms: BTreeMap<i64, u64>,
     serves_since_ms: u64,
-    /// Whether this leader was about to hand over when it last looked at the clock, which ends no session.
+    /// Whether this leader was about to hand over when it last looked at the clock, which ends no
+    /// session.
     is_leaving: bool,
     /// When it led on.
     leads_on_ms: u64,
@@ -46,7 +48,8 @@ impl Lifetimes {
         self.heard.0.insert(session, Sign { at_ms, timeout_ms });
     }
 
-    /// Notes that a client has asked for its session again. A shorter timeout counts even if the client does not wait for the answer.
+    /// Notes that a client has asked for its session again. A shorter timeout counts even if the
+    /// client does not wait for the answer.
     pub fn resumed(&mut self, session: i64, timeout_ms: u64) {
         if let Some(sign) = self.heard.0.get_mut(&session) {
             sign.timeout_ms = sign.timeout_ms.min(timeout_ms);
@@ -55,7 +58,14 @@ impl Lifetimes {
 
     /// Takes what a learner reports to its leader about these sessions.
     pub fn report(&self, is_known: impl Fn(i64) -> bool) -> Signs {
-        Signs(self.heard.0.iter().filter(|(session, _)| is_known(**session)).map(|(session, sign)| (*session, *sign)).collect())
+        Signs(
+            self.heard
+                .0
+                .iter()
+                .filter(|(session, _)| is_known(**session))
+                .map(|(session, sign)| (*session, *sign))
+                .collect(),
+        )
     }
 
     /// Takes a learner's report.
@@ -90,7 +100,8 @@ impl Lifetimes {
             let silent_ms = now_ms - at_ms;
             assert!(
                 silent_ms + tolerance_ms(*timeout_ms) >= *timeout_ms,
-                "session {session:#x} ends {silent_ms} ms after it was heard, with a timeout of {timeout_ms} ms"
+                "session {session:#x} ends {silent_ms} ms after it was heard, with a timeout of \
+                 {timeout_ms} ms"
             );
         }
     }
@@ -101,12 +112,16 @@ impl Lifetimes {
     /// When it should have ended before.
     pub fn lives(&self, session: i64, awake_ms: u64, timeout_ms: u64, tick_ms: u64) {
         let from_first_ms = self.serves_since_ms + timeout_ms;
-        let until_ms = self.lives_until_ms.get(&session).map_or(from_first_ms, |until_ms| from_first_ms.max(*until_ms));
+        let until_ms = self
+            .lives_until_ms
+            .get(&session)
+            .map_or(from_first_ms, |until_ms| from_first_ms.max(*until_ms));
         let until_ms = until_ms.max(self.leads_on_ms);
         // One tick for the bucket, and one for each rounding.
         assert!(
             awake_ms <= until_ms + 3 * tick_ms + tolerance_ms(timeout_ms),
-            "session {session:#x} lives {} ms longer than it should, with a timeout of {timeout_ms} ms and ticks of {tick_ms} ms",
+            "session {session:#x} lives {} ms longer than it should, with a timeout of \
+             {timeout_ms} ms and ticks of {tick_ms} ms",
             awake_ms - until_ms
         );
     }

@@ -1,4 +1,5 @@
-//! The parts that every simulated process has: reactors, a tree from files, and a snapshot that is written piece by piece.
+//! The parts that every simulated process has: reactors, a tree from files, and a snapshot that is
+//! written piece by piece.
 
 use crate::layout;
 use crate::random::Random;
@@ -58,7 +59,8 @@ pub struct Start {
     pub snapshot: Zxid,
     /// The files show themselves that they have held more.
     pub is_short: bool,
-    /// There are ephemerals without a session, which an exact snapshot with all of its log does not have.
+    /// There are ephemerals without a session, which an exact snapshot with all of its log does not
+    /// have.
     pub has_orphans: bool,
     /// The tree has the digest of the last transaction.
     pub is_right: bool,
@@ -70,12 +72,13 @@ pub struct Start {
     pub mismatches: usize,
 }
 
-/// Returns whether a directory looks damaged after a mere power cut. If the cut keeps the second sector of a batch and loses the
-/// first, with only five bytes of the batch in it, the log looks as if one byte of a checksum was zeroed, and the server must
-/// refuse it.
+/// Returns whether a directory looks damaged after a mere power cut. If the cut keeps the second
+/// sector of a batch and loses the first, with only five bytes of the batch in it, the log looks as
+/// if one byte of a checksum was zeroed, and the server must refuse it.
 pub fn is_undecidable(reason: &str) -> bool {
-    let offset =
-        reason.split_once("(its checksum does not fit) at offset ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    let offset = reason
+        .split_once("(its checksum does not fit) at offset ")
+        .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
     offset.is_some_and(|offset| offset % 512 == 512 - 5)
 }
 
@@ -88,10 +91,12 @@ pub fn tree_options() -> TreeOptions {
 /// # Errors
 /// The reason why the server ends.
 pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Start), Death> {
-    let opened = oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options()).map_err(|error| match error {
-        OpenError::Damaged(damaged) => Death::Damaged(damaged.to_string()),
-        other => Death::Start(other.to_string()),
-    })?;
+    let opened =
+        oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
+            .map_err(|error| match error {
+                OpenError::Damaged(damaged) => Death::Damaged(damaged.to_string()),
+                other => Death::Start(other.to_string()),
+            })?;
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
             let mut tree: Tree = snapshot.state;
@@ -111,9 +116,13 @@ pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Start
         mismatches: 0,
     };
     let (records, mismatches) = (&mut start.records, &mut start.mismatches);
-    let is_right =
-        replay(&mut tree, &opened.log, |zxid, payload| records.push((zxid, Bytes::copy_from_slice(payload))), |_| *mismatches += 1)
-            .expect("a logged transaction can be read");
+    let is_right = replay(
+        &mut tree,
+        &opened.log,
+        |zxid, payload| records.push((zxid, Bytes::copy_from_slice(payload))),
+        |_| *mismatches += 1,
+    )
+    .expect("a logged transaction can be read");
     start.is_right = is_right;
     tree.set_last_zxid(opened.last_zxid);
     start.has_orphans = !tree.orphaned_owners().is_empty();
@@ -146,25 +155,40 @@ pub fn begin_at(disk: &SimDisk, zxid: Zxid) {
     tree.set_last_zxid(zxid);
     first_snapshot(&mut store, &mut tree).expect("a disk without faults");
     let epoch = i64::from(zxid.epoch());
-    store.epochs().set_accepted(epoch).and_then(|()| store.epochs().set_current(epoch)).expect("a disk without faults");
+    store
+        .epochs()
+        .set_accepted(epoch)
+        .and_then(|()| store.epochs().set_current(epoch))
+        .expect("a disk without faults");
     drop(store);
     disk.crash();
 }
 
 fn end(zxid: Zxid, digest: u64) -> SnapshotEnd {
-    SnapshotEnd { digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }), last_zxid: Some(zxid) }
+    SnapshotEnd {
+        digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
+        last_zxid: Some(zxid),
+    }
 }
 
 /// Returns the authentication schemes. With `skip_acl` everybody may do everything.
 pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
-    Arc::new(Schemes::new(&SchemeOptions { skip_acl, ..SchemeOptions::default() }).expect("the defaults are good"))
+    Arc::new(
+        Schemes::new(&SchemeOptions { skip_acl, ..SchemeOptions::default() })
+            .expect("the defaults are good"),
+    )
 }
 
 pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
     CoreOptions {
         tick_ms,
         sid,
-        prepare: PrepareOptions { extended_types: true, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+        prepare: PrepareOptions {
+            extended_types: true,
+            emulate_353_ttl: false,
+            enforce_quota: false,
+            reconfig_enabled: false,
+        },
         digest_enabled: true,
         close_session_txn: true,
         max_length: MAX_LENGTH,
@@ -225,9 +249,14 @@ struct Reactor {
 pub struct Reactors(Vec<Reactor>);
 
 impl Reactors {
-    /// Returns the reactors of a member or of a standalone server. Those of a member serve on request, and ask the leader for
-    /// syncs.
-    pub fn new(schemes: &Arc<Schemes>, core: &CoreOptions, is_member: bool, outstanding_limit: usize) -> Self {
+    /// Returns the reactors of a member or of a standalone server. Those of a member serve on
+    /// request, and ask the leader for syncs.
+    pub fn new(
+        schemes: &Arc<Schemes>,
+        core: &CoreOptions,
+        is_member: bool,
+        outstanding_limit: usize,
+    ) -> Self {
         let in_flight = Arc::new(AtomicUsize::new(0));
         let options = FrontOptions {
             tick_ms: core.tick_ms,
@@ -242,7 +271,13 @@ impl Reactors {
         };
         let reactor = |index: usize| {
             let shared = Arc::new(FrontShared::default());
-            let front = Front::new(index as u16, shared.clone(), schemes.clone(), options.clone(), in_flight.clone());
+            let front = Front::new(
+                index as u16,
+                shared.clone(),
+                schemes.clone(),
+                options.clone(),
+                in_flight.clone(),
+            );
             Reactor { front, shared, outputs: Outputs::default() }
         };
         Self((0..FRONTS).map(reactor).collect())
@@ -262,7 +297,14 @@ impl Reactors {
     }
 
     /// Reads a frame. Also returns inputs for the core.
-    pub fn frame(&mut self, now: Now, tree: &Tree, front: usize, slot: u32, bytes: &[u8]) -> (Flow, Vec<Input>) {
+    pub fn frame(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        front: usize,
+        slot: u32,
+        bytes: &[u8],
+    ) -> (Flow, Vec<Input>) {
         let reactor = &mut self.0[front];
         reactor.front.drain(now, tree, &mut reactor.outputs);
         let mut out = std::mem::take(reactor.outputs.buffer(slot));
@@ -343,7 +385,8 @@ impl Snapshotting {
     pub fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
         let (zxid, digest) = (tree.last_zxid(), tree.digest());
         let view = tree.begin_view().expect("one at a time");
-        let compression = [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];
+        let compression =
+            [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];
         Self { view, zxid, digest, writer: store.snapshot_writer(zxid, compression).ok() }
     }
 
@@ -361,7 +404,9 @@ impl Snapshotting {
     pub fn finish(self, tree: &mut Tree, store: &mut Store) -> bool {
         let Self { view, zxid, digest, writer } = self;
         tree.end_view(view);
-        let Some(Ok(file)) = writer.map(|writer| writer.finish(end(zxid, digest))) else { return false };
+        let Some(Ok(file)) = writer.map(|writer| writer.finish(end(zxid, digest))) else {
+            return false;
+        };
         store.note_verified(&file);
         true
     }

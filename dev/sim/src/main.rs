@@ -1,8 +1,8 @@
-//! Runs the simulator for many seeds: `cargo run --release -p oxkeeper-sim -- --seeds 1000`. For a seed that fails it prints the
-//! command that repeats it, reduced to the faults that it needs.
+//! Runs the simulator for many seeds: `cargo run --release -p oxkeeper-sim -- --seeds 1000`. For a
+//! seed that fails it prints the command that repeats it, reduced to the faults that it needs.
 //!
-//! A violation is a panic, which ends the process in a release build. So the runs are made by a child process (`--worker`), which
-//! reports its sums at its end, and before that at a panic.
+//! A violation is a panic, which ends the process in a release build. So the runs are made by a
+//! child process (`--worker`), which reports its sums at its end, and before that at a panic.
 
 #![forbid(unsafe_code)]
 
@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 const STEPS: usize = 4_000;
-const USAGE: &str = "oxkeeper-sim [--seeds COUNT] [--from SEED] [--steps STEPS] [--without NUMBER,...] [--clients COUNT]";
+const USAGE: &str = "oxkeeper-sim [--seeds COUNT] [--from SEED] [--steps STEPS] [--without \
+                     NUMBER,...] [--clients COUNT]";
 
 #[derive(Clone)]
 struct Wanted {
@@ -32,8 +33,18 @@ impl Wanted {
 
     /// Returns the arguments that repeat a scenario.
     fn arguments(&self, scenario: &Scenario) -> Vec<String> {
-        let mut arguments = vec!["--from".to_owned(), scenario.seed.to_string(), "--seeds".to_owned(), "1".to_owned()];
-        arguments.extend(["--steps".to_owned(), self.steps.to_string(), "--clients".to_owned(), scenario.clients.to_string()]);
+        let mut arguments = vec![
+            "--from".to_owned(),
+            scenario.seed.to_string(),
+            "--seeds".to_owned(),
+            "1".to_owned(),
+        ];
+        arguments.extend([
+            "--steps".to_owned(),
+            self.steps.to_string(),
+            "--clients".to_owned(),
+            scenario.clients.to_string(),
+        ]);
         if !scenario.without.is_empty() {
             let numbers: Vec<String> = scenario.without.iter().map(usize::to_string).collect();
             arguments.extend(["--without".to_owned(), numbers.join(",")]);
@@ -43,8 +54,14 @@ impl Wanted {
 }
 
 fn wanted(arguments: impl Iterator<Item = String>) -> Option<Wanted> {
-    let mut wanted =
-        Wanted { from: 1, seeds: 1000, steps: STEPS, without: BTreeSet::new(), clients: Scenario::new(0).clients, is_worker: false };
+    let mut wanted = Wanted {
+        from: 1,
+        seeds: 1000,
+        steps: STEPS,
+        without: BTreeSet::new(),
+        clients: Scenario::new(0).clients,
+        is_worker: false,
+    };
     let mut arguments = arguments;
     while let Some(argument) = arguments.next() {
         if argument == "--worker" {
@@ -57,15 +74,19 @@ fn wanted(arguments: impl Iterator<Item = String>) -> Option<Wanted> {
             "--from" => wanted.from = value.parse().ok()?,
             "--steps" => wanted.steps = value.parse().ok()?,
             "--clients" => wanted.clients = value.parse().ok()?,
-            "--without" => wanted.without = value.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?,
+            "--without" => {
+                wanted.without =
+                    value.split(',').map(|number| number.parse().ok()).collect::<Option<_>>()?
+            }
             _ => return None,
         }
     }
     Some(wanted)
 }
 
-/// The report of a worker, one item a line: `row <name> <number>`, `stuck <seed>`, `trace <number>`, `fault <number> <text>`,
-/// `seed <number>` and `violation <text>`, separated by tabs.
+/// The report of a worker, one item a line: `row <name> <number>`, `stuck <seed>`,
+/// `trace <number>`, `fault <number> <text>`, `seed <number>` and `violation <text>`, separated by
+/// tabs.
 #[derive(Default)]
 struct WorkerReport {
     rows: Vec<(String, u64)>,
@@ -81,11 +102,15 @@ impl WorkerReport {
         let (mut violation, mut faults) = (None, Vec::new());
         for line in text.lines() {
             match line.split('\t').collect::<Vec<_>>()[..] {
-                ["row", name, number] => report.rows.push((name.to_owned(), number.parse().unwrap_or(0))),
+                ["row", name, number] => {
+                    report.rows.push((name.to_owned(), number.parse().unwrap_or(0)))
+                }
                 ["stuck", seed] => report.stuck.push(seed.to_owned()),
                 ["trace", number] => report.trace = number.parse().unwrap_or(0),
                 ["seed", number] => report.failed_seed = number.parse().ok(),
-                ["fault", number, text] => faults.push((number.parse().unwrap_or(0), text.to_owned())),
+                ["fault", number, text] => {
+                    faults.push((number.parse().unwrap_or(0), text.to_owned()))
+                }
                 ["violation", text] => violation = Some(text.to_owned()),
                 _ => {}
             }
@@ -116,11 +141,17 @@ fn work(wanted: &Wanted) {
         // Only the first panic counts, and nothing here may panic again.
         if let (Ok(mut progress), Ok(faults)) = (of_hook.lock(), faults_of_hook.lock()) {
             let payload = panic.payload();
-            let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref::<&str>().copied());
+            let text = payload
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or_else(|| payload.downcast_ref::<&str>().copied());
             let place = panic.location().map(ToString::to_string).unwrap_or_default();
             print_progress(&std::mem::take(&mut progress.1));
             faults.iter().for_each(|(number, text)| println!("fault\t{number}\t{text}"));
-            println!("violation\t{} ({place})", text.unwrap_or("a panic").replace(['\t', '\n'], " "));
+            println!(
+                "violation\t{} ({place})",
+                text.unwrap_or("a panic").replace(['\t', '\n'], " ")
+            );
             println!("seed\t{}", progress.0);
         }
         usual(panic);
@@ -141,30 +172,50 @@ fn print_progress(report: &ClusterReport) {
 }
 
 fn run_worker(arguments: &[String]) -> std::io::Result<WorkerReport> {
-    let output = Command::new(std::env::current_exe()?).arg("--worker").args(arguments).env("RUST_BACKTRACE", "0").output()?;
+    let output = Command::new(std::env::current_exe()?)
+        .arg("--worker")
+        .args(arguments)
+        .env("RUST_BACKTRACE", "0")
+        .output()?;
     let report = WorkerReport::read(&String::from_utf8_lossy(&output.stdout));
     if !output.status.success() && report.failure.is_none() {
-        return Err(std::io::Error::other(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr))));
+        return Err(std::io::Error::other(format!(
+            "{}: {}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        )));
     }
     Ok(report)
 }
 
-fn report_failure(wanted: &Wanted, seed: u64, failure: Failure, commit: &str) -> std::io::Result<()> {
+fn report_failure(
+    wanted: &Wanted,
+    seed: u64,
+    failure: Failure,
+    commit: &str,
+) -> std::io::Result<()> {
     println!("seed {seed} fails on commit {commit}: {}", failure.violation);
     println!("  oxkeeper-sim {}", wanted.arguments(&wanted.scenario(seed)).join(" "));
     let all = failure.faults.len();
     let mut broken = None;
-    let (scenario, failure) = shrink(wanted.scenario(seed), failure, |scenario| match run_worker(&wanted.arguments(scenario)) {
-        Ok(report) => report.failure,
-        Err(error) => {
-            broken = Some(error);
-            None
+    let (scenario, failure) = shrink(wanted.scenario(seed), failure, |scenario| {
+        match run_worker(&wanted.arguments(scenario)) {
+            Ok(report) => report.failure,
+            Err(error) => {
+                broken = Some(error);
+                None
+            }
         }
     });
     if let Some(error) = broken {
         return Err(error);
     }
-    println!("shrunk from {all} faults to {}, {} clients: {}", failure.faults.len(), scenario.clients, failure.violation);
+    println!(
+        "shrunk from {all} faults to {}, {} clients: {}",
+        failure.faults.len(),
+        scenario.clients,
+        failure.violation
+    );
     failure.faults.iter().for_each(|(_, fault)| println!("  {fault}"));
     println!("  oxkeeper-sim {}", wanted.arguments(&scenario).join(" "));
     Ok(())
@@ -173,7 +224,10 @@ fn report_failure(wanted: &Wanted, seed: u64, failure: Failure, commit: &str) ->
 fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
     let begun = Instant::now();
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
-    let commit = commit.map_or_else(|_| "unknown".to_owned(), |output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+    let commit = commit.map_or_else(
+        |_| "unknown".to_owned(),
+        |output| String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+    );
     let end = wanted.from + wanted.seeds;
     let (mut sum, mut from, mut failures) = (WorkerReport::default(), wanted.from, 0);
     let mut elapsed = std::time::Duration::ZERO;
@@ -191,7 +245,10 @@ fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
         from = seed + 1;
     }
     println!("commit                                   {commit}");
-    println!("seeds                                    {}..{end} of {} steps", wanted.from, wanted.steps);
+    println!(
+        "seeds                                    {}..{end} of {} steps",
+        wanted.from, wanted.steps
+    );
     println!("violations                               {failures}");
     println!(
         "cost of a seed                           {:.1} ms ({:.0} s in all)",
@@ -200,7 +257,10 @@ fn supervise(wanted: &Wanted) -> std::io::Result<bool> {
     );
     for (name, number) in &sum.rows {
         match name.as_str() {
-            "simulated ms" => println!("simulated hours                          {:.1}", *number as f64 / 3_600_000.0),
+            "simulated ms" => println!(
+                "simulated hours                          {:.1}",
+                *number as f64 / 3_600_000.0
+            ),
             _ => println!("{name:<40} {number}"),
         }
     }

@@ -1,9 +1,10 @@
-//! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the work of its threads split into
-//! steps that the world calls in any order.
+//! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the
+//! work of its threads split into steps that the world calls in any order.
 
 use crate::config_files::ConfigFiles;
 use crate::machine::{
-    self, Death, Entry, FRONTS, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start, core_options, schemes, tree_options,
+    self, Death, Entry, FRONTS, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start,
+    core_options, schemes, tree_options,
 };
 use crate::mutants;
 use crate::random::Random;
@@ -20,7 +21,9 @@ use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid};
+use oxkeeper_zab::{
+    Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
+};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -108,7 +111,8 @@ pub enum Event {
     Serving(Box<Serving>),
     /// The epoch was promised to a leader, for its election.
     Promised(i64),
-    /// A client has asked for its session, with this timeout in milliseconds. It may have given up since.
+    /// A client has asked for its session, with this timeout in milliseconds. It may have given up
+    /// since.
     Resumed(SessionId, i32),
 }
 
@@ -170,26 +174,45 @@ impl Member {
     ///
     /// # Errors
     /// What ends the server.
-    pub fn start(disk: &DiskRef, sid: Sid, options: &MemberOptions, now: Now, seed: u64, was_more: bool) -> Result<(Self, Start), Death> {
+    pub fn start(
+        disk: &DiskRef,
+        sid: Sid,
+        options: &MemberOptions,
+        now: Now,
+        seed: u64,
+        was_more: bool,
+    ) -> Result<(Self, Start), Death> {
         let (files, mut known) = ConfigFiles::read(disk, sid);
-        let (store, mut tree, begun) = machine::open(disk, &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() })?;
+        let (store, mut tree, begun) = machine::open(
+            disk,
+            &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() },
+        )?;
         let start = |error: &dyn std::fmt::Display| Death::Start(error.to_string());
-        let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|damaged| match damaged.to_string() {
-            // A start may have to write.
-            reason if reason.contains("injected") || reason.contains("cannot be written") => Death::Start(reason),
-            reason => Death::Damaged(reason),
+        let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|damaged| {
+            match damaged.to_string() {
+                // A start may have to write.
+                reason if reason.contains("injected") || reason.contains("cannot be written") => {
+                    Death::Start(reason)
+                }
+                reason => Death::Damaged(reason),
+            }
         })?;
         if !begun.is_right {
             durable.distrust_tree();
         }
         let is_whole = begun.mismatches == 0 && !begun.has_orphans;
-        assert!(is_whole || durable.standing == Standing::Gap, "{} digests disagree", begun.mismatches);
+        assert!(
+            is_whole || durable.standing == Standing::Gap,
+            "{} digests disagree",
+            begun.mismatches
+        );
         if options.reconfig_enabled {
             last_seen(sid, &mut known, &tree, durable.current);
         }
         let (config, kept) = (known.in_force, known.last_seen);
         let peer_options = PeerOptions {
-            // Like Java, a server that the configuration does not name follows as long as the leader takes it.
+            // Like Java, a server that the configuration does not name follows as long as the
+            // leader takes it.
             is_observer: config.observers().any(|observer| observer == sid),
             seed,
             last_seen: kept.clone().map(Box::new),
@@ -197,8 +220,14 @@ impl Member {
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
         let store = Arc::new(Mutex::new(store));
-        let log = LogOptions { pre_alloc_bytes: PRE_ALLOC_BYTES, size_limit_bytes: None, force_sync: true, reserve_bytes: 0 };
-        let ledger = Ledger::new(store.clone(), LedgerOptions { tree: tree_options(), log }).map_err(|error| start(&error))?;
+        let log = LogOptions {
+            pre_alloc_bytes: PRE_ALLOC_BYTES,
+            size_limit_bytes: None,
+            force_sync: true,
+            reserve_bytes: 0,
+        };
+        let ledger = Ledger::new(store.clone(), LedgerOptions { tree: tree_options(), log })
+            .map_err(|error| start(&error))?;
         let schemes = schemes(options.reconfig_enabled);
         if options.reconfig_enabled {
             show_members(sid, &config, &mut tree, now.wall_ms);
@@ -251,10 +280,18 @@ impl Member {
 
     /// The sessions in the tree that are not about to end, with their timeouts.
     pub fn living(&self) -> impl Iterator<Item = (SessionId, i32)> {
-        let is_ending = |session| self.core.sessions().get(session).is_some_and(|known| known.closing);
-        let longest_ms =
-            |session, logged_ms: i32| self.core.sessions().get(session).map_or(logged_ms, |known| known.resumed_ms.max(logged_ms));
-        self.tree.sessions().filter(move |(session, _)| !is_ending(*session)).map(move |(session, ms)| (session, longest_ms(session, ms)))
+        let is_ending =
+            |session| self.core.sessions().get(session).is_some_and(|known| known.closing);
+        let longest_ms = |session, logged_ms: i32| {
+            self.core
+                .sessions()
+                .get(session)
+                .map_or(logged_ms, |known| known.resumed_ms.max(logged_ms))
+        };
+        self.tree
+            .sessions()
+            .filter(move |(session, _)| !is_ending(*session))
+            .map(move |(session, ms)| (session, longest_ms(session, ms)))
     }
 
     /// The peer.
@@ -269,7 +306,9 @@ impl Member {
 
     /// Returns whether it knows the address of another server.
     pub fn knows(&self, sid: Sid) -> bool {
-        let seen = self.last_seen.as_ref().is_some_and(|seen| seen.version > self.members.version && seen.members.contains_key(&sid));
+        let seen = self.last_seen.as_ref().is_some_and(|seen| {
+            seen.version > self.members.version && seen.members.contains_key(&sid)
+        });
         seen || self.members.members.contains_key(&sid)
     }
 
@@ -327,7 +366,8 @@ impl Member {
         self.reactors.is_waiting(front, slot)
     }
 
-    /// Connections that were kept when a role has ended, and requests that were handed on to another leader.
+    /// Connections that were kept when a role has ended, and requests that were handed on to
+    /// another leader.
     pub fn kept_and_handed_on(&self) -> (u64, u64) {
         let counts = self.core.counts();
         (counts.kept, counts.handed_on)
@@ -351,7 +391,9 @@ impl Member {
     /// Returns whether a leader waits for the lease of a member before it ends a session.
     pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
         let known = self.core.sessions().get(session);
-        known.is_some_and(|known| self.peer().vitals().earliest_expiry_ms(&known.whereabouts) > now.mono_ms)
+        known.is_some_and(|known| {
+            self.peer().vitals().earliest_expiry_ms(&known.whereabouts) > now.mono_ms
+        })
     }
 
     /// Takes what a reactor has for its clients.
@@ -432,8 +474,19 @@ impl Member {
                 Outcome::Txn { zxid, payload, .. } => Some((*zxid, payload.clone())),
                 _ => None,
             };
-            let effects = apply(&mut self.tree, &self.reactors.shared(), &mut [commit], &self.schemes, MAX_LENGTH, &mut ());
-            assert!(effects.digest_mismatches.is_empty(), "the leader and the tree agree: {:?}", effects.digest_mismatches);
+            let effects = apply(
+                &mut self.tree,
+                &self.reactors.shared(),
+                &mut [commit],
+                &self.schemes,
+                MAX_LENGTH,
+                &mut (),
+            );
+            assert!(
+                effects.digest_mismatches.is_empty(),
+                "the leader and the tree agree: {:?}",
+                effects.digest_mismatches
+            );
             if let Some((zxid, payload)) = applied {
                 self.events.push(Event::Applied(zxid, payload, self.tree.digest()));
             }
@@ -478,7 +531,10 @@ impl Member {
             Ok(()) => {}
             Err(AppendError::NoSpace) => {
                 // The batch is tried again when there is space. Nothing is acknowledged meanwhile.
-                entries.into_iter().rev().for_each(|entry| self.work.push_front(Work::Append(entry)));
+                entries
+                    .into_iter()
+                    .rev()
+                    .for_each(|entry| self.work.push_front(Work::Append(entry)));
                 return Ok(());
             }
             Err(AppendError::Fatal(reason)) => return Err(Death::Log(reason)),
@@ -489,7 +545,10 @@ impl Member {
         if !self.ledger.is_staging() {
             self.events.push(Event::Synced(through));
         }
-        self.handle(now, vec![Input::Applied { through: self.tree.last_zxid() }, Input::LogSynced { through }]);
+        self.handle(
+            now,
+            vec![Input::Applied { through: self.tree.last_zxid() }, Input::LogSynced { through }],
+        );
         if let Some(work) = self.ledger.log().prepare_ahead() {
             let _ = work.run();
         }
@@ -501,12 +560,15 @@ impl Member {
             self.handle(now, vec![Input::Done { step }]);
             return Ok(());
         }
-        if matches!(step, DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot)
-            && let Some(snapshot) = self.snapshot.take()
+        if matches!(
+            step,
+            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
+        ) && let Some(snapshot) = self.snapshot.take()
         {
             snapshot.abandon(&mut self.tree);
         }
-        let received = if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
+        let received =
+            if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
         // Behind a refused truncation nothing is carried out until the core resumes.
         let is_passed_over = self.ledger.is_refusing();
         match self.ledger.step(step, received, self.tree.last_zxid()) {
@@ -554,7 +616,8 @@ impl Member {
         };
         if current.piece(&self.tree) {
             let mut store = self.store.lock().expect("one thread");
-            let finished = self.snapshot.take().expect("checked").finish(&mut self.tree, &mut store);
+            let finished =
+                self.snapshot.take().expect("checked").finish(&mut self.tree, &mut store);
             drop(store);
             self.remember();
             self.snapshots += usize::from(finished);
@@ -562,13 +625,15 @@ impl Member {
         Ok(())
     }
 
-    /// Writes a whole snapshot for a learner that the files cannot serve. As in the server, a leader does so before it is
-    /// established, too, since this learner may be the one that completes its quorum.
+    /// Writes a whole snapshot for a learner that the files cannot serve. As in the server, a
+    /// leader does so before it is established, too, since this learner may be the one that
+    /// completes its quorum.
     ///
     /// # Errors
     /// When a snapshot is in progress, the member neither serves nor leads, or the disk fails.
     pub fn snapshot_now(&mut self) -> std::io::Result<()> {
-        if !(self.is_serving || self.core.peer().role() == Role::Leading) || self.snapshot.is_some() {
+        if !(self.is_serving || self.core.peer().role() == Role::Leading) || self.snapshot.is_some()
+        {
             return Err(std::io::ErrorKind::ResourceBusy.into());
         }
         self.snapshots += 1;
@@ -668,7 +733,13 @@ impl Effects for Member {
                 self.moment = "leading";
             }
             let (role, epoch, config) = (peer.role(), peer.epoch(), peer.config().clone());
-            let serving = Serving { role, epoch, last: self.tree.last_zxid(), digest: self.tree.digest(), config };
+            let serving = Serving {
+                role,
+                epoch,
+                last: self.tree.last_zxid(),
+                digest: self.tree.digest(),
+                config,
+            };
             self.events.push(Event::Serving(Box::new(serving)));
         }
         (0..FRONTS).for_each(|front| self.reactors.put(front, Item::Serve(service)));

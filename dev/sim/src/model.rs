@@ -1,5 +1,6 @@
-//! A second, naive tree that shares no code with `crates/tree`. The committed transactions are replayed on it in the order of
-//! their zxids, and what clients have read and heard must agree with it.
+//! A second, naive tree that shares no code with `crates/tree`. The committed transactions are
+//! replayed on it in the order of their zxids, and what clients have read and heard must agree with
+//! it.
 
 use crate::hearing::{Acl, Answer, Hearing, Read, Stretch, Table, Watch};
 use crate::trace::trace;
@@ -53,7 +54,8 @@ impl Model {
     /// When a client has read something else.
     pub fn replay<'a>(txns: impl Iterator<Item = (i64, &'a Bytes)>, heard: &[&Hearing]) -> Self {
         let mut model = Self::default();
-        let mut reads: Vec<(usize, &Read)> = heard.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
+        let mut reads: Vec<(usize, &Read)> =
+            heard.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
         reads.sort_by_key(|(_, read)| read.zxid);
         let mut reads = reads.into_iter().peekable();
         for (zxid, payload) in txns {
@@ -67,7 +69,10 @@ impl Model {
         reads.for_each(|(client, read)| model.check_read(client, read));
         for hearing in heard {
             hearing.watches.iter().for_each(|watch| model.check_watch(hearing.client, watch));
-            hearing.stretches.iter().for_each(|stretch| model.check_stretch(hearing.client, stretch));
+            hearing
+                .stretches
+                .iter()
+                .for_each(|stretch| model.check_stretch(hearing.client, stretch));
         }
         model
     }
@@ -79,12 +84,19 @@ impl Model {
             Txn::CloseSession(_) => {
                 self.sessions.remove(&header.client_id);
                 let is_own = |node: &Node| node.stat.ephemeral_owner == header.client_id;
-                let own: Vec<String> = self.nodes.iter().filter(|(_, node)| is_own(node)).map(|(path, _)| path.clone()).collect();
+                let own: Vec<String> = self
+                    .nodes
+                    .iter()
+                    .filter(|(_, node)| is_own(node))
+                    .map(|(path, _)| path.clone())
+                    .collect();
                 own.iter().for_each(|path| self.delete(path, header.zxid));
             }
             // A transaction takes effect as a whole or not at all.
             Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => {}
-            Txn::Multi(parts) => parts.iter().for_each(|part| self.change(part, header.client_id, header.zxid, header.time)),
+            Txn::Multi(parts) => parts
+                .iter()
+                .for_each(|part| self.change(part, header.client_id, header.zxid, header.time)),
             txn => self.change(txn, header.client_id, header.zxid, header.time),
         }
     }
@@ -93,14 +105,19 @@ impl Model {
         match txn {
             Txn::Create(t) | Txn::Create2(t) => {
                 let owner = if t.ephemeral { session } else { 0 };
-                assert!(owner == 0 || self.sessions.contains_key(&owner), "{zxid:#x}: an ephemeral of {owner:#x}, which has ended");
+                assert!(
+                    owner == 0 || self.sessions.contains_key(&owner),
+                    "{zxid:#x}: an ephemeral of {owner:#x}, which has ended"
+                );
                 self.create(text(&t.path), new_node(t.data, &t.acl, owner, zxid, time));
             }
             Txn::CreateContainer(t) => {
-                self.create(text(&t.path), new_node(t.data, &t.acl, 0, zxid, time)).kind = Kind::Container;
+                self.create(text(&t.path), new_node(t.data, &t.acl, 0, zxid, time)).kind =
+                    Kind::Container;
             }
             Txn::CreateTtl(t) => {
-                self.create(text(&t.path), new_node(t.data, &t.acl, 0, zxid, time)).kind = Kind::Outlived(t.ttl);
+                self.create(text(&t.path), new_node(t.data, &t.acl, 0, zxid, time)).kind =
+                    Kind::Outlived(t.ttl);
             }
             Txn::DeleteContainer(t) => {
                 let path = text(&t.path);
@@ -110,26 +127,38 @@ impl Model {
                     Kind::Container => stat.cversion > 0,
                     Kind::Outlived(ttl_ms) => time - stat.mtime > *ttl_ms,
                 };
-                assert!(is_due, "{zxid:#x} at {time} reaps {path}, which is not due: {kind:?} {stat:?}");
+                assert!(
+                    is_due,
+                    "{zxid:#x} at {time} reaps {path}, which is not due: {kind:?} {stat:?}"
+                );
                 self.delete(path, zxid);
             }
             Txn::Delete(t) => self.delete(text(&t.path), zxid),
             Txn::SetData(t) => {
                 let path = text(&t.path);
-                let node = self.nodes.get_mut(path).unwrap_or_else(|| panic!("{zxid:#x} sets {path}, which is not there"));
+                let node = self
+                    .nodes
+                    .get_mut(path)
+                    .unwrap_or_else(|| panic!("{zxid:#x} sets {path}, which is not there"));
                 node.data = t.data.map(<[u8]>::to_vec);
                 let stat = &mut node.stat;
                 stat.version += 1;
                 assert_eq!(stat.version, t.version, "{zxid:#x}: the version of {path}");
-                (stat.mzxid, stat.mtime, stat.data_length) = (zxid, time, t.data.map_or(0, <[u8]>::len) as i32);
+                (stat.mzxid, stat.mtime, stat.data_length) =
+                    (zxid, time, t.data.map_or(0, <[u8]>::len) as i32);
                 self.note_change(zxid, EventType::NodeDataChanged, path);
             }
             Txn::SetAcl(t) => {
                 let path = text(&t.path);
-                let node = self.nodes.get_mut(path).unwrap_or_else(|| panic!("{zxid:#x} sets the list of {path}, which is not there"));
+                let node = self.nodes.get_mut(path).unwrap_or_else(|| {
+                    panic!("{zxid:#x} sets the list of {path}, which is not there")
+                });
                 node.acl = entries(&t.acl);
                 node.stat.aversion += 1;
-                assert_eq!(node.stat.aversion, t.version, "{zxid:#x}: the version of the list of {path}");
+                assert_eq!(
+                    node.stat.aversion, t.version,
+                    "{zxid:#x}: the version of the list of {path}"
+                );
             }
             Txn::Error(_) | Txn::Check(_) | Txn::Reconfig(_) => {}
             other => panic!("{zxid:#x}: nobody asks for {other:?}"),
@@ -146,7 +175,10 @@ impl Model {
     }
 
     fn delete(&mut self, path: &str, zxid: i64) {
-        let node = self.nodes.remove(path).unwrap_or_else(|| panic!("{zxid:#x} deletes {path}, which is not there"));
+        let node = self
+            .nodes
+            .remove(path)
+            .unwrap_or_else(|| panic!("{zxid:#x} deletes {path}, which is not there"));
         assert_eq!(node.stat.num_children, 0, "{zxid:#x} deletes {path}, which has children");
         self.note_change(zxid, EventType::NodeDeleted, path);
         self.children_changed(path, -1, zxid);
@@ -170,8 +202,13 @@ impl Model {
 
     fn children(&self, path: &str) -> Vec<String> {
         let prefix = if path == "/" { "/".to_owned() } else { format!("{path}/") };
-        let below = self.nodes.range(prefix.clone()..).take_while(|(path, _)| path.starts_with(&prefix));
-        below.map(|(path, _)| &path[prefix.len()..]).filter(|name| !name.contains('/')).map(str::to_owned).collect()
+        let below =
+            self.nodes.range(prefix.clone()..).take_while(|(path, _)| path.starts_with(&prefix));
+        below
+            .map(|(path, _)| &path[prefix.len()..])
+            .filter(|name| !name.contains('/'))
+            .map(str::to_owned)
+            .collect()
     }
 
     fn check_read(&self, client: usize, read: &Read) {
@@ -181,7 +218,9 @@ impl Model {
             (Answer::NoNode | Answer::Stat(_), Some(node)) => Answer::Stat(node.stat),
             (Answer::Data(..), Some(node)) => Answer::Data(node.data.clone(), node.stat),
             (Answer::Acl(..), Some(node)) => Answer::Acl(node.acl.clone(), node.stat),
-            (Answer::Children(_, stat), Some(node)) => Answer::Children(self.children(&read.path), stat.as_ref().map(|_| node.stat)),
+            (Answer::Children(_, stat), Some(node)) => {
+                Answer::Children(self.children(&read.path), stat.as_ref().map(|_| node.stat))
+            }
         };
         assert!(
             expected == read.answer,
@@ -212,11 +251,17 @@ impl Model {
                 assert_eq!(first, Some(event), "client {client}: when {watch:?} is due");
             }
             (None, Some(event)) if event >= 0 => {
-                assert!(self.due(watch).any(|zxid| zxid == event), "client {client}: {watch:?} is not due")
+                assert!(
+                    self.due(watch).any(|zxid| zxid == event),
+                    "client {client}: {watch:?} is not due"
+                )
             }
             (Some(since), event) => {
                 let missed = self.due(watch).find(|zxid| *zxid > since && *zxid <= watch.until);
-                assert_eq!(missed, None, "client {client}: {watch:?} has no event before something later");
+                assert_eq!(
+                    missed, None,
+                    "client {client}: {watch:?} has no event before something later"
+                );
                 // Events that a new connection has missed come without a zxid.
                 let is_due = event.is_none() || self.due(watch).any(|zxid| zxid > watch.until);
                 assert!(is_due, "client {client}: {watch:?} is not due");
@@ -230,17 +275,29 @@ impl Model {
         let Some(since) = stretch.since else { return };
         let is_reported = |change: &&Change| {
             let is_kind = !stretch.is_recursive || change.kind != EventType::NodeChildrenChanged;
-            let is_below = stretch.is_recursive && change.path.strip_prefix(&stretch.path).is_some_and(|rest| rest.starts_with('/'));
-            is_kind && change.zxid > since && change.zxid <= stretch.until && (is_below || change.path == stretch.path)
+            let is_below = stretch.is_recursive
+                && change
+                    .path
+                    .strip_prefix(&stretch.path)
+                    .is_some_and(|rest| rest.starts_with('/'));
+            is_kind
+                && change.zxid > since
+                && change.zxid <= stretch.until
+                && (is_below || change.path == stretch.path)
         };
         let sorted = |mut events: Vec<(i64, i32, String)>| {
             events.sort();
             events
         };
-        let expected =
-            self.changes.iter().filter(is_reported).map(|change| (change.zxid, change.kind as i32, change.path.clone())).collect();
+        let expected = self
+            .changes
+            .iter()
+            .filter(is_reported)
+            .map(|change| (change.zxid, change.kind as i32, change.path.clone()))
+            .collect();
         // Without a second answer the events are checked as far as they go.
-        let event: Vec<_> = stretch.events.iter().filter(|(zxid, ..)| *zxid <= stretch.until).cloned().collect();
+        let event: Vec<_> =
+            stretch.events.iter().filter(|(zxid, ..)| *zxid <= stretch.until).cloned().collect();
         assert_eq!(
             sorted(event),
             sorted(expected),
@@ -250,8 +307,13 @@ impl Model {
         );
         let later = stretch.events.iter().filter(|(zxid, ..)| *zxid > stretch.until);
         for (zxid, kind, path) in later {
-            let is_it = |change: &Change| change.zxid == *zxid && change.kind as i32 == *kind && change.path == *path;
-            assert!(self.changes.iter().any(is_it), "client {client}: an event of {path} at {zxid:#x}, where nothing has changed");
+            let is_it = |change: &Change| {
+                change.zxid == *zxid && change.kind as i32 == *kind && change.path == *path
+            };
+            assert!(
+                self.changes.iter().any(is_it),
+                "client {client}: an event of {path} at {zxid:#x}, where nothing has changed"
+            );
         }
     }
 
@@ -260,14 +322,21 @@ impl Model {
     /// # Panics
     /// When they differ.
     pub fn compare(&self, tree: &Tree) {
-        assert_eq!(tree.sessions().map(|(id, timeout)| (id.0, timeout)).collect::<BTreeMap<_, _>>(), self.sessions, "sessions");
+        assert_eq!(
+            tree.sessions().map(|(id, timeout)| (id.0, timeout)).collect::<BTreeMap<_, _>>(),
+            self.sessions,
+            "sessions"
+        );
         for (session, _) in tree.sessions() {
             let is_own = |node: &Node| node.stat.ephemeral_owner == session.0;
-            let own: BTreeSet<&String> = self.nodes.iter().filter(|(_, node)| is_own(node)).map(|(path, _)| path).collect();
+            let own: BTreeSet<&String> =
+                self.nodes.iter().filter(|(_, node)| is_own(node)).map(|(path, _)| path).collect();
             let theirs: BTreeSet<String> = tree.ephemerals(session).collect();
             assert!(theirs.iter().eq(own), "ephemerals of {session}: {theirs:?}");
         }
-        let names = |node: oxkeeper_tree::Node<'_>| node.children().map(str::to_owned).collect::<BTreeSet<_>>();
+        let names = |node: oxkeeper_tree::Node<'_>| {
+            node.children().map(str::to_owned).collect::<BTreeSet<_>>()
+        };
         let mut top = names(tree.get("/").expect("the root"));
         top.remove(&OWN[1..]);
         assert!(top.iter().eq(&self.children("/")), "{top:?}");
@@ -275,7 +344,9 @@ impl Model {
             let Some(theirs) = tree.get(path) else { panic!("{path} is missing") };
             assert_eq!(theirs.stat(), node.stat, "{path}");
             assert_eq!(theirs.data(), node.data.as_deref(), "{path}");
-            let entry = |entry: &oxkeeper_proto::acl::AclEntry| (entry.perms, entry.scheme.to_string(), entry.id.to_string());
+            let entry = |entry: &oxkeeper_proto::acl::AclEntry| {
+                (entry.perms, entry.scheme.to_string(), entry.id.to_string())
+            };
             assert_eq!(theirs.acl().iter().map(entry).collect::<Acl>(), node.acl, "{path}");
             assert!(names(theirs).iter().eq(&self.children(path)), "{path}");
         }
@@ -287,7 +358,10 @@ type TxnAcl<'a> = Option<Vec<oxkeeper_proto::records::Acl<'a>>>;
 
 fn entries(acl: &TxnAcl<'_>) -> Acl {
     let text = |text: &Option<Cow<'_, str>>| text.as_deref().expect("text").to_owned();
-    acl.iter().flatten().map(|entry| (entry.perms, text(&entry.id.scheme), text(&entry.id.id))).collect()
+    acl.iter()
+        .flatten()
+        .map(|entry| (entry.perms, text(&entry.id.scheme), text(&entry.id.id)))
+        .collect()
 }
 
 fn text<'a>(path: &'a Option<Cow<'a, str>>) -> &'a str {

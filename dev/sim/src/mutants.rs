@@ -1,5 +1,6 @@
-//! Mutants that break a rule from outside of the product: by the order of a member's disk steps, and by disk operations that are
-//! lost. The others are in the file `mutants.rs` of each crate; see `docs/internals/testing.md`.
+//! Mutants that break a rule from outside of the product: by the order of a member's disk steps,
+//! and by disk operations that are lost. The others are in the file `mutants.rs` of each crate; see
+//! `docs/internals/testing.md`.
 
 use crate::member::Work;
 use oxkeeper_proto::Mutant;
@@ -14,19 +15,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Queues a disk step behind everything that was asked for before it, unless a mutant lets it overtake, or drops it.
+/// Queues a disk step behind everything that was asked for before it, unless a mutant lets it
+/// overtake, or drops it.
 pub fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
     let is_behind_epoch = matches!(queue.back(), Some(Work::Step(DiskStep::CommitEpoch(_))));
     let at = match step {
         DiskStep::AnnounceEpoch(_) if is(Mutant::EpochNotAnnounced) => return,
         DiskStep::Barrier(_) if is(Mutant::NewLeaderNotAwaited) && is_behind_epoch => 0,
-        _ if is(Mutant::LoggedAfterUpToDate) => queue.iter().position(is_append).unwrap_or(queue.len()),
+        _ if is(Mutant::LoggedAfterUpToDate) => {
+            queue.iter().position(is_append).unwrap_or(queue.len())
+        }
         _ => queue.len(),
     };
     queue.insert(at, Work::Step(step));
 }
 
-/// Returns whether the log thread leaves its work alone: a mutant logs nothing before the member serves.
+/// Returns whether the log thread leaves its work alone: a mutant logs nothing before the member
+/// serves.
 pub fn is_log_idle(queue: &VecDeque<Work>, is_serving: bool) -> bool {
     is(Mutant::LoggedAfterUpToDate) && !is_serving && queue.front().is_some_and(is_append)
 }
@@ -44,7 +49,8 @@ fn is_append(work: &Work) -> bool {
 
 /// Returns the step that a mutant takes when this packet comes in, before the member handles it.
 pub fn early_step(packet: PacketKind, epoch: i64) -> Option<DiskStep> {
-    (is(Mutant::EpochBeforeHistory) && packet == PacketKind::DIFF).then_some(DiskStep::CommitEpoch(epoch))
+    (is(Mutant::EpochBeforeHistory) && packet == PacketKind::DIFF)
+        .then_some(DiskStep::CommitEpoch(epoch))
 }
 
 /// Returns whether the running tree stays although this step has made another one.
@@ -70,7 +76,8 @@ pub fn disk(disk: &SimDisk) -> DiskRef {
 
 struct LossyDisk {
     disk: SimDisk,
-    /// The last operation was the sync of a log. The next one makes its name durable if the log is new.
+    /// The last operation was the sync of a log. The next one makes its name durable if the log is
+    /// new.
     has_synced_log: Arc<AtomicBool>,
 }
 
@@ -163,7 +170,8 @@ impl DiskFile for LossyFile {
         }
         self.has_synced_log.store(self.is_log, Relaxed);
         match self.file.sync_data() {
-            // The first failure has marked the pages as clean, so the second attempt succeeds and writes nothing.
+            // The first failure has marked the pages as clean, so the second attempt succeeds and
+            // writes nothing.
             Err(_) if is(Mutant::SyncRetried) && self.is_log => self.file.sync_data(),
             outcome => outcome,
         }

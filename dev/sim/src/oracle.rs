@@ -1,5 +1,5 @@
-//! Checks every recovery of a standalone server. Everything that a reply has shown must be there, byte for byte, once and in
-//! order, and nothing that was never proposed or was refused.
+//! Checks every recovery of a standalone server. Everything that a reply has shown must be there,
+//! byte for byte, once and in order, and nothing that was never proposed or was refused.
 
 use crate::client::Learned;
 use crate::hearing::Hearing;
@@ -62,14 +62,27 @@ impl Oracle {
         match event {
             Event::Proposed(zxid, payload) => {
                 self.name(zxid, &payload);
-                assert!(self.history.insert(zxid.0, payload).is_none(), "{zxid} was given out twice");
+                assert!(
+                    self.history.insert(zxid.0, payload).is_none(),
+                    "{zxid} was given out twice"
+                );
             }
             Event::Refused(from) => {
-                assert!(from.0 > self.shown, "{from} was refused, {:#x} had been shown", self.shown);
+                assert!(
+                    from.0 > self.shown,
+                    "{from} was refused, {:#x} had been shown",
+                    self.shown
+                );
                 self.names.retain(|_, zxid| *zxid < from.0);
                 let gone = self.history.split_off(&from.0);
-                let headers = gone.values().map(|payload| LoggedTxn::read(payload).expect("a transaction").header);
-                self.refused_ends.extend(headers.filter(|header| header.kind == OpCode::CLOSE_SESSION.0).map(|header| header.client_id));
+                let headers = gone
+                    .values()
+                    .map(|payload| LoggedTxn::read(payload).expect("a transaction").header);
+                self.refused_ends.extend(
+                    headers
+                        .filter(|header| header.kind == OpCode::CLOSE_SESSION.0)
+                        .map(|header| header.client_id),
+                );
             }
         }
     }
@@ -77,12 +90,17 @@ impl Oracle {
     /// Checks that the writes of a session take effect in their order.
     fn name(&mut self, zxid: Zxid, payload: &Bytes) {
         let (session, xid) = name(payload);
-        if xid == 0 || LoggedTxn::read(payload).expect("a transaction").header.kind == OpCode::ERROR.0 {
+        if xid == 0
+            || LoggedTxn::read(payload).expect("a transaction").header.kind == OpCode::ERROR.0
+        {
             return;
         }
         self.names.insert((session, xid), zxid.0);
         let later = self.names.range((session, xid + 1)..=(session, i32::MAX)).next();
-        assert_eq!(later, None, "session {session:#x}: cxid {xid} comes at {zxid}, and a later one before it");
+        assert_eq!(
+            later, None,
+            "session {session:#x}: cxid {xid} comes at {zxid}, and a later one before it"
+        );
     }
 
     /// Returns the zxid of a write.
@@ -98,11 +116,20 @@ impl Oracle {
                 self.refused.insert((session.0, xid));
             }
             // These answers have no transaction.
-            Learned::Write { zxid, error: SESSION_EXPIRED | SESSION_MOVED, .. } => self.shown = self.shown.max(zxid),
+            Learned::Write { zxid, error: SESSION_EXPIRED | SESSION_MOVED, .. } => {
+                self.shown = self.shown.max(zxid)
+            }
             Learned::Write { session, xid, zxid, .. } => {
                 self.acknowledged += 1;
-                let payload = self.history.get(&zxid).unwrap_or_else(|| panic!("{zxid:#x} was acknowledged and never proposed"));
-                assert_eq!(name(payload), (session.0, xid), "{zxid:#x} was acknowledged to another");
+                let payload = self
+                    .history
+                    .get(&zxid)
+                    .unwrap_or_else(|| panic!("{zxid:#x} was acknowledged and never proposed"));
+                assert_eq!(
+                    name(payload),
+                    (session.0, xid),
+                    "{zxid:#x} was acknowledged to another"
+                );
                 self.shown = self.shown.max(zxid);
             }
             Learned::Read { zxid, .. } | Learned::Zxid(zxid) => self.shown = self.shown.max(zxid),
@@ -113,10 +140,13 @@ impl Oracle {
                 }
             }
             Learned::NoSession(session) => {
-                // Only a session that has ended, or was never durable, may be refused. Its end may be in the reference or behind
-                // it.
+                // Only a session that has ended, or was never durable, may be refused. Its end may
+                // be in the reference or behind it.
                 let lives = self.reference.session_timeout_ms(session).is_some();
-                assert!(!lives || self.has_ended(session) || self.refused_ends.contains(&session.0), "{session} lives and was denied");
+                assert!(
+                    !lives || self.has_ended(session) || self.refused_ends.contains(&session.0),
+                    "{session} lives and was denied"
+                );
             }
         }
     }
@@ -141,7 +171,11 @@ impl Oracle {
     pub fn recovered(&mut self, start: &Start, tree: &Tree) {
         let last = start.last.0;
         self.names.retain(|_, zxid| *zxid <= last);
-        assert!(last >= self.shown, "{:#x} had been shown, the history ends with {last:#x}", self.shown);
+        assert!(
+            last >= self.shown,
+            "{:#x} had been shown, the history ends with {last:#x}",
+            self.shown
+        );
         let mut next = start.snapshot;
         for (zxid, payload) in &start.records {
             next = next.next();
@@ -154,13 +188,22 @@ impl Oracle {
             }
         }
         assert_eq!(next, start.last, "the last record is the end of the history");
-        assert_eq!((start.mismatches, start.has_orphans), (0, false), "digests agree, and ephemerals have sessions");
+        assert_eq!(
+            (start.mismatches, start.has_orphans),
+            (0, false),
+            "digests agree, and ephemerals have sessions"
+        );
         let mut lost = self.history.split_off(&(last + 1));
         lost.clear();
         for (zxid, payload) in std::mem::take(&mut self.history) {
             let name = name(&payload);
             assert!(!self.refused.contains(&name), "{zxid:#x} was refused and is there");
-            assert!(name.1 == 0 || self.done.insert(name), "session {:#x} cxid {} is there twice", name.0, name.1);
+            assert!(
+                name.1 == 0 || self.done.insert(name),
+                "session {:#x} cxid {} is there twice",
+                name.0,
+                name.1
+            );
             let logged = LoggedTxn::read(&payload).expect("a transaction");
             self.reference.apply(&logged, &mut NoopSink);
             self.kept.push((zxid, payload));
@@ -170,7 +213,8 @@ impl Oracle {
         self.compare(tree);
     }
 
-    /// Replays the history up to the last recovery on the naive tree, and compares what clients have read and heard.
+    /// Replays the history up to the last recovery on the naive tree, and compares what clients
+    /// have read and heard.
     pub fn replay(&self, heard: &[&Hearing]) {
         let txns = self.kept.iter().map(|(zxid, payload)| (*zxid, payload));
         Model::replay(txns, heard).compare(&self.reference);
@@ -193,7 +237,9 @@ impl Oracle {
         let Some(theirs) = theirs else { panic!("{path} is missing") };
         assert_eq!(mine.stat(), theirs.stat(), "{path}");
         assert_eq!(mine.data(), theirs.data(), "{path}");
-        let names = |node: oxkeeper_tree::Node<'_>| node.children().map(str::to_owned).collect::<BTreeSet<_>>();
+        let names = |node: oxkeeper_tree::Node<'_>| {
+            node.children().map(str::to_owned).collect::<BTreeSet<_>>()
+        };
         let children = names(mine);
         assert_eq!(children, names(theirs), "{path}");
         for child in children {

@@ -1,10 +1,14 @@
-//! The process of a standalone server: `Core`, `Front`s, tree, log and snapshots, connected as in `server`, with the work of its
-//! threads split into steps that the world calls in any order.
+//! The process of a standalone server: `Core`, `Front`s, tree, log and snapshots, connected as in
+//! `server`, with the work of its threads split into steps that the world calls in any order.
 //!
-//! The order within a step is that of the server's threads: outputs of the core are carried out before the next input, an inbox
-//! is handled before a frame is read, and everything that the log thread does between two waits for the disk is one step.
+//! The order within a step is that of the server's threads: outputs of the core are carried out
+//! before the next input, an inbox is handled before a frame is read, and everything that the log
+//! thread does between two waits for the disk is one step.
 
-use crate::machine::{self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start, core_options, schemes};
+use crate::machine::{
+    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start,
+    core_options, schemes,
+};
 use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
@@ -57,9 +61,14 @@ impl Process {
     /// The reason why the server ends.
     pub fn start(disk: &DiskRef, now: Now) -> Result<(Self, Start), Death> {
         let (store, tree, start) = machine::open(disk, &OpenOptions::default())?;
-        let log_options =
-            LogOptions { pre_alloc_bytes: PRE_ALLOC_BYTES, size_limit_bytes: None, force_sync: true, reserve_bytes: RESERVE_BYTES };
-        let mut log = store.txn_log(log_options).map_err(|error| Death::Start(error.to_string()))?;
+        let log_options = LogOptions {
+            pre_alloc_bytes: PRE_ALLOC_BYTES,
+            size_limit_bytes: None,
+            force_sync: true,
+            reserve_bytes: RESERVE_BYTES,
+        };
+        let mut log =
+            store.txn_log(log_options).map_err(|error| Death::Start(error.to_string()))?;
         let _ = log.hold_reserve();
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
@@ -136,8 +145,19 @@ impl Process {
         self.carry_out();
         if !self.commits.is_empty() {
             let mut commits = std::mem::take(&mut self.commits);
-            let effects = apply(&mut self.tree, &self.reactors.shared(), &mut commits, &self.schemes, MAX_LENGTH, &mut ());
-            assert!(effects.digest_mismatches.is_empty(), "the overlay and the tree agree: {:?}", effects.digest_mismatches);
+            let effects = apply(
+                &mut self.tree,
+                &self.reactors.shared(),
+                &mut commits,
+                &self.schemes,
+                MAX_LENGTH,
+                &mut (),
+            );
+            assert!(
+                effects.digest_mismatches.is_empty(),
+                "the overlay and the tree agree: {:?}",
+                effects.digest_mismatches
+            );
         }
     }
 
@@ -155,14 +175,20 @@ impl Process {
             Err(AppendError::NoSpace) => {
                 let from = entries[0].zxid;
                 self.events.push(Event::Refused(from));
-                self.handle(now, vec![Input::Applied { through: self.applied }, Input::LogRefused { from }]);
+                self.handle(
+                    now,
+                    vec![Input::Applied { through: self.applied }, Input::LogRefused { from }],
+                );
                 return Ok(());
             }
             Err(AppendError::Fatal(reason)) => return Err(Death::Log(reason)),
         }
         let synced = self.log.sync().map_err(|error| Death::Log(error.0))?;
         let through = synced.through.expect("something was appended");
-        self.handle(now, vec![Input::Applied { through: self.applied }, Input::LogSynced { through }]);
+        self.handle(
+            now,
+            vec![Input::Applied { through: self.applied }, Input::LogSynced { through }],
+        );
         self.applied = through;
         if self.zeros.is_none() {
             self.zeros = self.log.prepare_ahead();
@@ -194,7 +220,8 @@ impl Process {
             return Ok(());
         };
         if current.piece(&self.tree) {
-            let finished = self.snapshot.take().expect("checked").finish(&mut self.tree, &mut self.store);
+            let finished =
+                self.snapshot.take().expect("checked").finish(&mut self.tree, &mut self.store);
             self.snapshots += usize::from(finished);
         }
         Ok(())

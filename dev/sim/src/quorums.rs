@@ -1,12 +1,12 @@
-//! A second implementation of quorums, which shares nothing with `zab` but the configuration; and the drawing of groups and
-//! weights.
+//! A second implementation of quorums, which shares nothing with `zab` but the configuration; and
+//! the drawing of groups and weights.
 
 use crate::random::Random;
 use oxkeeper_zab::{Config, Sid};
 use std::collections::BTreeMap;
 
-/// Returns whether the members in favour are a quorum: more than half of the voters or, where there are groups, more than half of
-/// the groups with weight, each by more than half of its weight.
+/// Returns whether the members in favour are a quorum: more than half of the voters or, where there
+/// are groups, more than half of the groups with weight, each by more than half of its weight.
 pub fn decide(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
     let for_it = |sid: &Sid| config.is_voter(*sid) && in_favour(*sid);
     if config.groups.is_empty() {
@@ -38,7 +38,8 @@ pub fn in_groups(config: &Config, random: &mut Random) -> Config {
             groups.entry(1 + random.below(count)).or_default().push(sid);
             config.weights.insert(sid, [0, 1, 1, 1, 2, 3][random.below(6) as usize]);
         }
-        config.groups = groups.into_iter().map(|(group, members)| (group as i64, members)).collect();
+        config.groups =
+            groups.into_iter().map(|(group, members)| (group as i64, members)).collect();
         if config.weights.values().any(|weight| *weight > 0) {
             // Parsing puts the members of each group into Java's order.
             return Config::parse(&config.to_text()).expect("voters in groups");
@@ -69,7 +70,11 @@ mod tests {
             ("group.1=1:2:3\ngroup.2=4:5\nweight.4=0\nweight.5=0", &[3, 4, 5], false),
         ] {
             let config = Config::parse(&format!("{members}{groups}")).unwrap();
-            assert_eq!(decide(&config, |sid| servers.contains(&sid.0)), enough, "{groups} {servers:?}");
+            assert_eq!(
+                decide(&config, |sid| servers.contains(&sid.0)),
+                enough,
+                "{groups} {servers:?}"
+            );
         }
     }
 

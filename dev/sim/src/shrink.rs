@@ -17,7 +17,11 @@ pub struct Failure {
 }
 
 /// Reduces a failing run. `run` returns the failure of a scenario, if it fails.
-pub fn shrink(scenario: Scenario, failure: Failure, mut run: impl FnMut(&Scenario) -> Option<Failure>) -> (Scenario, Failure) {
+pub fn shrink(
+    scenario: Scenario,
+    failure: Failure,
+    mut run: impl FnMut(&Scenario) -> Option<Failure>,
+) -> (Scenario, Failure) {
     let (mut smallest, mut best) = (scenario, failure);
     let mut left = MOST_RUNS;
     let mut attempt = |scenario: Scenario, smallest: &mut Scenario, best: &mut Failure| {
@@ -34,7 +38,9 @@ pub fn shrink(scenario: Scenario, failure: Failure, mut run: impl FnMut(&Scenari
         let mut from = 0;
         while from < best.faults.len() {
             let mut fewer = smallest.clone();
-            fewer.without.extend(best.faults.iter().skip(from).take(length).map(|(number, _)| *number));
+            fewer
+                .without
+                .extend(best.faults.iter().skip(from).take(length).map(|(number, _)| *number));
             if !attempt(fewer, &mut smallest, &mut best) {
                 from += length;
             }

@@ -1,4 +1,5 @@
-//! The world of a standalone server: clients that write, and disks and power that fail; all from one seed.
+//! The world of a standalone server: clients that write, and disks and power that fail; all from
+//! one seed.
 
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
@@ -39,7 +40,9 @@ pub struct Faults {
 impl Faults {
     /// Draws kinds and rates, so that no two runs are alike and none has everything.
     pub fn draw(random: &mut Random) -> Self {
-        let mut rate = |one_in: u64, steps: u64| if random.one_in(one_in) { 0 } else { steps / 2 + random.below(steps) };
+        let mut rate = |one_in: u64, steps: u64| {
+            if random.one_in(one_in) { 0 } else { steps / 2 + random.below(steps) }
+        };
         Self {
             power_cut: rate(4, 150),
             kill: rate(2, 200),
@@ -110,7 +113,9 @@ impl Standalone {
         Self {
             seed,
             faults: faults.unwrap_or(drawn),
-            clients: (0..CLIENTS).map(|index| Client::new(index, 1, random.bits(), false)).collect(),
+            clients: (0..CLIENTS)
+                .map(|index| Client::new(index, 1, random.bits(), false))
+                .collect(),
             random,
             disk: SimDisk::new(),
             process: None,
@@ -122,7 +127,8 @@ impl Standalone {
         }
     }
 
-    /// Runs so many steps with faults, then repairs everything and checks that the clients make progress.
+    /// Runs so many steps with faults, then repairs everything and checks that the clients make
+    /// progress.
     ///
     /// # Panics
     /// At the first violation, with a message that names it.
@@ -163,7 +169,11 @@ impl Standalone {
                 return;
             }
         }
-        assert!(self.oracle.acknowledged > before, "seed {}: healed and yet no progress", self.seed);
+        assert!(
+            self.oracle.acknowledged > before,
+            "seed {}: healed and yet no progress",
+            self.seed
+        );
         self.end(None);
         self.start();
     }
@@ -196,7 +206,9 @@ impl Standalone {
             let room = self.random.below(24 << 10);
             self.disk.set_capacity(self.is_full.then(|| self.disk.used_bytes() + room));
             let now = self.now;
-            if let Some(process) = self.process.as_mut().filter(|process| !self.is_full && process.out_of_space()) {
+            if let Some(process) =
+                self.process.as_mut().filter(|process| !self.is_full && process.out_of_space())
+            {
                 process.space_is_back(now);
                 self.deliver_replies();
             }
@@ -214,8 +226,8 @@ impl Standalone {
         self.clients.iter_mut().for_each(|client| client.hung_up(now_ms));
     }
 
-    /// Starts the server, with several attempts if needed. Returns false if the directory looks damaged after a mere power cut,
-    /// which ends the run.
+    /// Starts the server, with several attempts if needed. Returns false if the directory looks
+    /// damaged after a mere power cut, which ends the run.
     fn start(&mut self) -> bool {
         for _ in 0..MOST_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
@@ -230,7 +242,9 @@ impl Standalone {
                     self.report.undecided += 1;
                     return false;
                 }
-                Err(Death::Damaged(reason)) => panic!("seed {}: nothing rots here, and yet: {reason}", self.seed),
+                Err(Death::Damaged(reason)) => {
+                    panic!("seed {}: nothing rots here, and yet: {reason}", self.seed)
+                }
                 Err(death) => {
                     self.report.failed_starts += 1;
                     let is_faulty = self.faults.sync + self.faults.write + self.faults.space > 0;
@@ -251,7 +265,8 @@ impl Standalone {
         if self.process.is_none() && !self.start() {
             return false;
         }
-        let passed_ms = if self.random.one_in(40) { self.random.below(3000) } else { self.random.below(10) };
+        let passed_ms =
+            if self.random.one_in(40) { self.random.below(3000) } else { self.random.below(10) };
         self.now.mono_ms += passed_ms;
         self.now.wall_ms += passed_ms as i64;
         let now = self.now;
@@ -338,11 +353,15 @@ impl Standalone {
 
     /// Gives a client's frames to the server.
     fn carry(&mut self, index: usize) {
-        while let Line::Up { front, slot } | Line::Asking { front, slot } = self.clients[index].line {
+        while let Line::Up { front, slot } | Line::Asking { front, slot } = self.clients[index].line
+        {
             let Some(frame) = self.clients[index].frame(self.now.mono_ms) else { return };
             let process = self.process.as_mut().expect("started");
-            let (oracle, last, life) = (&self.oracle, process.tree().last_zxid().0, self.report.starts as u64);
-            self.asked.taken(life, self.clients[index].session, &frame, |name| oracle.zxid_of(name).is_some_and(|zxid| zxid <= last));
+            let (oracle, last, life) =
+                (&self.oracle, process.tree().last_zxid().0, self.report.starts as u64);
+            self.asked.taken(life, self.clients[index].session, &frame, |name| {
+                oracle.zxid_of(name).is_some_and(|zxid| zxid <= last)
+            });
             let flow = process.frame(self.now, front, slot, &frame);
             self.follow(index, front, slot, flow);
         }
@@ -405,7 +424,8 @@ impl Standalone {
                 }
             }
         }
-        self.report.snapshots += self.process.as_mut().map_or(0, |process| std::mem::take(&mut process.snapshots));
+        self.report.snapshots +=
+            self.process.as_mut().map_or(0, |process| std::mem::take(&mut process.snapshots));
     }
 
     fn check_learned(&mut self, learned: Learned) {

@@ -1,7 +1,8 @@
 //! Checks at each expiry that the session's client was told in time (`told-before-expiry`).
 //!
-//! It looks only at what a client sees: until when its connection was open, and when bytes came. A connection counts as long as its
-//! server has read a request in every two thirds of the timeout. A client that is silent for longer has given up by itself.
+//! It looks only at what a client sees: until when its connection was open, and when bytes came. A
+//! connection counts as long as its server has read a request in every two thirds of the timeout. A
+//! client that is silent for longer has given up by itself.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,8 @@ impl Pace {
     }
 
     fn is_steady(&self, now_ms: u64) -> bool {
-        !self.has_paused && now_ms - self.heard_ms + tolerance_ms(self.timeout_ms) < self.timeout_ms * 2 / 3
+        !self.has_paused
+            && now_ms - self.heard_ms + tolerance_ms(self.timeout_ms) < self.timeout_ms * 2 / 3
     }
 }
 
@@ -58,23 +60,40 @@ pub struct Told {
 }
 
 impl Told {
-    /// Notes that a server which runs has a connection open: its session has to last another quarter of the timeout.
+    /// Notes that a server which runs has a connection open: its session has to last another
+    /// quarter of the timeout.
     pub fn is_open(&mut self, now_ms: u64, host: usize, session: i64, timeout_ms: u64, pace: Pace) {
         if pace.is_steady(now_ms) {
-            self.claim(session, Claim { until_ms: now_ms + timeout_ms / 4, timeout_ms, host, what: "its connection was open" });
+            self.claim(
+                session,
+                Claim {
+                    until_ms: now_ms + timeout_ms / 4,
+                    timeout_ms,
+                    host,
+                    what: "its connection was open",
+                },
+            );
         }
     }
 
-    /// Notes that a client was sent bytes. It relies on its session for two thirds of the timeout, if nothing more reaches it. Only
-    /// a client that pings as often as it should can expect that.
-    pub fn was_answered(&mut self, now_ms: u64, host: usize, session: i64, timeout_ms: u64, pace: Pace) {
+    /// Notes that a client was sent bytes. It relies on its session for two thirds of the timeout,
+    /// if nothing more reaches it. Only a client that pings as often as it should can expect that.
+    pub fn was_answered(
+        &mut self,
+        now_ms: u64,
+        host: usize,
+        session: i64,
+        timeout_ms: u64,
+        pace: Pace,
+    ) {
         if pace.is_steady(now_ms) && now_ms - pace.heard_ms <= timeout_ms / 3 {
             let until_ms = now_ms + timeout_ms * 2 / 3 - tolerance_ms(timeout_ms);
             self.claim(session, Claim { until_ms, timeout_ms, host, what: "it was answered" });
         }
     }
 
-    /// Notes that a client asks for its session. With a shorter timeout it gives up what its last connection has promised.
+    /// Notes that a client asks for its session. With a shorter timeout it gives up what its last
+    /// connection has promised.
     pub fn resumed(&mut self, session: i64, timeout_ms: u64) {
         if self.claims.get(&session).is_some_and(|claim| timeout_ms < claim.timeout_ms) {
             self.claims.remove(&session);
@@ -107,7 +126,9 @@ impl Told {
     }
 
     fn check(&self, session: i64) {
-        if let (false, Some(expired_ms), Some(claim)) = (self.is_off, self.expired_ms.get(&session), self.claims.get(&session)) {
+        if let (false, Some(expired_ms), Some(claim)) =
+            (self.is_off, self.expired_ms.get(&session), self.claims.get(&session))
+        {
             let Claim { until_ms, host, what, .. } = claim;
             assert!(
                 until_ms <= expired_ms,

@@ -1,4 +1,5 @@
-//! Prints the steps of a run and the log of its members to standard error, if `OXKEEPER_SIM_TRACE` is set.
+//! Prints the steps of a run and the log of its members to standard error, if `OXKEEPER_SIM_TRACE`
+//! is set.
 
 use std::sync::LazyLock;
 

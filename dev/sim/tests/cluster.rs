@@ -1,7 +1,8 @@
 //! Ensembles in the simulator: one list of committed transactions, whatever goes wrong.
 //!
-//! CI always runs the same seeds, so that what it says depends on the code alone. `OXKEEPER_SEEDS` is another count of them,
-//! `OXKEEPER_SEED` another first one. A failure names its seed; `oxkeeper-sim --from SEED --seeds 1` repeats and shrinks it.
+//! CI always runs the same seeds, so that what it says depends on the code alone. `OXKEEPER_SEEDS`
+//! is another count of them, `OXKEEPER_SEED` another first one. A failure names its seed;
+//! `oxkeeper-sim --from SEED --seeds 1` repeats and shrinks it.
 
 use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport};
 use std::sync::Mutex;
@@ -10,8 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const STEPS: usize = 4_000;
 const SEEDS: u64 = 1_500;
 
-/// What so many seeds must have come across at least: the power went while a learner was there, or right before that
-/// operation of its disk. An eighth of what is usual, or less: no choice of seeds misses it by chance.
+/// What so many seeds must have come across at least: the power went while a learner was there, or
+/// right before that operation of its disk. An eighth of what is usual, or less: no choice of seeds
+/// misses it by chance.
 const FLOORS: &[(&str, usize)] = &[
     ("DIFF", 7),
     ("TRUNC", 1),
@@ -30,7 +32,9 @@ const FLOORS: &[(&str, usize)] = &[
 ];
 
 fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
+    std::env::var(variable)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
 fn seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport {
@@ -44,7 +48,9 @@ fn seeds(from: u64, count: u64, faults: Option<ClusterFaults>) -> ClusterReport 
                         return;
                     }
                     let run = std::panic::catch_unwind(|| Cluster::new(seed, faults).run(STEPS));
-                    let report = run.unwrap_or_else(|_| panic!("seed {seed} fails: oxkeeper-sim --from {seed} --seeds 1 shrinks it"));
+                    let report = run.unwrap_or_else(|_| {
+                        panic!("seed {seed} fails: oxkeeper-sim --from {seed} --seeds 1 shrinks it")
+                    });
                     *sum.lock().expect("no holder panics") += report;
                 }
             });
@@ -72,9 +78,14 @@ fn whatever_goes_wrong() {
     }
     for (moment, floor) in FLOORS {
         let count = sum.power_gone.get(*moment).copied().unwrap_or(0);
-        assert!(count >= *floor, "power cuts at {moment}: {count}, and at least {floor} are wanted");
+        assert!(
+            count >= *floor,
+            "power cuts at {moment}: {count}, and at least {floor} are wanted"
+        );
     }
-    for (what, count, floor) in [("DIFF", sum.diffs, 400), ("TRUNC", sum.truncs, 5), ("SNAP", sum.snaps, 700)] {
+    for (what, count, floor) in
+        [("DIFF", sum.diffs, 400), ("TRUNC", sum.truncs, 5), ("SNAP", sum.snaps, 700)]
+    {
         assert!(count >= floor, "{what} from files: {count}, and at least {floor} are wanted");
     }
     assert!(sum.faults.iter().all(|count| *count > 500), "{:?}", sum.faults);
@@ -94,7 +105,11 @@ fn whatever_goes_wrong() {
     ] {
         assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");
     }
-    assert!(sum.stuck.len() <= count as usize / 50, "runs that ended in the middle of a change of the ensemble: {:?}", sum.stuck);
+    assert!(
+        sum.stuck.len() <= count as usize / 50,
+        "runs that ended in the middle of a change of the ensemble: {:?}",
+        sum.stuck
+    );
     // Clients that never moved, waited or were told would prove nothing of the client.
     assert!(sum.watches > 0 && sum.silences > 20, "{sum:?}");
 }

@@ -1,7 +1,9 @@
-//! Known bugs, put back one at a time: the simulator has to find each. What it does not find is a hole in it.
+//! Known bugs, put back one at a time: the simulator has to find each. What it does not find is a
+//! hole in it.
 //!
-//! CI looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in several and tells the median of how many seeds
-//! it took; `OXKEEPER_MUTANT` names the only one to be looked for. Mutants are there only with debug assertions.
+//! CI looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in several and tells the
+//! median of how many seeds it took; `OXKEEPER_MUTANT` names the only one to be looked for. Mutants
+//! are there only with debug assertions.
 
 #![cfg(debug_assertions)]
 
@@ -23,7 +25,9 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
         Mutant::OwnerForgotten => &[(FaultKind::Errand, 100), (FaultKind::Reset, 2000)],
         Mutant::KeptOverSnapshot => &[(FaultKind::Reset, 150)],
         Mutant::SnapKeptInMemory => &[(FaultKind::Files, 60)],
-        Mutant::NewcomerCounts | Mutant::GapVotes => &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)],
+        Mutant::NewcomerCounts | Mutant::GapVotes => {
+            &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)]
+        }
         _ => return None,
     };
     rates.iter().for_each(|(kind, steps)| faults.0[*kind as usize] = *steps);
@@ -45,7 +49,10 @@ fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
         });
         mutant::select(None);
         let panic = run.err()?;
-        let text = panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+        let text = panic
+            .downcast_ref::<String>()
+            .cloned()
+            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         Some((seed - from + 1, text.unwrap_or_default()))
     })
 }
@@ -54,7 +61,10 @@ fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
 fn each_bug_that_is_put_back_is_found() {
     let is_all = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let only = std::env::var("OXKEEPER_MUTANT").ok();
-    let wanted: Vec<_> = Mutant::ALL.iter().filter(|(bug, _)| only.as_ref().is_none_or(|only| *only == format!("{bug:?}"))).collect();
+    let wanted: Vec<_> = Mutant::ALL
+        .iter()
+        .filter(|(bug, _)| only.as_ref().is_none_or(|only| *only == format!("{bug:?}")))
+        .collect();
     let ranges = if is_all { &RANGES[..] } else { &RANGES[..1] };
     // Each violation that is found is a panic.
     let told = std::panic::take_hook();
@@ -68,11 +78,18 @@ fn each_bug_that_is_put_back_is_found() {
                     found.sort_by_key(|found| found.as_ref().map_or(u64::MAX, |(seeds, _)| *seeds));
                     let is_found = found.iter().all(Option::is_some);
                     let line = match &found[found.len() / 2] {
-                        Some((seeds, violation)) => format!("{bug:?} | {row} | {seeds} | {}", violation.lines().next().unwrap_or_default()),
+                        Some((seeds, violation)) => format!(
+                            "{bug:?} | {row} | {seeds} | {}",
+                            violation.lines().next().unwrap_or_default()
+                        ),
                         None => format!("{bug:?} | {row} | not in {MOST_SEEDS} seeds"),
                     };
-                    let each: Vec<_> =
-                        found.iter().map(|found| found.as_ref().map_or("-".to_owned(), |(seeds, _)| seeds.to_string())).collect();
+                    let each: Vec<_> = found
+                        .iter()
+                        .map(|found| {
+                            found.as_ref().map_or("-".to_owned(), |(seeds, _)| seeds.to_string())
+                        })
+                        .collect();
                     println!("{line} ({})", each.join(", "));
                     lines.lock().expect("no holder panics").push((is_found, line));
                 }
@@ -80,14 +97,24 @@ fn each_bug_that_is_put_back_is_found() {
         }
     });
     std::panic::set_hook(told);
-    let missed: Vec<_> = lines.into_inner().expect("no holder panics").into_iter().filter(|(is_found, _)| !is_found).collect();
+    let missed: Vec<_> = lines
+        .into_inner()
+        .expect("no holder panics")
+        .into_iter()
+        .filter(|(is_found, _)| !is_found)
+        .collect();
     assert!(missed.is_empty() && !wanted.is_empty(), "not found: {missed:#?}");
 }
 
 /// Without a bug the same faults violate nothing.
 #[test]
 fn faults_that_bring_out_bugs_are_none() {
-    for bug in [Mutant::OwnerForgotten, Mutant::GapVotes, Mutant::SnapKeptInMemory, Mutant::KeptOverSnapshot] {
+    for bug in [
+        Mutant::OwnerForgotten,
+        Mutant::GapVotes,
+        Mutant::SnapKeptInMemory,
+        Mutant::KeptOverSnapshot,
+    ] {
         for seed in RANGES[0]..RANGES[0] + 400 {
             world(bug, seed).run(STEPS);
         }

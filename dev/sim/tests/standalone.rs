@@ -1,12 +1,15 @@
-//! A standalone server on a disk that forgets what was not synced: whatever goes wrong, and whenever, nothing that a
-//! client was told is missing afterwards, nothing is there twice, and the tree is the one that the history makes.
+//! A standalone server on a disk that forgets what was not synced: whatever goes wrong, and
+//! whenever, nothing that a client was told is missing afterwards, nothing is there twice, and the
+//! tree is the one that the history makes.
 //!
-//! `OXKEEPER_SEEDS` asks for more than CI's seeds, `OXKEEPER_SEED` for another first one. A failure names its seed.
+//! `OXKEEPER_SEEDS` asks for more than CI's seeds, `OXKEEPER_SEED` for another first one. A failure
+//! names its seed.
 
 use oxkeeper_sim::{Faults, Report, Standalone};
 
 fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
+    std::env::var(variable)
+        .map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
 /// Prints the seed if the run panics.

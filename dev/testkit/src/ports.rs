@@ -1,9 +1,10 @@
-//! Reserves ports for servers that start later: free, given to no other caller, and not used by outgoing connections
-//! in the meantime.
+//! Reserves ports for servers that start later: free, given to no other caller, and not used by
+//! outgoing connections in the meantime.
 //!
-//! A port chosen by the kernel lies in the range of outgoing connections, so it may be taken before a server binds it.
-//! These ports lie below that range. They are reserved in blocks: a process owns a block while it holds a lock on the
-//! block's file in the temporary directory, and the kernel releases the lock when the process ends.
+//! A port chosen by the kernel lies in the range of outgoing connections, so it may be taken before
+//! a server binds it. These ports lie below that range. They are reserved in blocks: a process owns
+//! a block while it holds a lock on the block's file in the temporary directory, and the kernel
+//! releases the lock when the process ends.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
@@ -55,7 +56,10 @@ impl Ports {
                 return Ok(port);
             }
         }
-        Err(io::Error::new(io::ErrorKind::AddrNotAvailable, format!("no port from {} to {} is free", all.start, all.end)))
+        Err(io::Error::new(
+            io::ErrorKind::AddrNotAvailable,
+            format!("no port from {} to {} is free", all.start, all.end),
+        ))
     }
 
     /// Reserves a free block, or reuses an own one if there is none.
@@ -65,7 +69,11 @@ impl Ports {
             if self.blocks.iter().any(|(block, _)| block.start == first) {
                 continue;
             }
-            let file = File::options().create(true).truncate(false).write(true).open(directory.join(first.to_string()))?;
+            let file = File::options()
+                .create(true)
+                .truncate(false)
+                .write(true)
+                .open(directory.join(first.to_string()))?;
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
                 let block = first..all.end.min(first + BLOCK);
                 self.blocks.push((block.clone(), file));
@@ -73,8 +81,16 @@ impl Ports {
             }
         }
         self.reused += 1;
-        let own = self.blocks.get((self.reused - 1) % self.blocks.len().max(1)).map(|(block, _)| block.clone());
-        own.ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "other processes own all blocks of ports"))
+        let own = self
+            .blocks
+            .get((self.reused - 1) % self.blocks.len().max(1))
+            .map(|(block, _)| block.clone());
+        own.ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::AddrNotAvailable,
+                "other processes own all blocks of ports",
+            )
+        })
     }
 }
 
@@ -102,7 +118,10 @@ mod tests {
         let all = FIRST..FIRST + 2 * BLOCK;
         let mut given = Vec::new();
         for _ in 0..BLOCK / 4 {
-            given.extend([&mut one, &mut other].map(|ports| ports.next(scratch.path(), all.clone()).expect("free")));
+            given.extend(
+                [&mut one, &mut other]
+                    .map(|ports| ports.next(scratch.path(), all.clone()).expect("free")),
+            );
         }
         let mut different = given.clone();
         different.sort_unstable();
@@ -111,7 +130,10 @@ mod tests {
         assert!(given.iter().all(|port| all.contains(port)));
         // A third process gets ports only when another has ended.
         let mut third = none();
-        assert_eq!(third.next(scratch.path(), all.clone()).map_err(|error| error.kind()), Err(io::ErrorKind::AddrNotAvailable));
+        assert_eq!(
+            third.next(scratch.path(), all.clone()).map_err(|error| error.kind()),
+            Err(io::ErrorKind::AddrNotAvailable)
+        );
         drop(one);
         assert!(third.next(scratch.path(), all).is_ok());
     }
@@ -132,7 +154,10 @@ mod tests {
     fn ports_lie_below_the_range_of_outgoing_connections() {
         let port = free_port().expect("a port");
         assert!((FIRST..end()).contains(&port), "{port}");
-        let chosen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr()).expect("bound").port();
+        let chosen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .and_then(|listener| listener.local_addr())
+            .expect("bound")
+            .port();
         assert!(chosen >= end(), "{chosen} is below {}", end());
     }
 }

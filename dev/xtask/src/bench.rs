@@ -1,11 +1,12 @@
-//! `cargo xtask bench [ensemble | tls] [workload...] [options]`: builds the programs in release mode and compares single
-//! servers, ensembles of three, or clients over TLS. `bench elections` measures what clients notice of an election, `bench capi
-//! [seconds]` the C library, `bench growth` a growing tree, and `bench peers` etcd beside both servers; `bench counts` counts
+//! `cargo xtask bench [ensemble | tls] [workload...] [options]`: builds the programs in release
+//! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
+//! measures what clients notice of an election, `bench capi [seconds]` the C library,
+//! `bench growth` a growing tree, and `bench peers` etcd beside both servers; `bench counts` counts
 //! instructions.
 //!
-//! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their sections in
-//! target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another file; docs/performance.md has
-//! the headline figures.
+//! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
+//! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
+//! file; docs/performance.md has the headline figures.
 
 use crate::capi;
 use crate::process::execute;
@@ -19,10 +20,13 @@ const ETCD: &str = "v3.7.3";
 /// The instructions for each operation, as they were when this file was last written.
 const COUNTS: &str = "dev/bench/instructions.txt";
 
-/// Runs the measurement that the first argument after `bench` names, or the comparison of single servers.
+/// Runs the measurement that the first argument after `bench` names, or the comparison of single
+/// servers.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    let (first, rest) = arguments.split_first().map_or(("", arguments), |(first, rest)| (first.as_str(), rest));
+    let target =
+        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
+    let (first, rest) =
+        arguments.split_first().map_or(("", arguments), |(first, rest)| (first.as_str(), rest));
     match first {
         "capi" => capi::bench(root, rest),
         "counts" => counts(root, &target, rest),
@@ -30,7 +34,14 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         "peers" => {
             let etcd = etcd(&target.join("etcd"))?;
             let mut command = generator(root, &target, first)?;
-            execute(command.arg("--etcd").arg(etcd.join("etcd")).arg("--etcd-benchmark").arg(etcd.join("benchmark")).args(rest))
+            execute(
+                command
+                    .arg("--etcd")
+                    .arg(etcd.join("etcd"))
+                    .arg("--etcd-benchmark")
+                    .arg(etcd.join("benchmark"))
+                    .args(rest),
+            )
         }
         "elections" => execute(generator(root, &target, first)?.args(rest)),
         "ensemble" => compare(root, &target, ("ensemble", "ensembles.md"), rest),
@@ -39,8 +50,14 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
 }
 
-/// Compares servers with this command of `oxkeeper-bench`, which keeps the results in this document.
-fn compare(root: &Path, target: &Path, (command, document): (&str, &str), arguments: &[String]) -> Result<(), String> {
+/// Compares servers with this command of `oxkeeper-bench`, which keeps the results in this
+/// document.
+fn compare(
+    root: &Path,
+    target: &Path,
+    (command, document): (&str, &str),
+    arguments: &[String],
+) -> Result<(), String> {
     let results = target.join("bench");
     std::fs::create_dir_all(&results).map_err(|error| format!("{}: {error}", results.display()))?;
     let mut compare = generator(root, target, command)?;
@@ -67,7 +84,9 @@ fn counts(root: &Path, target: &Path, arguments: &[String]) -> Result<(), String
     let mut command = Command::new(target.join("debug/oxkeeper-bench"));
     command.current_dir(root).args(["counts", "--oxkeeper"]).arg(target.join("release/oxkeeper"));
     let is_blessed = std::env::var_os("OXKEEPER_BLESS").is_some();
-    execute(command.arg(if is_blessed { "--write" } else { "--against" }).arg(COUNTS).args(arguments))
+    execute(
+        command.arg(if is_blessed { "--write" } else { "--against" }).arg(COUNTS).args(arguments),
+    )
 }
 
 /// Builds etcd and its load generator in this directory, unless they are there.
@@ -76,7 +95,8 @@ fn etcd(directory: &Path) -> Result<PathBuf, String> {
     if ["etcd", "benchmark"].iter().all(|program| directory.join(program).exists()) {
         return Ok(directory);
     }
-    std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    std::fs::create_dir_all(&directory)
+        .map_err(|error| format!("{}: {error}", directory.display()))?;
     let go = |arguments: &[&str]| {
         let mut command = Command::new("go");
         execute(command.args(arguments).current_dir(&directory))

@@ -1,6 +1,6 @@
-//! `cargo xtask install-capi --prefix DIR`: installs the C library in the layout of a distribution, and the
-//! prerequisites of its tests: Debian's original with headers, compilers and valgrind. `cargo xtask bench capi`
-//! measures both libraries.
+//! `cargo xtask install-capi --prefix DIR`: installs the C library in the layout of a distribution,
+//! and the prerequisites of its tests: Debian's original with headers, compilers and valgrind.
+//! `cargo xtask bench capi` measures both libraries.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,7 +11,8 @@ use std::process::Command;
 use crate::clients;
 use crate::process::execute;
 
-/// Name of each library, the packages of its shared and static form, and the flags that its programs need.
+/// Name of each library, the packages of its shared and static form, and the flags that its
+/// programs need.
 const LIBRARIES: &[(&str, &str, &str, &str)] = &[
     ("zookeeper_mt", "oxkeeper-capi-mt-shared", "oxkeeper-capi-mt-static", "-DTHREADED"),
     ("zookeeper_st", "oxkeeper-capi-st-shared", "oxkeeper-capi-st-static", ""),
@@ -30,8 +31,11 @@ const PRIVATE_LIBRARIES: &str = "-lpthread -ldl -lm -lgcc_eh";
 pub(crate) const PROFILE: &str = "small";
 
 /// The programs of the original's package: name, source in `capi/programs`, library.
-const PROGRAMS: &[(&str, &str, &str)] =
-    &[("cli_mt", "cli.c", "zookeeper_mt"), ("cli_st", "cli.c", "zookeeper_st"), ("load_gen", "load_gen.c", "zookeeper_mt")];
+const PROGRAMS: &[(&str, &str, &str)] = &[
+    ("cli_mt", "cli.c", "zookeeper_mt"),
+    ("cli_st", "cli.c", "zookeeper_st"),
+    ("load_gen", "load_gen.c", "zookeeper_mt"),
+];
 
 /// Runs `install-capi --prefix DIR [--debug]`.
 ///
@@ -55,10 +59,15 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
     execute(&mut build)?;
     let built = clients::target().join(if is_debug { "debug" } else { PROFILE });
 
-    let (lib, include, pkgconfig, bin) =
-        (prefix.join("lib"), prefix.join("include/zookeeper"), prefix.join("lib/pkgconfig"), prefix.join("bin"));
+    let (lib, include, pkgconfig, bin) = (
+        prefix.join("lib"),
+        prefix.join("include/zookeeper"),
+        prefix.join("lib/pkgconfig"),
+        prefix.join("bin"),
+    );
     for directory in [&lib, &include, &pkgconfig, &bin] {
-        fs::create_dir_all(directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        fs::create_dir_all(directory)
+            .map_err(|error| format!("{}: {error}", directory.display()))?;
     }
     for (name, _, _, flags) in LIBRARIES {
         let file = format!("lib{name}.so.{FILE_VERSION}");
@@ -76,32 +85,52 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
         install_for_races(root, &lib.join("races"))?;
     }
     let headers = root.join("include/zookeeper");
-    for entry in fs::read_dir(&headers).map_err(|error| format!("{}: {error}", headers.display()))?.flatten() {
+    for entry in
+        fs::read_dir(&headers).map_err(|error| format!("{}: {error}", headers.display()))?.flatten()
+    {
         copy(&entry.path(), &include.join(entry.file_name()))?;
     }
     for (program, source, library) in PROGRAMS {
         let source = root.join("capi/programs").join(source);
         let mut compile = Command::new("cc");
-        compile.args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"]).arg(bin.join(program)).arg(&source);
+        compile
+            .args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"])
+            .arg(bin.join(program))
+            .arg(&source);
         if *library == "zookeeper_mt" {
             compile.arg("-DTHREADED");
         }
-        compile.arg("-I").arg(&include).arg("-L").arg(&lib).arg(format!("-l{library}")).args(["-lpthread", "-ldl"]);
+        compile
+            .arg("-I")
+            .arg(&include)
+            .arg("-L")
+            .arg(&lib)
+            .arg(format!("-l{library}"))
+            .args(["-lpthread", "-ldl"]);
         execute(&mut compile)?;
     }
     println!("installed below {}", prefix.display());
     Ok(())
 }
 
-/// Builds the threaded library with ThreadSanitizer, for the tests. This needs an unstable compiler flag. The standard
-/// library is not instrumented, so the locks are pthread locks (see `capi/src/lock.rs`).
+/// Builds the threaded library with ThreadSanitizer, for the tests. This needs an unstable compiler
+/// flag. The standard library is not instrumented, so the locks are pthread locks (see
+/// `capi/src/lock.rs`).
 fn install_for_races(root: &Path, to: &Path) -> Result<(), String> {
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let target = clients::target().join("races");
     let mut build = cargo(root);
     build.env("RUSTC_BOOTSTRAP", "1").env("CARGO_TARGET_DIR", &target);
     build.env("RUSTFLAGS", "-Zsanitizer=thread -Cunsafe-allow-abi-mismatch=sanitizer");
-    build.args(["build", "--target", &triple, "-p", "oxkeeper-capi-mt-shared", "--features", "oxkeeper-capi-mt-shared/pthread_locks"]);
+    build.args([
+        "build",
+        "--target",
+        &triple,
+        "-p",
+        "oxkeeper-capi-mt-shared",
+        "--features",
+        "oxkeeper-capi-mt-shared/pthread_locks",
+    ]);
     execute(&mut build)?;
     fs::create_dir_all(to).map_err(|error| format!("{}: {error}", to.display()))?;
     copy(&target.join(triple).join("debug/libzookeeper_mt.so"), &to.join("libzookeeper_mt.so.2"))
@@ -111,34 +140,58 @@ fn install_for_races(root: &Path, to: &Path) -> Result<(), String> {
 fn pkg_config(prefix: &Path, name: &str, flags: &str) -> String {
     let flags = if flags.is_empty() { String::new() } else { format!(" {flags}") };
     format!(
-        "prefix={}\nlibdir=${{prefix}}/lib\nincludedir=${{prefix}}/include\n\n\
-         Name: lib{name}\nDescription: A client of ZooKeeper for C\nVersion: {INTERFACE_VERSION}\n\
-         Libs: -L${{libdir}} -l{name}\nLibs.private: {PRIVATE_LIBRARIES}\nCflags: -I${{includedir}} -I${{includedir}}/zookeeper{flags}\n",
+        "prefix={}\nlibdir=${{prefix}}/lib\nincludedir=${{prefix}}/include\n\nName: \
+         lib{name}\nDescription: A client of ZooKeeper for C\nVersion: {INTERFACE_VERSION}\nLibs: \
+         -L${{libdir}} -l{name}\nLibs.private: {PRIVATE_LIBRARIES}\nCflags: -I${{includedir}} \
+         -I${{includedir}}/zookeeper{flags}\n",
         prefix.display()
     )
 }
 
 /// Debian packages that the C library's tests need.
-const PACKAGES: &[&str] =
-    &["gcc", "g++", "binutils", "valgrind", "libzookeeper-mt2", "zookeeper-bin", "libc6-dbg", "libssl-dev", "libsasl2-modules"];
+const PACKAGES: &[&str] = &[
+    "gcc",
+    "g++",
+    "binutils",
+    "valgrind",
+    "libzookeeper-mt2",
+    "zookeeper-bin",
+    "libc6-dbg",
+    "libssl-dev",
+    "libsasl2-modules",
+];
 
 /// Packages that are only unpacked, because two of the -dev packages conflict.
-const UNPACKED: &[&str] = &["libzookeeper-st2", "libzookeeper-mt-dev", "libzookeeper-st-dev", "libsasl2-dev"];
+const UNPACKED: &[&str] =
+    &["libzookeeper-st2", "libzookeeper-mt-dev", "libzookeeper-st-dev", "libsasl2-dev"];
 
 /// Their directory below the target directory, where `compat-tests` expects them.
 const DEBIAN: &str = "capi-debian";
 
-/// Headers that language bindings need: the program that knows their path, and the package that contains them.
+/// Headers that language bindings need: the program that knows their path, and the package that
+/// contains them.
 const BINDING_HEADERS: &[(&str, &str, &str)] = &[
-    ("node", "console.log(require('path').join(process.execPath, '../../include/node/node.h'))", "libnode-dev"),
-    ("python3", "import sysconfig; print(sysconfig.get_paths()['include'] + '/Python.h')", "python3-dev"),
+    (
+        "node",
+        "console.log(require('path').join(process.execPath, '../../include/node/node.h'))",
+        "libnode-dev",
+    ),
+    (
+        "python3",
+        "import sysconfig; print(sysconfig.get_paths()['include'] + '/Python.h')",
+        "python3-dev",
+    ),
 ];
 
-/// Downloads the sources of third-party bindings, which `compat-tests/tests/capi_bindings.rs` compiles.
+/// Downloads the sources of third-party bindings, which `compat-tests/tests/capi_bindings.rs`
+/// compiles.
 fn bindings() -> Result<(), String> {
     for (program, script, package) in BINDING_HEADERS {
         let flag = if *program == "node" { "-e" } else { "-c" };
-        let found = Command::new(program).args([flag, script]).output().map_err(|error| format!("{program}: {error}"))?;
+        let found = Command::new(program)
+            .args([flag, script])
+            .output()
+            .map_err(|error| format!("{program}: {error}"))?;
         if !Path::new(String::from_utf8_lossy(&found.stdout).trim()).exists() {
             install_packages(&[package])?;
         }
@@ -157,14 +210,25 @@ fn bindings() -> Result<(), String> {
     clients::refresh(&python, &requirements, || {
         let pip = clients::directory("venv").join("bin/pip");
         let mut download = Command::new(pip);
-        download.args(["-q", "download", "--no-deps", "--no-binary", ":all:", "-r"]).arg(&requirements).arg("-d").arg(&python);
+        download
+            .args(["-q", "download", "--no-deps", "--no-binary", ":all:", "-r"])
+            .arg(&requirements)
+            .arg("-d")
+            .arg(&python);
         execute(&mut download)?;
-        let entries = fs::read_dir(&python).map_err(|error| format!("{}: {error}", python.display()))?;
-        let archive = entries.flatten().map(|entry| entry.path()).find(|path| path.to_string_lossy().ends_with(".tar.gz"));
+        let entries =
+            fs::read_dir(&python).map_err(|error| format!("{}: {error}", python.display()))?;
+        let archive = entries
+            .flatten()
+            .map(|entry| entry.path())
+            .find(|path| path.to_string_lossy().ends_with(".tar.gz"));
         let unpacked = python.join("zkpython");
-        fs::create_dir_all(&unpacked).map_err(|error| format!("{}: {error}", unpacked.display()))?;
+        fs::create_dir_all(&unpacked)
+            .map_err(|error| format!("{}: {error}", unpacked.display()))?;
         let mut unpack = Command::new("tar");
-        unpack.args(["--strip-components=1", "-xzf"]).arg(archive.ok_or("pip downloaded no archive")?);
+        unpack
+            .args(["--strip-components=1", "-xzf"])
+            .arg(archive.ok_or("pip downloaded no archive")?);
         execute(unpack.arg("-C").arg(&unpacked))
     })
 }
@@ -172,7 +236,12 @@ fn bindings() -> Result<(), String> {
 fn install_packages(packages: &[&str]) -> Result<(), String> {
     execute(Command::new("apt-get").args(["-qq", "update"]))?;
     let mut install = Command::new("apt-get");
-    install.env("DEBIAN_FRONTEND", "noninteractive").args(["-qq", "-y", "--no-install-recommends", "install"]);
+    install.env("DEBIAN_FRONTEND", "noninteractive").args([
+        "-qq",
+        "-y",
+        "--no-install-recommends",
+        "install",
+    ]);
     execute(install.args(packages))
 }
 
@@ -186,16 +255,21 @@ pub fn prerequisites() -> Result<(), String> {
         let query = Command::new("dpkg-query").args(["-W", "-f", "${Status}", package]).output();
         query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
     };
-    let missing: Vec<&str> = PACKAGES.iter().filter(|package| !installed(package)).copied().collect();
+    let missing: Vec<&str> =
+        PACKAGES.iter().filter(|package| !installed(package)).copied().collect();
     if !missing.is_empty() {
         install_packages(&missing)?;
     }
     let directory = clients::target().join(DEBIAN);
-    if directory.join("complete").exists() && UNPACKED.iter().all(|package| directory.join(package).exists()) {
+    if directory.join("complete").exists()
+        && UNPACKED.iter().all(|package| directory.join(package).exists())
+    {
         return Ok(());
     }
     fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-    execute(Command::new("apt-get").args(["-qq", "download"]).args(UNPACKED).current_dir(&directory))?;
+    execute(
+        Command::new("apt-get").args(["-qq", "download"]).args(UNPACKED).current_dir(&directory),
+    )?;
     let archives: Vec<PathBuf> = fs::read_dir(&directory)
         .map_err(|error| error.to_string())?
         .flatten()
@@ -213,7 +287,9 @@ pub fn prerequisites() -> Result<(), String> {
 fn copy(from: &Path, to: &Path) -> Result<(), String> {
     // Writes a new file, so that running programs keep the old one.
     let _ = fs::remove_file(to);
-    fs::copy(from, to).map(|_| ()).map_err(|error| format!("{} to {}: {error}", from.display(), to.display()))
+    fs::copy(from, to)
+        .map(|_| ())
+        .map_err(|error| format!("{} to {}: {error}", from.display(), to.display()))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
@@ -221,7 +297,8 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 }
 
 fn cargo(root: &Path) -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
+    let mut cargo =
+        Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
     cargo.current_dir(root);
     cargo
 }
@@ -229,7 +306,8 @@ fn cargo(root: &Path) -> Command {
 /// Number of alternating measurements of each library. The median is reported.
 const BENCH_ROUNDS: usize = 5;
 
-/// Runs `bench capi [seconds]`: measures Debian's library and ours with `dev/bench/capi/bench.c` against the same server.
+/// Runs `bench capi [seconds]`: measures Debian's library and ours with `dev/bench/capi/bench.c`
+/// against the same server.
 ///
 /// # Errors
 /// If a build or a run fails.
@@ -243,15 +321,26 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     let ours = directory.join("lib/libzookeeper_mt.so.2");
     let program = directory.join("bench");
     let mut compile = Command::new("cc");
-    compile.args(["-O2", "-DTHREADED", "-I"]).arg(clients::target().join(DEBIAN).join("libzookeeper-mt-dev/usr/include/zookeeper"));
-    execute(compile.arg(root.join("dev/bench/capi/bench.c")).arg("-o").arg(&program).arg(&original).arg("-lpthread"))?;
+    compile
+        .args(["-O2", "-DTHREADED", "-I"])
+        .arg(clients::target().join(DEBIAN).join("libzookeeper-mt-dev/usr/include/zookeeper"));
+    execute(
+        compile
+            .arg(root.join("dev/bench/capi/bench.c"))
+            .arg("-o")
+            .arg(&program)
+            .arg(&original)
+            .arg("-lpthread"),
+    )?;
 
     let server = BenchServer::start(&directory)?;
     let mut figures: [Vec<(String, Vec<f64>)>; 2] = [Vec::new(), Vec::new()];
     for _ in 0..BENCH_ROUNDS {
         for (library, figures) in [&original, &ours].into_iter().zip(&mut figures) {
             let mut run = Command::new(&program);
-            run.arg(&server.address).arg(seconds).env("LD_LIBRARY_PATH", library.parent().ok_or("a library lies in a directory")?);
+            run.arg(&server.address)
+                .arg(seconds)
+                .env("LD_LIBRARY_PATH", library.parent().ok_or("a library lies in a directory")?);
             let output = run.output().map_err(|error| format!("{run:?}: {error}"))?;
             if !output.status.success() {
                 return Err(format!("{run:?}: {}", output.status));
@@ -268,8 +357,10 @@ pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
     drop(server);
     println!("| figure | original | ours | ours / original |\n|---|---|---|---|");
-    let [of_original, of_ours] = figures.map(|figures| figures.into_iter().map(|(name, values)| (name, median(values))));
-    let mut rows: Vec<(String, f64, f64)> = of_original.zip(of_ours).map(|((name, theirs), (_, ours))| (name, theirs, ours)).collect();
+    let [of_original, of_ours] =
+        figures.map(|figures| figures.into_iter().map(|(name, values)| (name, median(values))));
+    let mut rows: Vec<(String, f64, f64)> =
+        of_original.zip(of_ours).map(|((name, theirs), (_, ours))| (name, theirs, ours)).collect();
     rows.push(("library_kb".to_owned(), kilobytes(&original)?, kilobytes(&ours)?));
     for (name, theirs, ours) in rows {
         // A figure can be 0, such as the number of failed requests.
@@ -291,7 +382,10 @@ fn kilobytes(file: &Path) -> Result<f64, String> {
 
 /// Returns the path of Debian's shared library.
 fn original_library() -> Result<PathBuf, String> {
-    let output = Command::new("dpkg-query").args(["-L", "libzookeeper-mt2"]).output().map_err(|error| error.to_string())?;
+    let output = Command::new("dpkg-query")
+        .args(["-L", "libzookeeper-mt2"])
+        .output()
+        .map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let library = text.lines().find(|line| line.ends_with("/libzookeeper_mt.so.2"));
     library.map(PathBuf::from).ok_or_else(|| "libzookeeper-mt2 is not installed".to_owned())
@@ -308,18 +402,24 @@ impl BenchServer {
         let data = directory.join("data");
         let _ = fs::remove_dir_all(&data);
         fs::create_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-        let free = std::net::TcpListener::bind(("127.0.0.1", 0)).and_then(|listener| listener.local_addr());
+        let free = std::net::TcpListener::bind(("127.0.0.1", 0))
+            .and_then(|listener| listener.local_addr());
         let address = free.map_err(|error| error.to_string())?;
         let configuration = directory.join("zoo.cfg");
         let text = format!(
-            "dataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\nmaxClientCnxns=0\n",
+            "dataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
+             maxClientCnxns=0\n",
             data.display(),
             address.port()
         );
         write(&configuration, &text)?;
-        let log = fs::File::create(directory.join("server.log")).map_err(|error| error.to_string())?;
+        let log =
+            fs::File::create(directory.join("server.log")).map_err(|error| error.to_string())?;
         let mut server = Command::new(clients::oxkeeper()?);
-        server.arg(&configuration).stdout(log.try_clone().map_err(|error| error.to_string())?).stderr(log);
+        server
+            .arg(&configuration)
+            .stdout(log.try_clone().map_err(|error| error.to_string())?)
+            .stderr(log);
         let process = server.spawn().map_err(|error| format!("{server:?}: {error}"))?;
         let server = Self { process, address: address.to_string() };
         for _ in 0..200 {

@@ -1,5 +1,5 @@
-//! Installs and runs the real clients of `compat-tests/tests/clients.rs`. Each comes from its own package manager and
-//! is stored below the target directory.
+//! Installs and runs the real clients of `compat-tests/tests/clients.rs`. Each comes from its own
+//! package manager and is stored below the target directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,25 +7,55 @@ use std::process::Command;
 
 use crate::process::execute;
 
-/// Debian packages: zkCli.sh, the C client's `cli_mt`, and the tools that build and run the other clients.
-const PACKAGES: &[&str] = &["zookeeper", "zookeeper-bin", "openjdk-17-jdk-headless", "maven", "python3-venv", "nodejs", "npm", "golang-go"];
+/// Debian packages: zkCli.sh, the C client's `cli_mt`, and the tools that build and run the other
+/// clients.
+const PACKAGES: &[&str] = &[
+    "zookeeper",
+    "zookeeper-bin",
+    "openjdk-17-jdk-headless",
+    "maven",
+    "python3-venv",
+    "nodejs",
+    "npm",
+    "golang-go",
+];
 
 /// Programs that replace a package if they are already installed.
-const ALTERNATIVES: &[(&str, &str)] =
-    &[("mvn", "maven"), ("node", "nodejs"), ("npm", "npm"), ("go", "golang-go"), ("javac", "openjdk-17-jdk-headless")];
+const ALTERNATIVES: &[(&str, &str)] = &[
+    ("mvn", "maven"),
+    ("node", "nodejs"),
+    ("npm", "npm"),
+    ("go", "golang-go"),
+    ("javac", "openjdk-17-jdk-headless"),
+];
 
 /// Installs everything that is missing.
 ///
 /// # Errors
 /// The command that failed. No client is skipped.
 pub fn prerequisites() -> Result<(), String> {
-    let found = |program: &str| Command::new("which").arg(program).output().is_ok_and(|output| output.status.success());
-    let served: Vec<&str> = ALTERNATIVES.iter().filter(|(program, _)| found(program)).map(|(_, package)| *package).collect();
-    let missing: Vec<&str> = PACKAGES.iter().copied().filter(|package| !served.contains(package) && !installed(package)).collect();
+    let found = |program: &str| {
+        Command::new("which").arg(program).output().is_ok_and(|output| output.status.success())
+    };
+    let served: Vec<&str> = ALTERNATIVES
+        .iter()
+        .filter(|(program, _)| found(program))
+        .map(|(_, package)| *package)
+        .collect();
+    let missing: Vec<&str> = PACKAGES
+        .iter()
+        .copied()
+        .filter(|package| !served.contains(package) && !installed(package))
+        .collect();
     if !missing.is_empty() {
         execute(Command::new("apt-get").args(["-qq", "update"]))?;
         let mut install = Command::new("apt-get");
-        install.env("DEBIAN_FRONTEND", "noninteractive").args(["-qq", "-y", "--no-install-recommends", "install"]);
+        install.env("DEBIAN_FRONTEND", "noninteractive").args([
+            "-qq",
+            "-y",
+            "--no-install-recommends",
+            "install",
+        ]);
         execute(install.args(&missing))?;
     }
     fetch_jars("java", "java-3.9", &["-Dzookeeper.version=3.9.5"])?;
@@ -45,7 +75,8 @@ pub fn prerequisites() -> Result<(), String> {
         let lock = sources().join(name).join("package-lock.json");
         refresh(&modules, &lock, || {
             for file in ["package.json", "package-lock.json"] {
-                fs::copy(sources().join(name).join(file), modules.join(file)).map_err(|e| format!("{file}: {e}"))?;
+                fs::copy(sources().join(name).join(file), modules.join(file))
+                    .map_err(|e| format!("{file}: {e}"))?;
             }
             execute(Command::new("npm").arg("ci").current_dir(&modules))
         })?;
@@ -64,12 +95,19 @@ pub fn run() -> Result<(), String> {
     prerequisites()?;
     oxkeeper()?;
     let mut test = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    execute(test.args(["test", "-p", "oxkeeper-compat-tests", "--test", "clients"]).current_dir(workspace()))
+    execute(
+        test.args(["test", "-p", "oxkeeper-compat-tests", "--test", "clients"])
+            .current_dir(workspace()),
+    )
 }
 
-/// Systems that store their state in ZooKeeper: name, test file, and the beginning of the test's name.
-const REAL: [(&str, &str, &str); 3] =
-    [("hbase", "hbase", "regions_"), ("hbase-kerberos", "hbase", "secured::"), ("kafka", "kafka", "brokers_")];
+/// Systems that store their state in ZooKeeper: name, test file, and the beginning of the test's
+/// name.
+const REAL: [(&str, &str, &str); 3] = [
+    ("hbase", "hbase", "regions_"),
+    ("hbase-kerberos", "hbase", "secured::"),
+    ("kafka", "kafka", "brokers_"),
+];
 
 /// Runs a real system on our servers while some of them end.
 ///
@@ -84,7 +122,17 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
     fetch_jars(name, name, &[])?;
     oxkeeper()?;
     let mut run = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    let words = ["test", "-p", "oxkeeper-compat-tests", "--test", file, "--", "--ignored", "--nocapture", test];
+    let words = [
+        "test",
+        "-p",
+        "oxkeeper-compat-tests",
+        "--test",
+        file,
+        "--",
+        "--ignored",
+        "--nocapture",
+        test,
+    ];
     execute(run.args(words).current_dir(workspace()))
 }
 
@@ -104,7 +152,11 @@ pub(crate) fn fetch_jars(source: &str, name: &str, properties: &[&str]) -> Resul
 }
 
 /// Fills a directory again if the file that lists its content has changed.
-pub(crate) fn refresh(directory: &Path, reason: &Path, fill: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+pub(crate) fn refresh(
+    directory: &Path,
+    reason: &Path,
+    fill: impl FnOnce() -> Result<(), String>,
+) -> Result<(), String> {
     let stamp = directory.join("made-from");
     let wanted = fs::read(reason).map_err(|e| format!("{}: {e}", reason.display()))?;
     if fs::read(&stamp).is_ok_and(|made| made == wanted) {
@@ -122,7 +174,11 @@ fn installed(package: &str) -> bool {
 }
 
 pub(crate) fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("xtask lies in dev")
+        .to_path_buf()
 }
 
 pub(crate) fn target() -> PathBuf {
@@ -140,6 +196,11 @@ pub(crate) fn sources() -> PathBuf {
 
 /// Our server's program: `OXKEEPER_BIN`, or the release build.
 pub(crate) fn oxkeeper() -> Result<PathBuf, String> {
-    let path = std::env::var_os("OXKEEPER_BIN").map_or_else(|| target().join("release/oxkeeper"), PathBuf::from);
-    if path.exists() { Ok(path) } else { Err(format!("{} is missing: run `cargo build --release`", path.display())) }
+    let path = std::env::var_os("OXKEEPER_BIN")
+        .map_or_else(|| target().join("release/oxkeeper"), PathBuf::from);
+    if path.exists() {
+        Ok(path)
+    } else {
+        Err(format!("{} is missing: run `cargo build --release`", path.display()))
+    }
 }

@@ -1,7 +1,7 @@
-//! `cargo xtask dist`: builds the packages in `target/dist`: Debian packages, an RPM, a tarball in the layout of
-//! Apache's, and an OCI image. `packaging` defines their content; this file assembles them with the distribution's
-//! tools (`dpkg-deb`, `rpmbuild`, `tar`, `gzip`). Times, owners and the order of files are fixed, so builds are
-//! reproducible.
+//! `cargo xtask dist`: builds the packages in `target/dist`: Debian packages, an RPM, a tarball in
+//! the layout of Apache's, and an OCI image. `packaging` defines their content; this file assembles
+//! them with the distribution's tools (`dpkg-deb`, `rpmbuild`, `tar`, `gzip`). Times, owners and
+//! the order of files are fixed, so builds are reproducible.
 
 use crate::capi;
 use std::fmt::Write as _;
@@ -16,7 +16,8 @@ use crate::process::output;
 
 /// Default of `SOURCE_DATE_EPOCH`: the date of this version's release.
 const RELEASED_EPOCH_SECONDS: &str = "1795392000";
-/// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red Hat.
+/// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
+/// Hat.
 const ZOOKEEPER: &str = "3.9.5";
 /// Required version of glibc if the program's symbols do not show it.
 const LEAST_GLIBC: &str = "2.34";
@@ -62,7 +63,8 @@ struct Dist {
 /// # Errors
 /// If a build fails.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let (mut wanted, mut program, mut static_program, mut out) = (Vec::new(), None, None, target().join("dist"));
+    let (mut wanted, mut program, mut static_program, mut out) =
+        (Vec::new(), None, None, target().join("dist"));
     let (mut libraries, mut level) = (None, "-z6");
     let (mut builds_static, mut profile, mut profile_of_libraries) = (false, RELEASE, SMALL);
     let mut rest = arguments.iter();
@@ -93,7 +95,12 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         Some(program) => program,
         None => {
             let mut build = Command::new("cargo");
-            output(build.args(["build", "--profile", profile.name, "-p", "oxkeeper"]).envs(commit(root)).current_dir(root))?;
+            output(
+                build
+                    .args(["build", "--profile", profile.name, "-p", "oxkeeper"])
+                    .envs(commit(root))
+                    .current_dir(root),
+            )?;
             // The C library: shared libraries and static archives.
             let mut build = Command::new("cargo");
             build.args(["build", "--profile", profile_of_libraries.name]);
@@ -117,7 +124,8 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         libraries: absolute(&libraries)?,
         level,
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        epoch_seconds: std::env::var("SOURCE_DATE_EPOCH").unwrap_or_else(|_| RELEASED_EPOCH_SECONDS.to_owned()),
+        epoch_seconds: std::env::var("SOURCE_DATE_EPOCH")
+            .unwrap_or_else(|_| RELEASED_EPOCH_SECONDS.to_owned()),
     };
     let wanted = if wanted.is_empty() { KINDS.iter().collect() } else { wanted };
     for (name, build) in wanted {
@@ -127,10 +135,16 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the variable that gives the program the commit for `--version`. A tree without git, or with changes, has none.
+/// Returns the variable that gives the program the commit for `--version`. A tree without git, or
+/// with changes, has none.
 fn commit(root: &Path) -> Option<(&'static str, String)> {
     let git = |arguments: &[&str]| {
-        let output = Command::new("git").args(arguments).current_dir(root).output().ok().filter(|output| output.status.success())?;
+        let output = Command::new("git")
+            .args(arguments)
+            .current_dir(root)
+            .output()
+            .ok()
+            .filter(|output| output.status.success())?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     git(&["status", "--porcelain", "--untracked-files=no"]).filter(String::is_empty)?;
@@ -148,20 +162,31 @@ const SMALL: Profile = Profile { name: capi::PROFILE, directory: capi::PROFILE }
 const RELEASE: Profile = Profile { name: "release", directory: "release" };
 const DEBUG: Profile = Profile { name: "dev", directory: "debug" };
 
-/// Builds the static program with musl if Rust's target for it is installed or can be, else with this machine's static
-/// glibc. The latter resolves names by files and DNS only (since 2.34).
+/// Builds the static program with musl if Rust's target for it is installed or can be, else with
+/// this machine's static glibc. The latter resolves names by files and DNS only (since 2.34).
 fn build_statically(root: &Path, profile: Profile) -> Result<PathBuf, String> {
     let musl = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     let is_there = || {
-        let library =
-            output(Command::new("rustc").args(["--print", "target-libdir", "--target", &musl]).current_dir(root)).unwrap_or_default();
+        let library = output(
+            Command::new("rustc")
+                .args(["--print", "target-libdir", "--target", &musl])
+                .current_dir(root),
+        )
+        .unwrap_or_default();
         Path::new(String::from_utf8_lossy(&library).trim()).exists()
     };
-    let has_musl = is_there() || (output(Command::new("rustup").args(["target", "add", &musl]).current_dir(root)).is_ok() && is_there());
-    let triple = if has_musl { musl } else { format!("{}-unknown-linux-gnu", std::env::consts::ARCH) };
+    let has_musl = is_there()
+        || (output(Command::new("rustup").args(["target", "add", &musl]).current_dir(root))
+            .is_ok()
+            && is_there());
+    let triple =
+        if has_musl { musl } else { format!("{}-unknown-linux-gnu", std::env::consts::ARCH) };
     println!("the static program is built for {triple}");
     let mut build = Command::new("cargo");
-    build.args(["build", "--profile", profile.name, "-p", "oxkeeper", "--target", &triple]).envs(commit(root)).current_dir(root);
+    build
+        .args(["build", "--profile", profile.name, "-p", "oxkeeper", "--target", &triple])
+        .envs(commit(root))
+        .current_dir(root);
     if !has_musl {
         build.env("RUSTFLAGS", "-C target-feature=+crt-static");
     } else if Command::new("musl-gcc").arg("--version").output().is_err() {
@@ -175,21 +200,34 @@ fn build_statically(root: &Path, profile: Profile) -> Result<PathBuf, String> {
 }
 
 /// Directories with manifests, alerts and dashboards, which the manual's pages describe.
-const OPERATIONS: &[&str] =
-    &["packaging/compose", "packaging/grafana", "packaging/helm", "packaging/jmx", "packaging/kubernetes", "packaging/prometheus"];
+const OPERATIONS: &[&str] = &[
+    "packaging/compose",
+    "packaging/grafana",
+    "packaging/helm",
+    "packaging/jmx",
+    "packaging/kubernetes",
+    "packaging/prometheus",
+];
 
 /// Lists all files below a directory of the workspace.
 fn files_below(root: &Path, directory: &str) -> Result<Vec<String>, String> {
     let path = root.join(directory);
     let mut files = Vec::new();
-    for entry in fs::read_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?.flatten() {
+    for entry in
+        fs::read_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?.flatten()
+    {
         let name = format!("{directory}/{}", entry.file_name().to_string_lossy());
-        if entry.path().is_dir() { files.extend(files_below(root, &name)?) } else { files.push(name) }
+        if entry.path().is_dir() {
+            files.extend(files_below(root, &name)?)
+        } else {
+            files.push(name)
+        }
     }
     Ok(files)
 }
 
-/// Lists the manual's pages, which are those in the root and `docs`, and the files that they describe.
+/// Lists the manual's pages, which are those in the root and `docs`, and the files that they
+/// describe.
 fn manual_pages(root: &Path) -> Result<Vec<String>, String> {
     let mut pages = Vec::new();
     for directory in OPERATIONS {
@@ -197,9 +235,12 @@ fn manual_pages(root: &Path) -> Result<Vec<String>, String> {
     }
     for directory in ["", "docs/", "docs/internals/"] {
         let path = root.join(directory);
-        let entries = fs::read_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let entries =
+            fs::read_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-        pages.extend(names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}{name}")));
+        pages.extend(
+            names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}{name}")),
+        );
     }
     pages.sort();
     Ok(pages)
@@ -222,7 +263,8 @@ impl Stage {
 
     fn directory(&self, name: &str, mode: u32) -> Result<(), String> {
         fs::create_dir_all(self.0.join(name)).map_err(self.failed(name))?;
-        fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(mode)).map_err(self.failed(name))
+        fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(mode))
+            .map_err(self.failed(name))
     }
 
     fn put(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), String> {
@@ -233,7 +275,11 @@ impl Stage {
     }
 
     fn copy(&self, from: &Path, name: &str, mode: u32) -> Result<(), String> {
-        self.put(name, &fs::read(from).map_err(|error| format!("{}: {error}", from.display()))?, mode)
+        self.put(
+            name,
+            &fs::read(from).map_err(|error| format!("{}: {error}", from.display()))?,
+            mode,
+        )
     }
 
     fn link(&self, to: &str, name: &str) -> Result<(), String> {
@@ -248,7 +294,11 @@ impl Stage {
             let mut sum = 0;
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
-                sum += if entry.file_type()?.is_dir() { 1 + walk(&entry.path())? } else { entry.metadata()?.len().div_ceil(1024) };
+                sum += if entry.file_type()?.is_dir() {
+                    1 + walk(&entry.path())?
+                } else {
+                    entry.metadata()?.len().div_ceil(1024)
+                };
             }
             Ok(sum)
         }
@@ -270,7 +320,10 @@ impl Dist {
     fn scripts(&self) -> Result<Vec<(String, PathBuf, u32)>, String> {
         let directory = self.packaging("bin");
         let mut scripts = Vec::new();
-        for entry in fs::read_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?.flatten() {
+        for entry in fs::read_dir(&directory)
+            .map_err(|error| format!("{}: {error}", directory.display()))?
+            .flatten()
+        {
             let name = entry.file_name().to_string_lossy().into_owned();
             let mode = if name == "zkEnv.sh" { 0o644 } else { 0o755 };
             scripts.push((name, entry.path(), mode));
@@ -292,18 +345,28 @@ impl Dist {
     fn stripped_of(&self, option: &str, file: &Path) -> Result<Vec<u8>, String> {
         let copy = self.out.join("oxkeeper.stripped");
         // Archives would otherwise contain times and owners of the build.
-        output(Command::new("strip").args([option, "--enable-deterministic-archives", "-o"]).arg(&copy).arg(file))?;
+        output(
+            Command::new("strip")
+                .args([option, "--enable-deterministic-archives", "-o"])
+                .arg(&copy)
+                .arg(file),
+        )?;
         let bytes = fs::read(&copy).map_err(|error| error.to_string());
         let _ = fs::remove_file(copy);
         bytes
     }
 
-    /// Adds manual pages and shell completions, which the program generates, below a directory such as `usr/share`.
+    /// Adds manual pages and shell completions, which the program generates, below a directory such
+    /// as `usr/share`.
     fn documents(&self, stage: &Stage, below: &str) -> Result<(), String> {
         let pages = self.out.join("man");
         let _ = fs::remove_dir_all(&pages);
         output(Command::new(&self.program).arg("man").arg("--to").arg(&pages))?;
-        let mut names: Vec<_> = fs::read_dir(&pages).map_err(|error| error.to_string())?.flatten().map(|entry| entry.path()).collect();
+        let mut names: Vec<_> = fs::read_dir(&pages)
+            .map_err(|error| error.to_string())?
+            .flatten()
+            .map(|entry| entry.path())
+            .collect();
         names.sort();
         for page in names {
             let packed = output(Command::new("gzip").args(["-9nc"]).arg(&page))?;
@@ -323,7 +386,8 @@ impl Dist {
         Ok(())
     }
 
-    /// Adds the manual's pages below a directory, in the repository's layout, so that their links work.
+    /// Adds the manual's pages below a directory, in the repository's layout, so that their links
+    /// work.
     fn manual(&self, stage: &Stage, below: &str) -> Result<(), String> {
         for page in manual_pages(&self.root)? {
             stage.copy(&self.root.join(&page), &format!("{below}/{page}"), 0o644)?;
@@ -337,9 +401,21 @@ impl Dist {
             let from = if name == "zkEnv.sh" { self.packaging("deb/zkEnv.sh") } else { path };
             stage.copy(&from, &format!("usr/share/zookeeper/bin/{name}"), mode)?;
         }
-        stage.copy(&self.packaging("systemd/oxkeeper.service"), &format!("{systemd}/oxkeeper.service"), 0o644)?;
-        stage.copy(&self.packaging("systemd/oxkeeper.sysusers"), "usr/lib/sysusers.d/oxkeeper.conf", 0o644)?;
-        stage.copy(&self.packaging("systemd/oxkeeper.tmpfiles"), "usr/lib/tmpfiles.d/oxkeeper.conf", 0o644)
+        stage.copy(
+            &self.packaging("systemd/oxkeeper.service"),
+            &format!("{systemd}/oxkeeper.service"),
+            0o644,
+        )?;
+        stage.copy(
+            &self.packaging("systemd/oxkeeper.sysusers"),
+            "usr/lib/sysusers.d/oxkeeper.conf",
+            0o644,
+        )?;
+        stage.copy(
+            &self.packaging("systemd/oxkeeper.tmpfiles"),
+            "usr/lib/tmpfiles.d/oxkeeper.conf",
+            0o644,
+        )
     }
 
     /// Adds the configuration of a new installation below a directory.
@@ -348,7 +424,13 @@ impl Dist {
         let text: String = sample
             .lines()
             .filter(|line| !line.contains("/tmp is for trying"))
-            .map(|line| if line.starts_with("dataDir=") { "dataDir=/var/lib/zookeeper\n".to_owned() } else { format!("{line}\n") })
+            .map(|line| {
+                if line.starts_with("dataDir=") {
+                    "dataDir=/var/lib/zookeeper\n".to_owned()
+                } else {
+                    format!("{line}\n")
+                }
+            })
             .collect();
         stage.put(&format!("{below}/zoo.cfg"), text.as_bytes(), 0o644)?;
         stage.copy(&self.packaging("deb/environment"), &format!("{below}/environment"), 0o644)
@@ -357,7 +439,13 @@ impl Dist {
     fn pack(&self, directory: &Path, names: &[&str], to: &Path) -> Result<(), String> {
         let mut command = Command::new("tar");
         command.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu"]);
-        command.arg(format!("--mtime=@{}", self.epoch_seconds)).arg("-cf").arg(to).arg("-C").arg(directory).args(names);
+        command
+            .arg(format!("--mtime=@{}", self.epoch_seconds))
+            .arg("-cf")
+            .arg(to)
+            .arg("-C")
+            .arg(directory)
+            .args(names);
         output(&mut command)?;
         output(Command::new("gzip").arg("-9nf").arg(to))?;
         Ok(())
@@ -369,7 +457,10 @@ impl Dist {
 
     fn static_tarball(&self) -> Result<(), String> {
         match &self.static_program {
-            Some(program) => self.tarball_of(program, &format!("oxkeeper-{}-static-{}", self.version, std::env::consts::ARCH)),
+            Some(program) => self.tarball_of(
+                program,
+                &format!("oxkeeper-{}-static-{}", self.version, std::env::consts::ARCH),
+            ),
             None => {
                 println!("skipped: there is no static program");
                 Ok(())
@@ -383,7 +474,11 @@ impl Dist {
         for (script, path, mode) in self.scripts()? {
             stage.copy(&path, &format!("{name}/bin/{script}"), mode)?;
         }
-        stage.copy(&self.packaging("conf/zoo_sample.cfg"), &format!("{name}/conf/zoo_sample.cfg"), 0o644)?;
+        stage.copy(
+            &self.packaging("conf/zoo_sample.cfg"),
+            &format!("{name}/conf/zoo_sample.cfg"),
+            0o644,
+        )?;
         stage.copy(&self.root.join("LICENSE"), &format!("{name}/LICENSE.txt"), 0o644)?;
         self.manual(&stage, name)?;
         // `man` looks there for each `bin` in the PATH.
@@ -396,10 +491,13 @@ impl Dist {
 
     /// Returns Debian's name of the architecture, such as `amd64`.
     fn architecture(&self) -> Result<String, String> {
-        Ok(String::from_utf8_lossy(&output(Command::new("dpkg").arg("--print-architecture"))?).trim().to_owned())
+        Ok(String::from_utf8_lossy(&output(Command::new("dpkg").arg("--print-architecture"))?)
+            .trim()
+            .to_owned())
     }
 
-    /// Returns a dependency such as `libc6 (>= 2.34)`, from the newest glibc symbol that a file needs.
+    /// Returns a dependency such as `libc6 (>= 2.34)`, from the newest glibc symbol that a file
+    /// needs.
     fn libc(&self, file: &Path) -> String {
         let symbols = output(Command::new("objdump").arg("-T").arg(file)).unwrap_or_default();
         let symbols = String::from_utf8_lossy(&symbols).into_owned();
@@ -408,7 +506,9 @@ impl Dist {
             let mut numbers = text.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
             Some((numbers.next()?, numbers.next()?))
         });
-        let least = versions.max().map_or(LEAST_GLIBC.to_owned(), |(major, minor)| format!("{major}.{minor}"));
+        let least = versions
+            .max()
+            .map_or(LEAST_GLIBC.to_owned(), |(major, minor)| format!("{major}.{minor}"));
         format!("libc6 (>= {least}), libgcc-s1 (>= 4.2)")
     }
 
@@ -438,25 +538,45 @@ impl Dist {
             return Ok(());
         }
         let triplet = output(Command::new("dpkg-architecture").arg("-qDEB_HOST_MULTIARCH"))
-            .map_or_else(|_| format!("{}-linux-gnu", std::env::consts::ARCH), |text| String::from_utf8_lossy(&text).trim().to_owned());
+            .map_or_else(
+                |_| format!("{}-linux-gnu", std::env::consts::ARCH),
+                |text| String::from_utf8_lossy(&text).trim().to_owned(),
+            );
         let directory = format!("usr/lib/{triplet}");
         let libc = self.libc(&shared);
         self.deb_package(&format!("liboxkeeper-{kind}2"), architecture, &libc, |stage| {
-            stage.put(&format!("{directory}/libzookeeper_{kind}.so.2.0.0"), &self.stripped_of("--strip-unneeded", &shared)?, 0o644)?;
-            stage.link(&format!("libzookeeper_{kind}.so.2.0.0"), &format!("{directory}/libzookeeper_{kind}.so.2"))?;
+            stage.put(
+                &format!("{directory}/libzookeeper_{kind}.so.2.0.0"),
+                &self.stripped_of("--strip-unneeded", &shared)?,
+                0o644,
+            )?;
+            stage.link(
+                &format!("libzookeeper_{kind}.so.2.0.0"),
+                &format!("{directory}/libzookeeper_{kind}.so.2"),
+            )?;
             // Programs built with this package also run with Debian's.
             let shlibs = format!("libzookeeper_{kind} 2 libzookeeper-{kind}2\n");
             stage.put("DEBIAN/shlibs", shlibs.as_bytes(), 0o644)?;
             stage.put("DEBIAN/triggers", b"activate-noawait ldconfig\n", 0o644)
         })?;
         self.deb_package(&format!("liboxkeeper-{kind}-dev"), architecture, &libc, |stage| {
-            stage.link(&format!("libzookeeper_{kind}.so.2"), &format!("{directory}/libzookeeper_{kind}.so"))?;
+            stage.link(
+                &format!("libzookeeper_{kind}.so.2"),
+                &format!("{directory}/libzookeeper_{kind}.so"),
+            )?;
             let archive = self.libraries.join(format!("libzookeeper_{kind}_static.a"));
             if archive.exists() {
-                stage.put(&format!("{directory}/libzookeeper_{kind}.a"), &self.stripped_of("--strip-debug", &archive)?, 0o644)?;
+                stage.put(
+                    &format!("{directory}/libzookeeper_{kind}.a"),
+                    &self.stripped_of("--strip-debug", &archive)?,
+                    0o644,
+                )?;
             }
             let headers = self.root.join("include/zookeeper");
-            for entry in fs::read_dir(&headers).map_err(|error| format!("{}: {error}", headers.display()))?.flatten() {
+            for entry in fs::read_dir(&headers)
+                .map_err(|error| format!("{}: {error}", headers.display()))?
+                .flatten()
+            {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if name.ends_with(".h") {
                     stage.copy(&entry.path(), &format!("usr/include/zookeeper/{name}"), 0o644)?;
@@ -466,14 +586,30 @@ impl Dist {
         })
     }
 
-    fn deb_package(&self, name: &str, architecture: &str, libc: &str, fill: impl Fn(&Stage) -> Result<(), String>) -> Result<(), String> {
+    fn deb_package(
+        &self,
+        name: &str,
+        architecture: &str,
+        libc: &str,
+        fill: impl Fn(&Stage) -> Result<(), String>,
+    ) -> Result<(), String> {
         let stage = Stage::new(self.out.join(format!("stage-deb-{name}")))?;
         fill(&stage)?;
         let version = format!("{}-1", self.version);
-        stage.copy(&self.packaging("deb/copyright"), &format!("usr/share/doc/{name}/copyright"), 0o644)?;
-        let date = output(Command::new("date").args(["-R", "-u", "-d", &format!("@{}", self.epoch_seconds)]))?;
+        stage.copy(
+            &self.packaging("deb/copyright"),
+            &format!("usr/share/doc/{name}/copyright"),
+            0o644,
+        )?;
+        let date = output(Command::new("date").args([
+            "-R",
+            "-u",
+            "-d",
+            &format!("@{}", self.epoch_seconds),
+        ]))?;
         let changelog = format!(
-            "{name} ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md of the project.\n\n -- The Oxkeeper project <oxkeeper@example.org>  {}",
+            "{name} ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md of the \
+             project.\n\n -- The Oxkeeper project <oxkeeper@example.org>  {}",
             String::from_utf8_lossy(&date)
         );
         stage.put("changelog", changelog.as_bytes(), 0o644)?;
@@ -507,7 +643,12 @@ impl Dist {
         let file = self.out.join(format!("{name}_{version}_{architecture}.deb"));
         let mut build = Command::new("dpkg-deb");
         build.env("SOURCE_DATE_EPOCH", &self.epoch_seconds);
-        output(build.args(["--root-owner-group", "-Zxz", self.level, "--build"]).arg(&stage.0).arg(&file))?;
+        output(
+            build
+                .args(["--root-owner-group", "-Zxz", self.level, "--build"])
+                .arg(&stage.0)
+                .arg(&file),
+        )?;
         println!("{}", file.display());
         Ok(())
     }
@@ -540,12 +681,17 @@ impl Dist {
             build.arg("--define").arg(format!("{name} {value}"));
         }
         output(build.arg(self.packaging("rpm/oxkeeper.spec")))?;
-        println!("{}", self.out.join(format!("oxkeeper-{}-1.{}.rpm", self.version, std::env::consts::ARCH)).display());
+        println!(
+            "{}",
+            self.out
+                .join(format!("oxkeeper-{}-1.{}.rpm", self.version, std::env::consts::ARCH))
+                .display()
+        );
         Ok(())
     }
 
-    /// Creates the files of the image: the program, its shared libraries, and links with the names of the scripts. There is no
-    /// shell.
+    /// Creates the files of the image: the program, its shared libraries, and links with the names
+    /// of the scripts. There is no shell.
     fn image_files(&self) -> Result<Stage, String> {
         let stage = Stage::new(self.out.join("stage-image"))?;
         let program = self.static_program.as_ref().unwrap_or(&self.program);
@@ -554,29 +700,48 @@ impl Dist {
             stage.link("/usr/bin/oxkeeper", name)?;
         }
         copy_libraries(&stage, program)?;
-        stage.put("etc/passwd", b"root:x:0:0:root:/:/nologin\nzookeeper:x:1000:1000:ZooKeeper:/data:/nologin\n", 0o644)?;
+        stage.put(
+            "etc/passwd",
+            b"root:x:0:0:root:/:/nologin\nzookeeper:x:1000:1000:ZooKeeper:/data:/nologin\n",
+            0o644,
+        )?;
         stage.put("etc/group", b"root:x:0:\nzookeeper:x:1000:\n", 0o644)?;
         // Container runtimes replace this file.
         stage.put("etc/hosts", b"127.0.0.1 localhost\n::1 localhost\n", 0o644)?;
-        stage.put("etc/nsswitch.conf", b"passwd: files\ngroup: files\nhosts: files dns\n", 0o644)?;
+        stage.put(
+            "etc/nsswitch.conf",
+            b"passwd: files\ngroup: files\nhosts: files dns\n",
+            0o644,
+        )?;
         stage.put("conf/zoo_sample.cfg", self.read("conf/zoo_sample.cfg")?.as_bytes(), 0o644)?;
-        // As in the official image: any user can own the directories, and the first start writes zoo.cfg.
-        for (directory, mode) in [("conf", 0o777), ("data", 0o777), ("datalog", 0o777), ("logs", 0o777), ("tmp", 0o1777)] {
+        // As in the official image: any user can own the directories, and the first start writes
+        // zoo.cfg.
+        for (directory, mode) in
+            [("conf", 0o777), ("data", 0o777), ("datalog", 0o777), ("logs", 0o777), ("tmp", 0o1777)]
+        {
             stage.directory(directory, mode)?;
         }
         Ok(stage)
     }
 
-    /// Adds a shell, `nc` and the other commands of Debian's busybox, and bash for scripts that name it.
+    /// Adds a shell, `nc` and the other commands of Debian's busybox, and bash for scripts that
+    /// name it.
     fn add_shell(&self, stage: &Stage, busybox: &Path) -> Result<(), String> {
         stage.copy(busybox, "bin/busybox", 0o755)?;
         let listed = output(Command::new(busybox).arg("--list"))?;
-        for name in String::from_utf8_lossy(&listed).lines().filter(|name| !matches!(*name, "busybox" | "bash")) {
+        for name in String::from_utf8_lossy(&listed)
+            .lines()
+            .filter(|name| !matches!(*name, "busybox" | "bash"))
+        {
             stage.link("/bin/busybox", &format!("bin/{name}"))?;
         }
         stage.copy(Path::new("/bin/bash"), "bin/bash", 0o755)?;
         copy_libraries(stage, Path::new("/bin/bash"))?;
-        stage.put("etc/passwd", b"root:x:0:0:root:/:/bin/sh\nzookeeper:x:1000:1000:ZooKeeper:/data:/bin/sh\n", 0o644)?;
+        stage.put(
+            "etc/passwd",
+            b"root:x:0:0:root:/:/bin/sh\nzookeeper:x:1000:1000:ZooKeeper:/data:/bin/sh\n",
+            0o644,
+        )?;
         for package in ["busybox-static", "bash"] {
             let name = format!("usr/share/doc/{package}/copyright");
             stage.copy(&Path::new("/").join(&name), &name, 0o644)?;
@@ -586,7 +751,12 @@ impl Dist {
 
     /// The image's configuration, in JSON. `digest` is that of the uncompressed layer.
     fn image_configuration(&self, architecture: &str, digest: &str) -> Result<String, String> {
-        let created = output(Command::new("date").args(["-u", "-d", &format!("@{}", self.epoch_seconds), "+%Y-%m-%dT%H:%M:%SZ"]))?;
+        let created = output(Command::new("date").args([
+            "-u",
+            "-d",
+            &format!("@{}", self.epoch_seconds),
+            "+%Y-%m-%dT%H:%M:%SZ",
+        ]))?;
         let created = String::from_utf8_lossy(&created).trim().to_owned();
         let environment = [
             "PATH=/usr/bin:/bin",
@@ -607,13 +777,14 @@ impl Dist {
         .map(|variable| format!("\"{variable}\""))
         .join(",");
         let configuration = format!(
-            "{{\"created\":\"{created}\",\"architecture\":\"{architecture}\",\"os\":\"linux\",\"config\":{{\"Env\":[{environment}],\
-             \"Entrypoint\":[\"/docker-entrypoint.sh\"],\"Cmd\":[\"zkServer.sh\",\"start-foreground\"],\"WorkingDir\":\"/\",\
-             \"ExposedPorts\":{{\"2181/tcp\":{{}},\"2888/tcp\":{{}},\"3888/tcp\":{{}},\"7000/tcp\":{{}},\"8080/tcp\":{{}}}},\
-             \"Volumes\":{{\"/data\":{{}},\"/datalog\":{{}},\"/logs\":{{}}}},\
-             \"Labels\":{{\"org.opencontainers.image.title\":\"oxkeeper\",\"org.opencontainers.image.version\":\"{}\"}}}},\
-             \"rootfs\":{{\"type\":\"layers\",\"diff_ids\":[\"sha256:{digest}\"]}},\
-             \"history\":[{{\"created\":\"{created}\",\"created_by\":\"cargo xtask dist image\"}}]}}",
+            "{{\"created\":\"{created}\",\"architecture\":\"{architecture}\",\"os\":\"linux\",\"\
+             config\":{{\"Env\":[{environment}],\"Entrypoint\":[\"/docker-entrypoint.sh\"],\"Cmd\"\
+             :[\"zkServer.sh\",\"start-foreground\"],\"WorkingDir\":\"/\",\"ExposedPorts\":{{\"\
+             2181/tcp\":{{}},\"2888/tcp\":{{}},\"3888/tcp\":{{}},\"7000/tcp\":{{}},\"8080/tcp\":\
+             {{}}}},\"Volumes\":{{\"/data\":{{}},\"/datalog\":{{}},\"/logs\":{{}}}},\"Labels\":{{\"\
+             org.opencontainers.image.title\":\"oxkeeper\",\"org.opencontainers.image.version\":\"\
+             {}\"}}}},\"rootfs\":{{\"type\":\"layers\",\"diff_ids\":[\"sha256:{digest}\"]}},\"\
+             history\":[{{\"created\":\"{created}\",\"created_by\":\"cargo xtask dist image\"}}]}}",
             self.version
         );
         Ok(configuration)
@@ -627,7 +798,10 @@ impl Dist {
     fn debug_image(&self) -> Result<(), String> {
         let busybox = Path::new("/bin/busybox");
         if !busybox.exists() {
-            println!("skipped: {} does not exist; install Debian's package busybox-static", busybox.display());
+            println!(
+                "skipped: {} does not exist; install Debian's package busybox-static",
+                busybox.display()
+            );
             return Ok(());
         }
         let stage = self.image_files()?;
@@ -635,19 +809,27 @@ impl Dist {
         self.image_of(&stage, &format!("{}-debug", self.version))
     }
 
-    /// Writes an OCI image layout with one layer. `manifest.json` makes it an archive for `docker load`, too.
+    /// Writes an OCI image layout with one layer. `manifest.json` makes it an archive for
+    /// `docker load`, too.
     fn image_of(&self, stage: &Stage, tag: &str) -> Result<(), String> {
         let image = Stage::new(self.out.join(format!("oxkeeper-{tag}-image")))?;
         let tar = self.out.join("layer.tar");
         let names: Vec<String> = {
             let entries = fs::read_dir(&stage.0).map_err(|error| error.to_string())?.flatten();
-            let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+            let mut names: Vec<String> =
+                entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
             names.sort();
             names
         };
         let mut command = Command::new("tar");
         command.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu"]);
-        command.arg(format!("--mtime=@{}", self.epoch_seconds)).arg("-cf").arg(&tar).arg("-C").arg(&stage.0).args(&names);
+        command
+            .arg(format!("--mtime=@{}", self.epoch_seconds))
+            .arg("-cf")
+            .arg(&tar)
+            .arg("-C")
+            .arg(&stage.0)
+            .args(&names);
         output(&mut command)?;
         let plain = digest(&fs::read(&tar).map_err(|error| error.to_string())?)?;
         let layer = output(Command::new("gzip").args(["-9nc"]).arg(&tar))?;
@@ -659,7 +841,8 @@ impl Dist {
             image.put(&format!("blobs/sha256/{sum}"), bytes, 0o644)?;
             Ok(sum)
         };
-        let reference = |sum: &str, length: usize| format!("\"digest\":\"sha256:{sum}\",\"size\":{length}");
+        let reference =
+            |sum: &str, length: usize| format!("\"digest\":\"sha256:{sum}\",\"size\":{length}");
         let (config_sum, layer_sum) = (put(config.as_bytes())?, put(&layer)?);
         let kind = |name: &str| format!("\"mediaType\":\"application/vnd.oci.image.{name}\"");
         let manifest = format!(
@@ -671,23 +854,31 @@ impl Dist {
             reference(&layer_sum, layer.len())
         );
         let index = format!(
-            "{{\"schemaVersion\":2,{},\"manifests\":[{{{},{},\"platform\":{{\"architecture\":\"{architecture}\",\"os\":\"linux\"}},\
-             \"annotations\":{{\"io.containerd.image.name\":\"docker.io/library/oxkeeper:{tag}\",\
-             \"org.opencontainers.image.ref.name\":\"{tag}\"}}}}]}}",
+            "{{\"schemaVersion\":2,{},\"manifests\":[{{{},{},\"platform\":{{\"architecture\":\"\
+             {architecture}\",\"os\":\"linux\"}},\"annotations\":{{\"io.containerd.image.name\":\"\
+             docker.io/library/oxkeeper:{tag}\",\"org.opencontainers.image.ref.name\":\"{tag}\"\
+             }}}}]}}",
             kind("index.v1+json"),
             kind("manifest.v1+json"),
             reference(&put(manifest.as_bytes())?, manifest.len()),
         );
         let docker = format!(
-            "[{{\"Config\":\"blobs/sha256/{config_sum}\",\"RepoTags\":[\"oxkeeper:{tag}\"],\"Layers\":[\"blobs/sha256/{layer_sum}\"]}}]"
+            "[{{\"Config\":\"blobs/sha256/{config_sum}\",\"RepoTags\":[\"oxkeeper:{tag}\"],\"\
+             Layers\":[\"blobs/sha256/{layer_sum}\"]}}]"
         );
         image.put("manifest.json", docker.as_bytes(), 0o644)?;
         image.put("index.json", index.as_bytes(), 0o644)?;
         image.put("oci-layout", b"{\"imageLayoutVersion\":\"1.0.0\"}", 0o644)?;
         let archive = self.out.join(format!("oxkeeper-{tag}-image.tar"));
         let mut pack = Command::new("tar");
-        pack.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"]).arg(format!("--mtime=@{}", self.epoch_seconds));
-        output(pack.arg("-cf").arg(&archive).arg("-C").arg(&image.0).args(["blobs", "index.json", "manifest.json", "oci-layout"]))?;
+        pack.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
+            .arg(format!("--mtime=@{}", self.epoch_seconds));
+        output(pack.arg("-cf").arg(&archive).arg("-C").arg(&image.0).args([
+            "blobs",
+            "index.json",
+            "manifest.json",
+            "oci-layout",
+        ]))?;
         println!("{}", archive.display());
         Ok(())
     }
@@ -705,7 +896,10 @@ fn copy_libraries(stage: &Stage, program: &Path) -> Result<(), String> {
 
 fn sorted_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(directory).map_err(|error| format!("{}: {error}", directory.display()))?.flatten() {
+    for entry in fs::read_dir(directory)
+        .map_err(|error| format!("{}: {error}", directory.display()))?
+        .flatten()
+    {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             files.extend(sorted_files(&entry.path())?);
         } else {
@@ -718,8 +912,11 @@ fn sorted_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
 
 /// Returns the SHA-256 in hexadecimal.
 fn digest(bytes: &[u8]) -> Result<String, String> {
-    let mut child =
-        Command::new("sha256sum").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(|error| format!("sha256sum: {error}"))?;
+    let mut child = Command::new("sha256sum")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .map_err(|error| format!("sha256sum: {error}"))?;
     child.stdin.take().expect("piped").write_all(bytes).map_err(|error| error.to_string())?;
     let output = child.wait_with_output().map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -733,21 +930,34 @@ mod tests {
 
     /// Returns the anchors of a page's headings, as code hosts name them.
     fn anchors(text: &str) -> Vec<String> {
-        let titles = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
+        let titles = text
+            .lines()
+            .filter(|line| line.starts_with('#'))
+            .map(|line| line.trim_start_matches('#').trim());
         let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-        titles.map(|title| title.to_lowercase().chars().filter(is_kept).collect::<String>().replace(' ', "-")).collect()
+        titles
+            .map(|title| {
+                title.to_lowercase().chars().filter(is_kept).collect::<String>().replace(' ', "-")
+            })
+            .collect()
     }
 
     #[test]
     fn links_of_the_manual_work_in_packages() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev");
+        let root =
+            Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev");
         let pages = manual_pages(root).expect("the pages").into_iter();
-        let pages: BTreeMap<String, String> =
-            pages.map(|page| (page.clone(), fs::read_to_string(root.join(&page)).expect("a page"))).collect();
+        let pages: BTreeMap<String, String> = pages
+            .map(|page| (page.clone(), fs::read_to_string(root.join(&page)).expect("a page")))
+            .collect();
         let mut count = 0;
         for (page, text) in &pages {
             let prose: String = text.split('`').step_by(2).collect();
-            let links = prose.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link);
+            let links = prose
+                .split("](")
+                .skip(1)
+                .filter_map(|rest| rest.split_once(')'))
+                .map(|(link, _)| link);
             for link in links.filter(|link| !link.contains("://")) {
                 let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
                 let mut place: Vec<&str> = page.split('/').collect();
@@ -760,8 +970,13 @@ mod tests {
                         _ => place.push(step),
                     }
                 }
-                let target = pages.get(&place.join("/")).unwrap_or_else(|| panic!("{page}: {link} is not shipped"));
-                assert!(anchor.is_empty() || anchors(target).iter().any(|known| known == anchor), "{page}: {link} has no such heading");
+                let target = pages
+                    .get(&place.join("/"))
+                    .unwrap_or_else(|| panic!("{page}: {link} is not shipped"));
+                assert!(
+                    anchor.is_empty() || anchors(target).iter().any(|known| known == anchor),
+                    "{page}: {link} has no such heading"
+                );
                 count += 1;
             }
         }

@@ -15,7 +15,8 @@ const MOST_CHARACTERS: usize = 400;
 pub fn run_and_keep(command: &mut Command) -> io::Result<(ExitStatus, String)> {
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let errors = child.stderr.take().map(|errors| thread::spawn(|| pass_on(errors, io::stderr())));
-    let output = child.stdout.take().map(|output| pass_on(output, io::stdout())).unwrap_or_default();
+    let output =
+        child.stdout.take().map(|output| pass_on(output, io::stdout())).unwrap_or_default();
     // The thread panics only when our own output is closed.
     errors.map(thread::JoinHandle::join);
     Ok((child.wait()?, output))
@@ -40,7 +41,9 @@ pub fn of_tests(output: &str) -> String {
             continue;
         }
         let mut printed = Vec::new();
-        while let Some(line) = lines.next_if(|line| !line.starts_with("---- ") && *line != "failures:") {
+        while let Some(line) =
+            lines.next_if(|line| !line.starts_with("---- ") && *line != "failures:")
+        {
             printed.push(line);
         }
         found += title;
@@ -61,19 +64,24 @@ mod tests {
     fn the_last_lines_of_each_failed_test_are_found() {
         let many: String = (0..40).map(|number| format!("line {number}\n")).collect();
         let output = format!(
-            "running 3 tests\ntest one ... FAILED\n\nfailures:\n\n---- one stdout ----\n{many}\n---- two stdout ----\n{}\n\nfailures:\n    one\n",
+            "running 3 tests\ntest one ... FAILED\n\nfailures:\n\n---- one stdout \
+             ----\n{many}\n---- two stdout ----\n{}\n\nfailures:\n    one\n",
             "x".repeat(1000)
         );
         let found = of_tests(&output);
         assert!(found.starts_with("---- one stdout ----\nline 1\n"), "{found}");
         assert!(found.contains("line 39\n\n---- two stdout ----\nxxx"), "{found}");
-        assert!(found.lines().all(|line| line.len() <= MOST_CHARACTERS) && !found.contains("failures:"), "{found}");
+        assert!(
+            found.lines().all(|line| line.len() <= MOST_CHARACTERS) && !found.contains("failures:"),
+            "{found}"
+        );
         assert_eq!(of_tests("test result: ok. 10 passed"), "");
     }
 
     #[test]
     fn output_and_status_of_a_command_are_returned() {
-        let (status, output) = run_and_keep(Command::new("sh").args(["-c", "echo shown; exit 3"])).expect("a shell");
+        let (status, output) =
+            run_and_keep(Command::new("sh").args(["-c", "echo shown; exit 3"])).expect("a shell");
         assert_eq!((status.code(), output.as_str()), (Some(3), "shown\n"));
     }
 }

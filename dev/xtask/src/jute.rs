@@ -1,5 +1,5 @@
-//! `cargo xtask jute`: generates code from `zookeeper.jute`: the records of `oxkeeper-proto`, and the C library's
-//! header, structures and archive functions.
+//! `cargo xtask jute`: generates code from `zookeeper.jute`: the records of `oxkeeper-proto`, and
+//! the C library's header, structures and archive functions.
 
 use oxkeeper_jute_gen::{JuteFile, c, rust_records};
 use std::path::Path;

@@ -23,27 +23,56 @@ type Command = fn(&Path, &[String]) -> Result<(), String>;
 
 /// All commands: name, description, function.
 const COMMANDS: &[(&str, &str, Command)] = &[
-    ("test", "[--list | --only STEP...]: runs all checks of CI, or some of them; needs Debian 12 and root", test::run),
-    ("script", "NAME: compares the conversations whose names contain this text on Java and on Oxkeeper", |_, arguments| {
-        test::script(arguments)
-    }),
-    ("sim", "SEED [option...]: repeats one run of the simulator, with options of oxkeeper-sim", |_, arguments| test::seed(arguments)),
+    (
+        "test",
+        "[--list | --only STEP...]: runs all checks of CI, or some of them; needs Debian 12 and \
+         root",
+        test::run,
+    ),
+    (
+        "script",
+        "NAME: compares the conversations whose names contain this text on Java and on Oxkeeper",
+        |_, arguments| test::script(arguments),
+    ),
+    (
+        "sim",
+        "SEED [option...]: repeats one run of the simulator, with options of oxkeeper-sim",
+        |_, arguments| test::seed(arguments),
+    ),
     ("prerequisites", "installs the packages and libraries that the tests need", |_, _| {
         prerequisites::install()
             .and_then(|()| clients::prerequisites())
             .and_then(|()| capi::prerequisites())
             .and_then(|()| secure_c::build())
     }),
-    ("clients", "compares real clients on Java and on Oxkeeper", |_, _| clients::prerequisites().and_then(|()| clients::run())),
+    ("clients", "compares real clients on Java and on Oxkeeper", |_, _| {
+        clients::prerequisites().and_then(|()| clients::run())
+    }),
     ("soak", "runs the long forms of the tests, for hours", |_, _| test::soak()),
     ("dist", "[tarball|static|deb|rpm|image]...: builds packages in target/dist", dist::run),
-    ("bench", "[WHAT] [workload...] [options]: measures Oxkeeper beside Java's server", |root, arguments| bench::run(root, arguments)),
-    ("real", "hbase | hbase-kerberos | kafka | spark | flink | clickhouse: runs a real system on our servers", |_, arguments| {
-        clients::real(arguments)
-    }),
-    ("coverage", "runs the simulator's tests and lists the lines that they do not execute", coverage::run),
+    (
+        "bench",
+        "[WHAT] [workload...] [options]: measures Oxkeeper beside Java's server",
+        |root, arguments| bench::run(root, arguments),
+    ),
+    (
+        "real",
+        "hbase | hbase-kerberos | kafka | spark | flink | clickhouse: runs a real system on our \
+         servers",
+        |_, arguments| clients::real(arguments),
+    ),
+    (
+        "coverage",
+        "runs the simulator's tests and lists the lines that they do not execute",
+        coverage::run,
+    ),
     ("fuzz", "[--seconds N] [--seed N] [target...]: fuzzes the decoders", fuzz::run),
-    ("install-capi", "--prefix DIR [--debug]: installs the C libraries with headers, pkg-config files and programs", capi::install),
+    (
+        "install-capi",
+        "--prefix DIR [--debug]: installs the C libraries with headers, pkg-config files and \
+         programs",
+        capi::install,
+    ),
     ("jute", "generates code from zookeeper.jute", |root, _| jute::run(root)),
 ];
 
@@ -61,7 +90,8 @@ fn main() -> ExitCode {
     let found = COMMANDS.iter().find(|(name, _, _)| *name == wanted);
     // `--help` must not start the command. `dist` has one of its own.
     let wants_help = arguments.iter().any(|argument| matches!(argument.as_str(), "-h" | "--help"));
-    if let (Some((name, what, _)), true) = (found.filter(|(name, ..)| *name != "dist"), wants_help) {
+    if let (Some((name, what, _)), true) = (found.filter(|(name, ..)| *name != "dist"), wants_help)
+    {
         println!("cargo xtask {name}: {what}");
         return ExitCode::SUCCESS;
     }

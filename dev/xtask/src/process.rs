@@ -3,15 +3,21 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-/// Starts this program anew without what `cargo run` has told it of its package. The build of `ring` depends on these variables: cargo
-/// would build it, and all that needs it, whenever a command of xtask follows one of the developer's.
+/// Starts this program anew without what `cargo run` has told it of its package. The build of
+/// `ring` depends on these variables: cargo would build it, and all that needs it, whenever a
+/// command of xtask follows one of the developer's.
 ///
 /// # Errors
 /// It cannot be started.
 pub fn leave_package() -> Result<(), String> {
     let told = std::env::vars_os().map(|(name, _)| name);
-    let told: Vec<_> =
-        told.filter(|name| ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|of| name.to_string_lossy().starts_with(of))).collect();
+    let told: Vec<_> = told
+        .filter(|name| {
+            ["CARGO_PKG_", "CARGO_MANIFEST_"]
+                .iter()
+                .any(|of| name.to_string_lossy().starts_with(of))
+        })
+        .collect();
     if told.is_empty() {
         return Ok(());
     }
@@ -40,10 +46,18 @@ pub fn execute(command: &mut Command) -> Result<(), String> {
 /// # Errors
 /// If it cannot be started or fails, with everything that it printed.
 pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
-    let output = command.stdin(Stdio::null()).stderr(Stdio::piped()).output().map_err(|error| format!("{command:?}: {error}"))?;
+    let output = command
+        .stdin(Stdio::null())
+        .stderr(Stdio::piped())
+        .output()
+        .map_err(|error| format!("{command:?}: {error}"))?;
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let printed = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     Err(format!("{command:?} ended with {}:\n{printed}", output.status))
 }

@@ -1,6 +1,8 @@
-//! TLS and logins by the variables of Bitnami's image: the lines of zoo.cfg and the JAAS file that they stand for.
+//! TLS and logins by the variables of Bitnami's image: the lines of zoo.cfg and the JAAS file that
+//! they stand for.
 //!
-//! What is asked for and cannot be made ends the start: a server that should be protected never starts open.
+//! What is asked for and cannot be made ends the start: a server that should be protected never
+//! starts open.
 
 use super::Variable;
 use super::variables::is_yes;
@@ -52,10 +54,13 @@ pub fn asks_for_logins(variable: Variable<'_>) -> bool {
     asks_for(variable, "ZOO_ENABLE_AUTH")
 }
 
-/// Returns the lines of zoo.cfg that make clients log in. Bitnami's image closes `/` by an ACL that it sets in its first start; these close
-/// the server to everybody else.
+/// Returns the lines of zoo.cfg that make clients log in. Bitnami's image closes `/` by an ACL that
+/// it sets in its first start; these close the server to everybody else.
 pub fn login_lines(variable: Variable<'_>) -> Vec<String> {
-    let lines = ["authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", "sessionRequireClientSASLAuth=true"];
+    let lines = [
+        "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        "sessionRequireClientSASLAuth=true",
+    ];
     if asks_for_logins(variable) { lines.map(str::to_owned).into() } else { Vec::new() }
 }
 
@@ -63,18 +68,27 @@ pub fn login_lines(variable: Variable<'_>) -> Vec<String> {
 pub fn lines(variable: Variable<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     if asks_for(variable, "ZOO_TLS_CLIENT_ENABLE") {
-        lines.push(format!("secureClientPort={}", variable("ZOO_TLS_PORT_NUMBER").unwrap_or_else(|| TLS_PORT.to_owned())));
+        lines.push(format!(
+            "secureClientPort={}",
+            variable("ZOO_TLS_PORT_NUMBER").unwrap_or_else(|| TLS_PORT.to_owned())
+        ));
         lines.extend(stores(variable, "ZOO_TLS_CLIENT", "ssl"));
         lines.extend(variable("ZOO_TLS_CLIENT_AUTH").map(|auth| format!("ssl.clientAuth={auth}")));
     }
     if asks_for(variable, "ZOO_TLS_QUORUM_ENABLE") {
         lines.push("sslQuorum=true".to_owned());
         lines.extend(stores(variable, "ZOO_TLS_QUORUM", "ssl.quorum"));
-        lines.extend(variable("ZOO_TLS_QUORUM_CLIENT_AUTH").map(|auth| format!("ssl.quorum.clientAuth={auth}")));
+        lines.extend(
+            variable("ZOO_TLS_QUORUM_CLIENT_AUTH")
+                .map(|auth| format!("ssl.quorum.clientAuth={auth}")),
+        );
     }
     lines.extend(login_lines(variable));
     if asks_for(variable, "ZOO_ENABLE_QUORUM_AUTH") {
-        lines.extend(["enableSasl", "learnerRequireSasl", "serverRequireSasl"].map(|option| format!("quorum.auth.{option}=true")));
+        lines.extend(
+            ["enableSasl", "learnerRequireSasl", "serverRequireSasl"]
+                .map(|option| format!("quorum.auth.{option}=true")),
+        );
     }
     lines
 }
@@ -84,7 +98,9 @@ fn stores(variable: Variable<'_>, beginning: &str, option: &str) -> Vec<String> 
     for (store, of_option) in [("KEYSTORE", "keyStore"), ("TRUSTSTORE", "trustStore")] {
         for (part, of_store) in [("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type")] {
             let value = variable(&format!("{beginning}_{store}_{part}"));
-            lines.extend(value.map(|value| format!("{option}.{of_option}.{of_store}={}", escaped(&value))));
+            lines.extend(
+                value.map(|value| format!("{option}.{of_option}.{of_store}={}", escaped(&value))),
+            );
         }
     }
     lines
@@ -109,50 +125,89 @@ pub fn jaas(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     if asks_for(variable, "ZOO_ENABLE_AUTH") {
         text += &server_section(variable, "Server", ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"])?;
         if variable("ZOO_CLIENT_USER").is_some() {
-            text += &client_section(variable, "Client", ["ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"])?;
+            text +=
+                &client_section(variable, "Client", ["ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"])?;
         }
     }
     if asks_for(variable, "ZOO_ENABLE_QUORUM_AUTH") {
-        text += &server_section(variable, "QuorumServer", ["ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS"])?;
-        text += &client_section(variable, "QuorumLearner", ["ZOO_QUORUM_LEARNER_USER", "ZOO_QUORUM_LEARNER_PASSWORD"])?;
+        text += &server_section(
+            variable,
+            "QuorumServer",
+            ["ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS"],
+        )?;
+        text += &client_section(
+            variable,
+            "QuorumLearner",
+            ["ZOO_QUORUM_LEARNER_USER", "ZOO_QUORUM_LEARNER_PASSWORD"],
+        )?;
     }
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
 /// Who may log in. The variables have lists.
-fn server_section(variable: Variable<'_>, section: &str, names: [&str; 2]) -> Result<String, Failure> {
+fn server_section(
+    variable: Variable<'_>,
+    section: &str,
+    names: [&str; 2],
+) -> Result<String, Failure> {
     let list = |name: &str| -> Vec<String> {
         let text = variable(name).unwrap_or_default();
-        text.split([',', ';', ' ', '\t', '\n']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+        text.split([',', ';', ' ', '\t', '\n'])
+            .filter(|word| !word.is_empty())
+            .map(str::to_owned)
+            .collect()
     };
     let [users, passwords] = names.map(list);
     if users.is_empty() || users.len() != passwords.len() {
-        return Err(Failure::usage(format!("{} and {} must name at least one user, and a password for each", names[0], names[1])));
+        return Err(Failure::usage(format!(
+            "{} and {} must name at least one user, and a password for each",
+            names[0], names[1]
+        )));
     }
-    let is_plain = |user: &str| user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+    let is_plain = |user: &str| {
+        user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+    };
     if let Some(odd) = users.iter().find(|user| !is_plain(user)) {
-        return Err(Failure::usage(format!("{}: the name {odd} may have letters, digits and _ - . only", names[0])));
+        return Err(Failure::usage(format!(
+            "{}: the name {odd} may have letters, digits and _ - . only",
+            names[0]
+        )));
     }
-    let entries = users.iter().zip(&passwords).map(|(user, password)| Ok((format!("user_{user}"), quoted(names[1], password)?)));
+    let entries = users
+        .iter()
+        .zip(&passwords)
+        .map(|(user, password)| Ok((format!("user_{user}"), quoted(names[1], password)?)));
     Ok(section_of(section, &entries.collect::<Result<Vec<_>, Failure>>()?))
 }
 
 /// How this server, or a client beside it, logs in.
-fn client_section(variable: Variable<'_>, section: &str, names: [&str; 2]) -> Result<String, Failure> {
-    let value = |name: &str| variable(name).ok_or_else(|| Failure::usage(format!("{name} is not set")));
-    let entry = |key: &str, name: &str| Ok::<_, Failure>((key.to_owned(), quoted(name, &value(name)?)?));
+fn client_section(
+    variable: Variable<'_>,
+    section: &str,
+    names: [&str; 2],
+) -> Result<String, Failure> {
+    let value =
+        |name: &str| variable(name).ok_or_else(|| Failure::usage(format!("{name} is not set")));
+    let entry =
+        |key: &str, name: &str| Ok::<_, Failure>((key.to_owned(), quoted(name, &value(name)?)?));
     Ok(section_of(section, &[entry("username", names[0])?, entry("password", names[1])?]))
 }
 
 fn section_of(section: &str, entries: &[(String, String)]) -> String {
-    let entries: String = entries.iter().map(|(key, value)| format!("\n    {key}={value}")).collect();
-    format!("{section} {{\n    org.apache.zookeeper.server.auth.DigestLoginModule required{entries};\n}};\n")
+    let entries: String =
+        entries.iter().map(|(key, value)| format!("\n    {key}={value}")).collect();
+    format!(
+        "{section} {{\n    org.apache.zookeeper.server.auth.DigestLoginModule \
+         required{entries};\n}};\n"
+    )
 }
 
 /// Quotes a value for a JAAS file. Properties in it would be expanded, which nothing prevents.
 fn quoted(name: &str, value: &str) -> Result<String, Failure> {
     if value.contains("${") || value.contains(char::is_control) {
-        return Err(Failure::usage(format!("{name}: a value with ${{ or a control character cannot stand in a JAAS file")));
+        return Err(Failure::usage(format!(
+            "{name}: a value with ${{ or a control character cannot stand in a JAAS file"
+        )));
     }
     Ok(format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")))
 }
@@ -182,19 +237,35 @@ mod tests {
                 "ssl.clientAuth=want"
             ]
         );
-        let quorum = [("ZOO_TLS_QUORUM_ENABLE", "yes"), ("ZOO_TLS_QUORUM_KEYSTORE_FILE", "/k"), ("ZOO_TLS_QUORUM_KEYSTORE_TYPE", "PEM")];
-        assert_eq!(lines(&of(&quorum)), ["sslQuorum=true", "ssl.quorum.keyStore.location=/k", "ssl.quorum.keyStore.type=PEM"]);
-        assert!(lines(&of(&[("ZOO_TLS_CLIENT_ENABLE", "false"), ("ZOO_ENABLE_AUTH", "no")])).is_empty());
+        let quorum = [
+            ("ZOO_TLS_QUORUM_ENABLE", "yes"),
+            ("ZOO_TLS_QUORUM_KEYSTORE_FILE", "/k"),
+            ("ZOO_TLS_QUORUM_KEYSTORE_TYPE", "PEM"),
+        ];
+        assert_eq!(
+            lines(&of(&quorum)),
+            ["sslQuorum=true", "ssl.quorum.keyStore.location=/k", "ssl.quorum.keyStore.type=PEM"]
+        );
+        assert!(
+            lines(&of(&[("ZOO_TLS_CLIENT_ENABLE", "false"), ("ZOO_ENABLE_AUTH", "no")])).is_empty()
+        );
         assert!(STORES.iter().chain(&quorum).all(|(name, _)| VARIABLES.contains(name)));
     }
 
     #[test]
     fn users_come_into_a_jaas_file() {
-        let users = [("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "alice,bob"), ("ZOO_SERVER_PASSWORDS", "won\"der;pass\\word")];
+        let users = [
+            ("ZOO_ENABLE_AUTH", "yes"),
+            ("ZOO_SERVER_USERS", "alice,bob"),
+            ("ZOO_SERVER_PASSWORDS", "won\"der;pass\\word"),
+        ];
         let text = jaas(&of(&users)).expect("valid").expect("a file");
         let file = oxkeeper_sasl::JaasFile::parse(&text, &|_| None).expect("a JAAS file");
         let options = &file.section("Server").expect("a section")[0].options;
-        assert_eq!((options["user_alice"].as_str(), options["user_bob"].as_str()), ("won\"der", "pass\\word"));
+        assert_eq!(
+            (options["user_alice"].as_str(), options["user_bob"].as_str()),
+            ("won\"der", "pass\\word")
+        );
         assert!(file.section("Client").is_none());
         assert_eq!(jaas(&|_| None).expect("valid"), None);
     }
@@ -203,11 +274,36 @@ mod tests {
     fn what_cannot_be_protected_does_not_start() {
         for (variables, cause) in [
             (&[("ZOO_ENABLE_AUTH", "yes")][..], "ZOO_SERVER_USERS"),
-            (&[("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "a b"), ("ZOO_SERVER_PASSWORDS", "c")], "a password for each"),
-            (&[("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "a=b"), ("ZOO_SERVER_PASSWORDS", "c")], "a=b"),
-            (&[("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "a"), ("ZOO_SERVER_PASSWORDS", "${user.home}")], "JAAS file"),
             (
-                &[("ZOO_ENABLE_QUORUM_AUTH", "yes"), ("ZOO_QUORUM_SERVER_USERS", "a"), ("ZOO_QUORUM_SERVER_PASSWORDS", "b")],
+                &[
+                    ("ZOO_ENABLE_AUTH", "yes"),
+                    ("ZOO_SERVER_USERS", "a b"),
+                    ("ZOO_SERVER_PASSWORDS", "c"),
+                ],
+                "a password for each",
+            ),
+            (
+                &[
+                    ("ZOO_ENABLE_AUTH", "yes"),
+                    ("ZOO_SERVER_USERS", "a=b"),
+                    ("ZOO_SERVER_PASSWORDS", "c"),
+                ],
+                "a=b",
+            ),
+            (
+                &[
+                    ("ZOO_ENABLE_AUTH", "yes"),
+                    ("ZOO_SERVER_USERS", "a"),
+                    ("ZOO_SERVER_PASSWORDS", "${user.home}"),
+                ],
+                "JAAS file",
+            ),
+            (
+                &[
+                    ("ZOO_ENABLE_QUORUM_AUTH", "yes"),
+                    ("ZOO_QUORUM_SERVER_USERS", "a"),
+                    ("ZOO_QUORUM_SERVER_PASSWORDS", "b"),
+                ],
                 "ZOO_QUORUM_LEARNER_USER is not set",
             ),
         ] {

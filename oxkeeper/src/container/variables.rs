@@ -1,17 +1,26 @@
-//! The variables of the official image and of Bitnami's, and the zoo.cfg and the server's number that they stand for.
+//! The variables of the official image and of Bitnami's, and the zoo.cfg and the server's number
+//! that they stand for.
 
 use super::{Variable, protection};
 
-/// Options, the variables that set them, and the default; none if it is that of the server. The official image's variables are last, since
-/// the image itself sets them.
+/// Options, the variables that set them, and the default; none if it is that of the server. The
+/// official image's variables are last, since the image itself sets them.
 const OPTIONS: &[(&str, &[&str], Option<&str>)] = &[
     ("dataDir", &["ZOO_DATA_DIR"], Some("/data")),
     ("dataLogDir", &["ZOO_DATA_LOG_DIR"], Some("/datalog")),
     ("tickTime", &["ZOO_TICK_TIME"], Some("2000")),
     ("initLimit", &["ZOO_INIT_LIMIT"], Some("5")),
     ("syncLimit", &["ZOO_SYNC_LIMIT"], Some("2")),
-    ("autopurge.snapRetainCount", &["ZOO_AUTOPURGE_RETAIN_COUNT", "ZOO_AUTOPURGE_SNAPRETAINCOUNT"], Some("3")),
-    ("autopurge.purgeInterval", &["ZOO_AUTOPURGE_INTERVAL", "ZOO_AUTOPURGE_PURGEINTERVAL"], Some("0")),
+    (
+        "autopurge.snapRetainCount",
+        &["ZOO_AUTOPURGE_RETAIN_COUNT", "ZOO_AUTOPURGE_SNAPRETAINCOUNT"],
+        Some("3"),
+    ),
+    (
+        "autopurge.purgeInterval",
+        &["ZOO_AUTOPURGE_INTERVAL", "ZOO_AUTOPURGE_PURGEINTERVAL"],
+        Some("0"),
+    ),
     ("maxClientCnxns", &["ZOO_MAX_CLIENT_CNXNS"], Some("60")),
     ("standaloneEnabled", &["ZOO_STANDALONE_ENABLED"], Some("true")),
     ("admin.enableServer", &["ZOO_ENABLE_ADMIN_SERVER", "ZOO_ADMINSERVER_ENABLED"], Some("true")),
@@ -55,18 +64,25 @@ pub fn is_yes(value: &str) -> bool {
 
 /// Returns the line of zoo.cfg for a variable such as `ZOO_CFG_ssl_crl`.
 pub fn any_option(name: &str, value: &str) -> Option<String> {
-    let option = name.strip_prefix(ANY_OPTION).filter(|option| !option.is_empty() && name != "ZOO_CFG_EXTRA")?;
+    let option = name
+        .strip_prefix(ANY_OPTION)
+        .filter(|option| !option.is_empty() && name != "ZOO_CFG_EXTRA")?;
     Some(format!("{}={value}", option.replace('_', ".")))
 }
 
-/// Whether a variable looks like one for this image, or is one of Confluent's, and is not read. Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a
-/// service with the name `zoo`.
+/// Whether a variable looks like one for this image, or is one of Confluent's, and is not read.
+/// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
 pub fn is_unread(name: &str) -> bool {
     let is_known = |name: &str| {
-        OTHERS.contains(&name) || protection::VARIABLES.contains(&name) || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
+        OTHERS.contains(&name)
+            || protection::VARIABLES.contains(&name)
+            || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
-    let is_read = is_known(name) || name.strip_suffix(super::OF_FILE).is_some_and(is_known) || name.starts_with(ANY_OPTION);
-    let is_meant = name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
+    let is_read = is_known(name)
+        || name.strip_suffix(super::OF_FILE).is_some_and(is_known)
+        || name.starts_with(ANY_OPTION);
+    let is_meant =
+        name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
     is_meant && !is_read && !name.contains("_SERVICE_") && !name.contains("_PORT")
 }
 
@@ -74,7 +90,8 @@ pub fn is_unread(name: &str) -> bool {
 pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = String>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for (option, names, default) in OPTIONS {
-        let value = names.iter().find_map(|name| variable(name)).or_else(|| default.map(str::to_owned));
+        let value =
+            names.iter().find_map(|name| variable(name)).or_else(|| default.map(str::to_owned));
         lines.extend(value.map(|value| match value.as_str() {
             // Bitnami's words for true and false.
             "yes" => format!("{option}=true"),
@@ -83,34 +100,53 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
         }));
     }
     if variable("ZOO_ENABLE_PROMETHEUS_METRICS").is_some_and(|value| is_yes(&value)) {
-        lines.push("metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider".to_owned());
+        lines.push(
+            "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\
+             PrometheusMetricsProvider"
+                .to_owned(),
+        );
     }
     let servers = servers(variable);
     if servers.len() > 1 {
-        // A pod starts before its own name has an address. By default, the server would end after three tries.
+        // A pod starts before its own name has an address. By default, the server would end after
+        // three tries.
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
     lines.extend(protection::lines(variable));
     // The last of equal keys counts.
     lines.extend(further);
-    lines.extend(variable("ZOO_CFG_EXTRA").iter().flat_map(|extra| extra.split_whitespace()).map(str::to_owned));
+    lines.extend(
+        variable("ZOO_CFG_EXTRA")
+            .iter()
+            .flat_map(|extra| extra.split_whitespace())
+            .map(str::to_owned),
+    );
     lines.join("\n") + "\n"
 }
 
-/// Returns the members with their numbers: the lines of the official image, such as `server.1=zoo1:2888:3888;2181`, or Bitnami's list
-/// `zoo1:2888:3888::1,zoo2:2888:3888::2`, in which numbers may be missing.
+/// Returns the members with their numbers: the lines of the official image, such as
+/// `server.1=zoo1:2888:3888;2181`, or Bitnami's list `zoo1:2888:3888::1,zoo2:2888:3888::2`, in
+/// which numbers may be missing.
 fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     let port = variable("ZOO_PORT_NUMBER").unwrap_or_else(|| "2181".to_owned());
-    let text = variable("ZOO_SERVERS").unwrap_or_else(|| format!("server.1=localhost:2888:3888;{port}"));
+    let text =
+        variable("ZOO_SERVERS").unwrap_or_else(|| format!("server.1=localhost:2888:3888;{port}"));
     if text.trim_start().starts_with("server.") {
-        let number =
-            |line: &str| line.strip_prefix("server.").and_then(|rest| rest.split_once('=')).map_or("", |(number, _)| number).to_owned();
+        let number = |line: &str| {
+            line.strip_prefix("server.")
+                .and_then(|rest| rest.split_once('='))
+                .map_or("", |(number, _)| number)
+                .to_owned()
+        };
         return text.split_whitespace().map(|line| (number(line), line.to_owned())).collect();
     }
-    let listed = text.split([',', ';', ' ', '\t', '\n']).filter(|server| !server.is_empty()).enumerate();
+    let listed =
+        text.split([',', ';', ' ', '\t', '\n']).filter(|server| !server.is_empty()).enumerate();
     let member = |(index, server): (usize, &str)| {
-        let (address, number) = server.split_once("::").map_or((server, None), |(address, number)| (address, Some(number)));
+        let (address, number) = server
+            .split_once("::")
+            .map_or((server, None), |(address, number)| (address, Some(number)));
         let number = number.map_or_else(|| (index + 1).to_string(), str::to_owned);
         let line = format!("server.{number}={address};{port}");
         (number, line)
@@ -118,9 +154,10 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     listed.map(member).collect()
 }
 
-/// Returns the server's number, so that all pods of a StatefulSet can share one environment: the variable, or that of the line whose
-/// host has the name of this one, or that of the line at the place which the end of the name says: `zk-0` is the first one. The default
-/// is 1, as in the official image.
+/// Returns the server's number, so that all pods of a StatefulSet can share one environment: the
+/// variable, or that of the line whose host has the name of this one, or that of the line at the
+/// place which the end of the name says: `zk-0` is the first one. The default is 1, as in the
+/// official image.
 pub fn my_id(variable: Variable<'_>, host: &str) -> String {
     if let Some(number) = variable("ZOO_MY_ID").or_else(|| variable("ZOO_SERVER_ID")) {
         return number;
@@ -129,13 +166,20 @@ pub fn my_id(variable: Variable<'_>, host: &str) -> String {
     if servers.len() < 2 {
         return servers.first().map_or("1", |(number, _)| number).to_owned();
     }
-    let host_of = |line: &str| line.split_once('=').and_then(|(_, address)| address.split([':', '.']).next()).map(str::to_owned);
+    let host_of = |line: &str| {
+        line.split_once('=')
+            .and_then(|(_, address)| address.split([':', '.']).next())
+            .map(str::to_owned)
+    };
     let named = servers.iter().find(|(_, line)| host_of(line).as_deref() == Some(host));
     let ordinal = host.rsplit_once('-').and_then(|(_, ordinal)| ordinal.parse::<usize>().ok());
     match named.or_else(|| servers.get(ordinal?)) {
         Some((number, _)) => number.clone(),
         None => {
-            eprintln!("ZOO_MY_ID is not set, and no line of ZOO_SERVERS has the host {host}: this server takes the number 1");
+            eprintln!(
+                "ZOO_MY_ID is not set, and no line of ZOO_SERVERS has the host {host}: this \
+                 server takes the number 1"
+            );
             "1".to_owned()
         }
     }
@@ -147,13 +191,17 @@ pub mod tests {
 
     /// Answers with the variables in a list.
     pub fn of<'a>(variables: &'a [(&'a str, &'a str)]) -> impl Fn(&str) -> Option<String> + 'a {
-        |wanted| variables.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
+        |wanted| {
+            variables.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
+        }
     }
 
     #[test]
     fn a_server_finds_its_number_by_the_name_of_its_host() {
-        const BY_NAME: &str = "server.1=zk-0.zk.default.svc:2888:3888;2181 server.2=zk-1.zk.default.svc:2888:3888;2181 server.7=zoo7:1:2;3";
-        const BY_ADDRESS: &str = "server.0=10.0.0.1:2888:3888;2181 server.1=10.0.0.2:2888:3888;2181";
+        const BY_NAME: &str = "server.1=zk-0.zk.default.svc:2888:3888;2181 \
+                               server.2=zk-1.zk.default.svc:2888:3888;2181 server.7=zoo7:1:2;3";
+        const BY_ADDRESS: &str =
+            "server.0=10.0.0.1:2888:3888;2181 server.1=10.0.0.2:2888:3888;2181";
         const BITNAMI: &str = "zk-0.zk:2888:3888::4,zk-1.zk:2888:3888::5";
         for (servers, host, more, expected) in [
             (BY_NAME, "zk-0", None, "1"),
@@ -191,14 +239,23 @@ pub mod tests {
 
     #[test]
     fn any_option_has_a_variable() {
-        assert_eq!(any_option("ZOO_CFG_admin_idleTimeout", "5").as_deref(), Some("admin.idleTimeout=5"));
+        assert_eq!(
+            any_option("ZOO_CFG_admin_idleTimeout", "5").as_deref(),
+            Some("admin.idleTimeout=5")
+        );
         assert_eq!(any_option("ZOO_CFG_EXTRA", "a=1 b=2"), None);
     }
 
     #[test]
     fn the_configuration_is_the_official_images() {
         let none = configuration(&|_| None, std::iter::empty());
-        for line in ["dataDir=/data", "dataLogDir=/datalog", "initLimit=5", "maxClientCnxns=60", "server.1=localhost:2888:3888;2181"] {
+        for line in [
+            "dataDir=/data",
+            "dataLogDir=/datalog",
+            "initLimit=5",
+            "maxClientCnxns=60",
+            "server.1=localhost:2888:3888;2181",
+        ] {
             assert!(none.lines().any(|one| one == line), "{line}: {none}");
         }
         assert!(!none.contains("clientPort") && !none.contains("BindRetry"), "{none}");

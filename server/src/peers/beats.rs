@@ -1,7 +1,9 @@
-//! The thread of the election connections, which sends and answers the member's signs of life (`life-does-not-queue`).
+//! The thread of the election connections, which sends and answers the member's signs of life
+//! (`life-does-not-queue`).
 //!
-//! It never takes the core or the tree, so no work for a client can make it late. Votes need the core: they wait in
-//! [`ElectionLinks`] for the thread of the peers, which also sends its own there.
+//! It never takes the core or the tree, so no work for a client can make it late. Votes need the
+//! core: they wait in [`ElectionLinks`] for the thread of the peers, which also sends its own
+//! there.
 
 use super::election_links::ElectionLinks;
 use super::{Host, WAKE};
@@ -26,9 +28,12 @@ impl SharedElection {
     ///
     /// # Errors
     /// The system has no poll for us.
-    pub fn open(open: impl FnOnce(&Registry, &Arc<Wakeup>) -> ElectionLinks) -> io::Result<(Arc<Self>, Poll)> {
+    pub fn open(
+        open: impl FnOnce(&Registry, &Arc<Wakeup>) -> ElectionLinks,
+    ) -> io::Result<(Arc<Self>, Poll)> {
         let poll = Poll::new()?;
-        let (registry, wakeup) = (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
+        let (registry, wakeup) =
+            (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
         Ok((Arc::new(Self { links: Mutex::new(open(&registry, &wakeup)), registry, wakeup }), poll))
     }
 
@@ -65,9 +70,13 @@ impl Beats {
                 links.on_event(registry, event, now_ms);
             }
             links.tick(registry, now_ms);
-            // The clock is read behind the beats: a grant must not seem to have come before it was made.
+            // The clock is read behind the beats: a grant must not seem to have come before it was
+            // made.
             let now_ms = self.host.now().mono_ms;
-            let answers = links.take_beats().into_iter().filter_map(|(from, beat)| self.vitals.hear(now_ms, from, beat));
+            let answers = links
+                .take_beats()
+                .into_iter()
+                .filter_map(|(from, beat)| self.vitals.hear(now_ms, from, beat));
             for beat in answers.chain(self.vitals.tick(now_ms)) {
                 links.send_beat(registry, &beat, now_ms);
             }
@@ -84,11 +93,14 @@ impl Beats {
         let mut wait_ms = 0;
         let may_sleep = self.election.wakeup.fall_asleep(|| {
             let links = self.election.lock();
-            let next_ms = links.next_timer_ms().unwrap_or(u64::MAX).min(self.vitals.next_timer_ms());
+            let next_ms =
+                links.next_timer_ms().unwrap_or(u64::MAX).min(self.vitals.next_timer_ms());
             wait_ms = next_ms.saturating_sub(self.host.now().mono_ms);
             wait_ms == 0 || links.has_finished_handshakes() || self.host.is_stopping()
         });
-        let polled = self.poll.poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+        let polled = self
+            .poll
+            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
         self.election.wakeup.awake();
         match polled {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),

@@ -1,13 +1,16 @@
-//! What every connection between two servers has in common, for both ports and both directions. Its stages:
+//! What every connection between two servers has in common, for both ports and both directions. Its
+//! stages:
 //!
 //! 1. *Connect*: [`super::dial`] and [`super::listen`] return a [`Connection`].
 //! 2. *TLS*: if it is configured, both sides show certificates.
-//! 3. *First message*: on the election port the opening tells the server's number. The quorum port has none.
+//! 3. *First message*: on the election port the opening tells the server's number. The quorum port
+//!    has none.
 //! 4. *SASL*: the server that connects logs in.
 //! 5. *Open*: notifications or packets.
 //!
-//! The stages before the last one are [`super::stages`]. They wait for the peer, so [`super::handshakes`] gives each connection a
-//! thread of its own. Connections without protection skip it: their first message is handled like the ones that follow.
+//! The stages before the last one are [`super::stages`]. They wait for the peer, so
+//! [`super::handshakes`] gives each connection a thread of its own. Connections without protection
+//! skip it: their first message is handled like the ones that follow.
 
 use super::transport::Transport;
 use oxkeeper_net::mio::event::Source;
@@ -20,8 +23,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub struct SocketOptions {
     pub keep_alive: bool,
-    /// Sent bytes that are not acknowledged for this long break the connection; `None` leaves that to the system, which waits
-    /// for a quarter of an hour.
+    /// Sent bytes that are not acknowledged for this long break the connection; `None` leaves that
+    /// to the system, which waits for a quarter of an hour.
     pub acknowledge_within: Option<Duration>,
 }
 
@@ -72,7 +75,8 @@ impl Connection {
     }
 }
 
-/// Hands out tokens that no other range contains. They are not used again: a range lasts for 2^56 of them.
+/// Hands out tokens that no other range contains. They are not used again: a range lasts for 2^56
+/// of them.
 pub struct Tokens {
     next: usize,
 }

@@ -25,8 +25,8 @@ pub struct DialOptions {
 pub enum Attempts {
     /// The next attempt runs beside the earlier ones, each of which has this limit.
     SideBySide { limit_ms: u64 },
-    /// The next attempt replaces the earlier one. The last address has no limit; meanwhile the names are looked up again,
-    /// since the server may be about to start elsewhere.
+    /// The next attempt replaces the earlier one. The last address has no limit; meanwhile the
+    /// names are looked up again, since the server may be about to start elsewhere.
     OneByOne,
 }
 
@@ -94,9 +94,12 @@ struct Attempt {
 }
 
 impl Dial {
-    /// Adds the addresses of a host. If an attempt goes to an address that the host no longer has, the new ones come first.
+    /// Adds the addresses of a host. If an attempt goes to an address that the host no longer has,
+    /// the new ones come first.
     fn add(&mut self, host: usize, found: &[SocketAddr], now_ms: u64) {
-        let has_moved = |attempt: &&Attempt| attempt.candidate.host == host && !found.contains(&attempt.candidate.address);
+        let has_moved = |attempt: &&Attempt| {
+            attempt.candidate.host == host && !found.contains(&attempt.candidate.address)
+        };
         let moved_from = self.attempts.iter().find(has_moved).map(|attempt| attempt.candidate);
         let is_known = |address: &SocketAddr| {
             let attempted = self.attempts.iter().map(|attempt| &attempt.candidate);
@@ -116,21 +119,39 @@ impl Dial {
 
 impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     pub fn new(options: DialOptions, tokens: Tokens) -> Self {
-        Self { options, tokens, dials: BTreeMap::new(), lookups: Lookups::new(), events: Vec::new(), next_serial: 0 }
+        Self {
+            options,
+            tokens,
+            dials: BTreeMap::new(),
+            lookups: Lookups::new(),
+            events: Vec::new(),
+            next_serial: 0,
+        }
     }
 
     pub fn is_dialing(&self, to: K) -> bool {
         self.dials.contains_key(&to)
     }
 
-    /// Begins to connect to a server, unless that is under way. [`Self::take_events`] tells the outcome.
+    /// Begins to connect to a server, unless that is under way. [`Self::take_events`] tells the
+    /// outcome.
     pub fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
         if self.is_dialing(to) {
             return;
         }
         self.next_serial += 1;
         let (serial, next_at_ms) = (self.next_serial, now_ms);
-        self.dials.insert(to, Dial { serial, hosts, lookups: 0, untried: VecDeque::new(), attempts: Vec::new(), next_at_ms });
+        self.dials.insert(
+            to,
+            Dial {
+                serial,
+                hosts,
+                lookups: 0,
+                untried: VecDeque::new(),
+                attempts: Vec::new(),
+                next_at_ms,
+            },
+        );
         self.resolve(to, now_ms);
         self.advance(registry, to, now_ms);
     }
@@ -138,7 +159,9 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     /// Ends a dial without an event.
     pub fn cancel(&mut self, registry: &Registry, to: K) {
         let dial = self.dials.remove(&to);
-        dial.into_iter().flat_map(|dial| dial.attempts).for_each(|attempt| attempt.connection.close(registry));
+        dial.into_iter()
+            .flat_map(|dial| dial.attempts)
+            .for_each(|attempt| attempt.connection.close(registry));
         self.events.retain(|event| event.to() != to);
     }
 
@@ -152,7 +175,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             return Some(0);
         }
         let dials = self.dials.values().flat_map(|dial| {
-            let tries_next = !dial.untried.is_empty() || matches!(self.options.attempts, Attempts::OneByOne) && !dial.attempts.is_empty();
+            let tries_next = !dial.untried.is_empty()
+                || matches!(self.options.attempts, Attempts::OneByOne) && !dial.attempts.is_empty();
             let deadlines = dial.attempts.iter().filter_map(|attempt| attempt.deadline_ms);
             deadlines.chain(tries_next.then_some(dial.next_at_ms))
         });
@@ -160,8 +184,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        for Answer { key: Host { to, serial, index }, found, is_late } in self.lookups.take_answers(now_ms) {
-            let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else { continue };
+        for Answer { key: Host { to, serial, index }, found, is_late } in
+            self.lookups.take_answers(now_ms)
+        {
+            let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
+                continue;
+            };
             dial.lookups -= usize::from(!is_late);
             match found {
                 Ok(found) => dial.add(index, &found, now_ms),
@@ -170,8 +198,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             self.advance(registry, to, now_ms);
         }
         for to in self.dials.keys().copied().collect::<Vec<_>>() {
-            let is_late = |attempt: &Attempt| attempt.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms);
-            while let Some(at) = self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late)) {
+            let is_late = |attempt: &Attempt| {
+                attempt.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms)
+            };
+            while let Some(at) =
+                self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late))
+            {
                 self.fail(registry, to, at, "it took too long", now_ms);
             }
             self.advance(registry, to, now_ms);
@@ -180,8 +212,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
 
     /// Handles an event of the poll. Returns false if the token is not one of a dial.
     pub fn on_event(&mut self, registry: &Registry, token: Token, now_ms: u64) -> bool {
-        let attempts = self.dials.iter().flat_map(|(to, dial)| dial.attempts.iter().enumerate().map(|(at, attempt)| (*to, at, attempt)));
-        let Some((to, at, attempt)) = attempts.into_iter().find(|(.., attempt)| attempt.connection.token == token) else {
+        let attempts = self.dials.iter().flat_map(|(to, dial)| {
+            dial.attempts.iter().enumerate().map(|(at, attempt)| (*to, at, attempt))
+        });
+        let Some((to, at, attempt)) =
+            attempts.into_iter().find(|(.., attempt)| attempt.connection.token == token)
+        else {
             return false;
         };
         let stream = attempt.connection.stream.socket();
@@ -191,7 +227,9 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         };
         match outcome {
             Ok(()) => {
-                let Some(Dial { mut hosts, mut attempts, .. }) = self.dials.remove(&to) else { return true };
+                let Some(Dial { mut hosts, mut attempts, .. }) = self.dials.remove(&to) else {
+                    return true;
+                };
                 let Attempt { candidate, mut connection, .. } = attempts.swap_remove(at);
                 attempts.into_iter().for_each(|attempt| attempt.connection.close(registry));
                 match connection.report_again(registry) {
@@ -238,21 +276,46 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 Attempts::SideBySide { limit_ms } => Some(now_ms.saturating_add(limit_ms)),
                 Attempts::OneByOne => {
                     while self.dials.get(&to).is_some_and(|dial| !dial.attempts.is_empty()) {
-                        self.fail(registry, to, 0, "no answer yet, trying the next address", now_ms);
+                        self.fail(
+                            registry,
+                            to,
+                            0,
+                            "no answer yet, trying the next address",
+                            now_ms,
+                        );
                     }
                     None
                 }
             };
             let Some(dial) = self.dials.get_mut(&to) else { return };
-            let is_attempted = |address: SocketAddr| dial.attempts.iter().any(|attempt| attempt.candidate.address == address);
-            let Some(candidate) = dial.untried.pop_front().filter(|candidate| !is_attempted(candidate.address)) else { continue };
+            let is_attempted = |address: SocketAddr| {
+                dial.attempts.iter().any(|attempt| attempt.candidate.address == address)
+            };
+            let Some(candidate) =
+                dial.untried.pop_front().filter(|candidate| !is_attempted(candidate.address))
+            else {
+                continue;
+            };
             dial.next_at_ms = now_ms + self.options.next_address_ms;
             let address = candidate.address;
-            let begun = Transport::connect(address)
-                .and_then(|stream| Connection::register(registry, stream, address, self.tokens.next(), self.options.socket));
+            let begun = Transport::connect(address).and_then(|stream| {
+                Connection::register(
+                    registry,
+                    stream,
+                    address,
+                    self.tokens.next(),
+                    self.options.socket,
+                )
+            });
             match begun {
-                Ok(connection) => return dial.attempts.push(Attempt { candidate, connection, deadline_ms }),
-                Err(error) => self.events.push(DialEvent::AddressFailed { to, address, reason: error.to_string() }),
+                Ok(connection) => {
+                    return dial.attempts.push(Attempt { candidate, connection, deadline_ms });
+                }
+                Err(error) => self.events.push(DialEvent::AddressFailed {
+                    to,
+                    address,
+                    reason: error.to_string(),
+                }),
             }
         }
     }
@@ -280,7 +343,11 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         dial.next_at_ms = now_ms;
         let Attempt { candidate, connection, .. } = dial.attempts.swap_remove(at);
         connection.close(registry);
-        self.events.push(DialEvent::AddressFailed { to, address: candidate.address, reason: reason.to_owned() });
+        self.events.push(DialEvent::AddressFailed {
+            to,
+            address: candidate.address,
+            reason: reason.to_owned(),
+        });
     }
 }
 

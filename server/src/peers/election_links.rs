@@ -1,12 +1,14 @@
-//! The connections of the election port: one for each pair of servers, opened by the one with the higher number.
+//! The connections of the election port: one for each pair of servers, opened by the one with the
+//! higher number.
 //!
-//! A server with something to send connects and sends its opening, which tells its number. If the other side has the higher
-//! number, the connection is closed again and the other side connects back. Notifications go over the connection that is kept,
-//! each behind its length. Only the newest notification for a server is queued, and the last one is repeated on a new connection.
+//! A server with something to send connects and sends its opening, which tells its number. If the
+//! other side has the higher number, the connection is closed again and the other side connects
+//! back. Notifications go over the connection that is kept, each behind its length. Only the newest
+//! notification for a server is queued, and the last one is repeated on a new connection.
 //!
-//! `oxkeeper_zab::Election` gives the notifications their meaning, and `oxkeeper_zab::Vitals` the beats between them. Nothing here
-//! blocks. Any program can connect to this port: a violation of the protocol ends its own connection, and the limits
-//! below bound the memory.
+//! `oxkeeper_zab::Election` gives the notifications their meaning, and `oxkeeper_zab::Vitals` the
+//! beats between them. Nothing here blocks. Any program can connect to this port: a violation of
+//! the protocol ends its own connection, and the limits below bound the memory.
 
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
@@ -21,7 +23,9 @@ use oxkeeper_config::{EXIT_UNABLE_TO_BIND_QUORUM_PORT, EnsembleConfig};
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{FlushOutcome, Wakeup, WriteBuffer};
-use oxkeeper_zab::{ANONYMOUS, Beat, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid};
+use oxkeeper_zab::{
+    ANONYMOUS, Beat, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -30,7 +34,8 @@ use std::time::Duration;
 
 /// Accepted connections without an opening. A new one replaces the oldest.
 const MOST_UNIDENTIFIED: usize = 64;
-/// Servers outside the configuration: joiners, and observers without a number. A new one replaces the oldest.
+/// Servers outside the configuration: joiners, and observers without a number. A new one replaces
+/// the oldest.
 const MOST_GUESTS: usize = 64;
 /// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
 const MOST_RECEIVED: usize = 100;
@@ -45,14 +50,16 @@ const SCRATCH_BYTES: usize = 16 << 10;
 const BIND_PAUSE_MS: u64 = 1000;
 /// The next address of a server is tried after this time, while the earlier attempts go on.
 const NEXT_ADDRESS_MS: u64 = 250;
-/// Time for a server to connect back. Another opening within it would make the server drop the connection it is opening.
+/// Time for a server to connect back. Another opening within it would make the server drop the
+/// connection it is opening.
 const CONNECT_BACK_MS: u64 = 500;
 /// The same with a handshake, for which a JVM that has just started needs long.
 const PROTECTED_CONNECT_BACK_MS: u64 = 3000;
-/// Bounds of the pause before a server is dialed again: an eighth of the age of the queued notification. Java waits for the
-/// next notification, which may take a minute after a partition.
+/// Bounds of the pause before a server is dialed again: an eighth of the age of the queued
+/// notification. Java waits for the next notification, which may take a minute after a partition.
 const REDIAL_MS: (u64, u64) = (250, 5000);
-/// Bounds of the pause after a refused login, which doubles with each. They are those of Java's elections, which set its pauses.
+/// Bounds of the pause after a refused login, which doubles with each. They are those of Java's
+/// elections, which set its pauses.
 const REFUSED_MS: (u64, u64) = (250, 60_000);
 /// Interval at which beats make a server be dialed.
 const BEAT_DIAL_MS: u64 = 1000;
@@ -118,9 +125,11 @@ struct Remote {
     redial_at_ms: Option<u64>,
     /// When a beat may cause the next dial.
     beat_dial_ms: u64,
-    /// Until then it may connect back, after it has got our opening, or need not hear from us, after a refused login.
+    /// Until then it may connect back, after it has got our opening, or need not hear from us,
+    /// after a refused login.
     silent_until_ms: u64,
-    /// Attempts in a row that a login has ended: ours, or probably that of the other side, which has not connected back.
+    /// Attempts in a row that a login has ended: ours, or probably that of the other side, which
+    /// has not connected back.
     refusals: u32,
     warned_at_ms: Option<u64>,
     /// The addresses in its opening.
@@ -159,13 +168,14 @@ enum Stage {
 }
 
 impl ElectionLinks {
-    /// Listens on this server's election addresses from the first [`Self::tick`] on. An address that is in use is tried again
-    /// until [`Self::failure`] reports the end.
+    /// Listens on this server's election addresses from the first [`Self::tick`] on. An address
+    /// that is in use is tried again until [`Self::failure`] reports the end.
     pub fn open(ensemble: &EnsembleConfig, registry: &Registry) -> Self {
         let opening_limit_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
         // A host behind a dead router must not hold up the next election.
         let acknowledge_within = Some(Duration::from_millis(opening_limit_ms.max(1000)));
-        let socket = SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within };
+        let socket =
+            SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within };
         let dial = DialOptions {
             attempts: Attempts::SideBySide { limit_ms: ensemble.options.cnx_timeout_ms.into() },
             next_address_ms: NEXT_ADDRESS_MS,
@@ -205,27 +215,37 @@ impl ElectionLinks {
         links
     }
 
-    /// Protects all connections from now on. `wakeup` is that of the thread that calls [`Self::tick`].
+    /// Protects all connections from now on. `wakeup` is that of the thread that calls
+    /// [`Self::tick`].
     pub fn protect(&mut self, security: Arc<LinkSecurity>, wakeup: Arc<Wakeup>) {
-        let mut handshakes = Handshakes::new(security, Port::Election, self.opening_limit_ms, wakeup);
+        let mut handshakes =
+            Handshakes::new(security, Port::Election, self.opening_limit_ms, wakeup);
         handshakes.set_hosts(self.hosts.clone());
         self.handshakes = Some(handshakes);
     }
 
-    /// Takes over the committed configuration and the proposed one. Listeners move if our own addresses have changed;
-    /// connections stay. A server that has left the ensemble keeps its addresses, as in Java.
+    /// Takes over the committed configuration and the proposed one. Listeners move if our own
+    /// addresses have changed; connections stay. A server that has left the ensemble keeps its
+    /// addresses, as in Java.
     pub fn set_config(&mut self, registry: &Registry, config: &Config, next: Option<&Config>) {
         self.members.clear();
-        for (sid, member) in next.into_iter().flat_map(|next| &next.members).chain(&config.members) {
-            self.members.insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
+        for (sid, member) in next.into_iter().flat_map(|next| &next.members).chain(&config.members)
+        {
+            self.members
+                .insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
         }
         self.hosts = hosts_of(config, next);
         self.handshakes.iter_mut().for_each(|handshakes| handshakes.set_hosts(self.hosts.clone()));
-        let Some(own) = self.members.get(&self.me).filter(|own| **own != self.opening.addresses) else { return };
+        let Some(own) = self.members.get(&self.me).filter(|own| **own != self.opening.addresses)
+        else {
+            return;
+        };
         self.opening.addresses = own.clone();
         let mut addresses = own.clone();
         if self.listens_on_all {
-            addresses.iter_mut().for_each(|address| address.host = Ipv4Addr::UNSPECIFIED.to_string());
+            addresses
+                .iter_mut()
+                .for_each(|address| address.host = Ipv4Addr::UNSPECIFIED.to_string());
             addresses.sort();
             addresses.dedup();
         }
@@ -252,28 +272,36 @@ impl ElectionLinks {
         remote.queued = Some(Notification { bytes: message, at_ms: now_ms });
         match remote.link {
             Some(token) => self.flush(registry, token, now_ms),
-            None if remote.silent_until_ms > now_ms => remote.redial_at_ms = Some(remote.silent_until_ms),
+            None if remote.silent_until_ms > now_ms => {
+                remote.redial_at_ms = Some(remote.silent_until_ms)
+            }
             None => self.dial(registry, to, now_ms),
         }
     }
 
-    /// Sends a beat if that is possible at once. Otherwise it is dropped, since the next one says more.
+    /// Sends a beat if that is possible at once. Otherwise it is dropped, since the next one says
+    /// more.
     pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
         let remote = self.remote(registry, beat.to());
         let Some(token) = remote.link else {
-            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) && remote.redial_at_ms.is_none() {
+            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms)
+                && remote.redial_at_ms.is_none()
+            {
                 remote.beat_dial_ms = now_ms + BEAT_DIAL_MS;
                 self.dial(registry, beat.to(), now_ms);
             }
             return;
         };
-        if let Some(link) = self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0) {
+        if let Some(link) =
+            self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0)
+        {
             link.output.frame(|out| out.extend_from_slice(&beat.encode()));
             self.flush(registry, token, now_ms);
         }
     }
 
-    /// Returns the beats since the last call, each with the server at the other end of its connection.
+    /// Returns the beats since the last call, each with the server at the other end of its
+    /// connection.
     pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
         std::mem::take(&mut self.beats)
     }
@@ -288,10 +316,15 @@ impl ElectionLinks {
         self.received.drain(..).collect()
     }
 
-    /// Returns the servers whose connection was opened or closed since the last call, in their present state.
+    /// Returns the servers whose connection was opened or closed since the last call, in their
+    /// present state.
     pub fn take_changes(&mut self) -> Vec<LinkChange> {
-        let is_connected = |sid: &Sid| self.remotes.get(sid).is_some_and(|remote| remote.link.is_some());
-        std::mem::take(&mut self.changed).into_iter().map(|peer| LinkChange { is_up: is_connected(&peer), peer }).collect()
+        let is_connected =
+            |sid: &Sid| self.remotes.get(sid).is_some_and(|remote| remote.link.is_some());
+        std::mem::take(&mut self.changed)
+            .into_iter()
+            .map(|peer| LinkChange { is_up: is_connected(&peer), peer })
+            .collect()
     }
 
     /// Returns when [`Self::tick`] has something to do.
@@ -302,7 +335,12 @@ impl ElectionLinks {
         let deadlines = self.links.values().filter_map(|link| link.stage.deadline_ms());
         let redials = self.remotes.values().filter_map(|remote| remote.redial_at_ms);
         let handshakes = self.handshakes.as_ref().and_then(Handshakes::next_timer_ms);
-        deadlines.chain(redials).chain(self.dialer.next_timer_ms()).chain(self.listeners.next_timer_ms()).chain(handshakes).min()
+        deadlines
+            .chain(redials)
+            .chain(self.dialer.next_timer_ms())
+            .chain(self.listeners.next_timer_ms())
+            .chain(handshakes)
+            .min()
     }
 
     /// Whether [`Self::tick`] has handshakes to finish.
@@ -321,11 +359,16 @@ impl ElectionLinks {
         self.handle_listen_events();
         self.accept(registry, now_ms);
         self.finish_handshakes(registry, now_ms);
-        let is_late = |link: &Link| link.stage.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms);
-        let late: Vec<Token> = self.links.iter().filter(|(_, link)| is_late(link)).map(|(token, _)| *token).collect();
+        let is_late =
+            |link: &Link| link.stage.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms);
+        let late: Vec<Token> =
+            self.links.iter().filter(|(_, link)| is_late(link)).map(|(token, _)| *token).collect();
         late.into_iter().for_each(|token| self.close(registry, token, "it took too long", now_ms));
         for sid in self.remotes.keys().copied().collect::<Vec<_>>() {
-            let remote = self.remotes.get_mut(&sid).filter(|remote| remote.redial_at_ms.is_some_and(|at_ms| at_ms <= now_ms));
+            let remote = self
+                .remotes
+                .get_mut(&sid)
+                .filter(|remote| remote.redial_at_ms.is_some_and(|at_ms| at_ms <= now_ms));
             let Some(remote) = remote else { continue };
             remote.redial_at_ms = None;
             if remote.link.is_none() {
@@ -351,13 +394,21 @@ impl ElectionLinks {
         }
     }
 
-    /// Returns the entry of a server. One that is not a member may replace the entry of another guest.
+    /// Returns the entry of a server. One that is not a member may replace the entry of another
+    /// guest.
     fn remote(&mut self, registry: &Registry, sid: Sid) -> &mut Remote {
         if !self.remotes.contains_key(&sid) && !self.members.contains_key(&sid) {
-            let guests: Vec<Sid> = self.remotes.keys().filter(|sid| !self.members.contains_key(sid)).copied().collect();
+            let guests: Vec<Sid> = self
+                .remotes
+                .keys()
+                .filter(|sid| !self.members.contains_key(sid))
+                .copied()
+                .collect();
             if guests.len() >= MOST_GUESTS {
                 // Prefers guests that have been answered, the one with the oldest answer first.
-                let answered_ms = |sid: &Sid| self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms);
+                let answered_ms = |sid: &Sid| {
+                    self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
+                };
                 let oldest = guests.into_iter().min_by_key(answered_ms).expect("there are guests");
                 self.forget(registry, oldest);
             }
@@ -375,17 +426,28 @@ impl ElectionLinks {
                 Stage::Open { peer } => peer == sid,
                 Stage::Unidentified { .. } => false,
             };
-            let tokens: Vec<Token> = self.links.iter().filter(|(_, link)| belongs(link)).map(|(token, _)| *token).collect();
+            let tokens: Vec<Token> = self
+                .links
+                .iter()
+                .filter(|(_, link)| belongs(link))
+                .map(|(token, _)| *token)
+                .collect();
             tokens.into_iter().for_each(|token| self.drop_link(registry, token));
         }
     }
 
     fn dial(&mut self, registry: &Registry, sid: Sid, now_ms: u64) {
-        let is_dialing = self.dialer.is_dialing(sid) || self.handshakes.as_ref().is_some_and(|handshakes| handshakes.is_dialling(sid));
+        let is_dialing = self.dialer.is_dialing(sid)
+            || self.handshakes.as_ref().is_some_and(|handshakes| handshakes.is_dialling(sid));
         let Some(remote) = self.remotes.get_mut(&sid).filter(|_| !is_dialing) else { return };
         // Announced addresses are not verified, so they come after the configured ones.
         let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();
-        let announced: Vec<HostPort> = remote.announced.iter().filter(|address| !addresses.contains(address)).cloned().collect();
+        let announced: Vec<HostPort> = remote
+            .announced
+            .iter()
+            .filter(|address| !addresses.contains(address))
+            .cloned()
+            .collect();
         addresses.extend(announced);
         addresses.truncate(MOST_ADDRESSES);
         if addresses.is_empty() {
@@ -400,8 +462,12 @@ impl ElectionLinks {
         for event in self.dialer.take_events() {
             match event {
                 DialEvent::Connected(dialled) => self.connected(registry, dialled, now_ms),
-                DialEvent::NotResolved { to, error } => warn!("Cannot find an address of server {to}: {error}"),
-                DialEvent::AddressFailed { to, address, reason } => self.warn_unreachable(to, address, &reason, now_ms),
+                DialEvent::NotResolved { to, error } => {
+                    warn!("Cannot find an address of server {to}: {error}")
+                }
+                DialEvent::AddressFailed { to, address, reason } => {
+                    self.warn_unreachable(to, address, &reason, now_ms)
+                }
                 DialEvent::Unreachable { to } => {
                     // It may be about to start again, with another password.
                     self.remotes.entry(to).and_modify(Remote::forget_refusals);
@@ -437,8 +503,15 @@ impl ElectionLinks {
             return dialled.connection.close(registry);
         }
         let opening = self.opening.encode(self.sends_all_addresses);
-        if let Some(handshakes) = self.handshakes.as_mut().filter(|handshakes| handshakes.protects_dials()) {
-            return handshakes.dial(registry, dialled, Greeting { bytes: opening, is_all: to > self.me }, now_ms);
+        if let Some(handshakes) =
+            self.handshakes.as_mut().filter(|handshakes| handshakes.protects_dials())
+        {
+            return handshakes.dial(
+                registry,
+                dialled,
+                Greeting { bytes: opening, is_all: to > self.me },
+                now_ms,
+            );
         }
         let connection = dialled.connection;
         let token = connection.token;
@@ -479,19 +552,27 @@ impl ElectionLinks {
         for event in self.listeners.take_events() {
             match event {
                 ListenEvent::Bound { address, .. } => {
-                    info!("{} is accepting connections now, my election bind port: {address}", self.me);
+                    info!(
+                        "{} is accepting connections now, my election bind port: {address}",
+                        self.me
+                    );
                 }
-                ListenEvent::Failed { address, error } => error!("Cannot listen on the election address {address}: {error}"),
+                ListenEvent::Failed { address, error } => {
+                    error!("Cannot listen on the election address {address}: {error}")
+                }
             }
         }
         if self.listeners.has_given_up() {
-            let addresses: Vec<String> = self.listeners.configured().map(HostPort::to_string).collect();
+            let addresses: Vec<String> =
+                self.listeners.configured().map(HostPort::to_string).collect();
             let message = format!(
-                "the election port cannot be bound after {} attempts (zookeeper.electionPortBindRetry): {}",
+                "the election port cannot be bound after {} attempts \
+                 (zookeeper.electionPortBindRetry): {}",
                 self.bind_retries,
                 addresses.join(", ")
             );
-            self.failure = Some(ElectionFailure { exit_code: EXIT_UNABLE_TO_BIND_QUORUM_PORT, message });
+            self.failure =
+                Some(ElectionFailure { exit_code: EXIT_UNABLE_TO_BIND_QUORUM_PORT, message });
         }
     }
 
@@ -503,9 +584,11 @@ impl ElectionLinks {
                 continue;
             }
             self.limit_unidentified(registry);
-            let (token, deadline_ms) = (connection.token, now_ms.saturating_add(self.opening_limit_ms));
+            let (token, deadline_ms) =
+                (connection.token, now_ms.saturating_add(self.opening_limit_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
-            // Most openings have arrived already, and then the connection does not count as unidentified.
+            // Most openings have arrived already, and then the connection does not count as
+            // unidentified.
             self.read(registry, token, now_ms);
         }
     }
@@ -523,8 +606,12 @@ impl ElectionLinks {
                         None => self.plan_redial(to, now_ms),
                     }
                 }
-                (Err(Refused { reason, is_silent: true, .. }), None) => debug!("The connection of {address} has ended: {reason}"),
-                (Err(Refused { reason, .. }), None) => warn!("The connection of {address} to the election port is closed: {reason}"),
+                (Err(Refused { reason, is_silent: true, .. }), None) => {
+                    debug!("The connection of {address} has ended: {reason}")
+                }
+                (Err(Refused { reason, .. }), None) => {
+                    warn!("The connection of {address} to the election port is closed: {reason}")
+                }
             }
         }
     }
@@ -532,13 +619,18 @@ impl ElectionLinks {
     fn finished(&mut self, registry: &Registry, dialled: Option<Sid>, ready: Ready, now_ms: u64) {
         let Ready { connection, opening, received } = ready;
         let (token, deadline_ms) = (connection.token, now_ms.saturating_add(self.opening_limit_ms));
-        let stage = dialled.map_or(Stage::Unidentified { deadline_ms }, |to| Stage::Introducing { to, deadline_ms });
+        let stage = dialled.map_or(Stage::Unidentified { deadline_ms }, |to| Stage::Introducing {
+            to,
+            deadline_ms,
+        });
         self.links.insert(token, Link { input: received, ..Link::new(connection, stage) });
         match (dialled, opening) {
             (Some(to), _) if to > self.me => return self.introduced(registry, token, to, now_ms),
             (Some(to), _) => self.keep(registry, token, to, now_ms),
             (None, Some(opening)) => self.identified(registry, token, opening, now_ms),
-            (None, None) => unreachable!("a connection to the election port begins with an opening"),
+            (None, None) => {
+                unreachable!("a connection to the election port begins with an opening")
+            }
         }
         if let Err(reason) = self.parse(registry, token, now_ms) {
             self.close(registry, token, &reason, now_ms);
@@ -569,13 +661,20 @@ impl ElectionLinks {
             info!("An observer without a number gets {sid}");
         }
         if sid == self.me {
-            let from = self.links.get(&token).map_or_else(String::new, |link| format!(" from {}", link.connection.address));
-            warn!("A server with our own number {sid} has connected{from}: the configuration or the myid file of one of the two is wrong");
+            let from = self
+                .links
+                .get(&token)
+                .map_or_else(String::new, |link| format!(" from {}", link.connection.address));
+            warn!(
+                "A server with our own number {sid} has connected{from}: the configuration or the \
+                 myid file of one of the two is wrong"
+            );
             self.drop_link(registry, token);
         } else if sid > self.me {
             self.keep(registry, token, sid, now_ms);
         } else {
-            // We have the higher number and connect back. The other side no longer uses an earlier connection.
+            // We have the higher number and connect back. The other side no longer uses an earlier
+            // connection.
             self.drop_link(registry, token);
             let remote = self.remote(registry, sid);
             remote.announced = addresses;
@@ -591,7 +690,9 @@ impl ElectionLinks {
         for _ in 0..READS_PER_TURN {
             let Some(link) = self.links.get_mut(&token) else { return };
             match link.connection.stream.read(&mut self.scratch) {
-                Ok(0) => return self.close(registry, token, "the other side has closed it", now_ms),
+                Ok(0) => {
+                    return self.close(registry, token, "the other side has closed it", now_ms);
+                }
                 Ok(count) => {
                     link.input.extend_from_slice(&self.scratch[..count]);
                     if let Err(reason) = self.parse(registry, token, now_ms) {
@@ -625,8 +726,11 @@ impl ElectionLinks {
         let mut rest = &link.input[..];
         while let Some((head, body)) = rest.split_first_chunk::<4>() {
             let announced = i32::from_be_bytes(*head);
-            let length = usize::try_from(announced).ok().filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
-            let length = length.ok_or_else(|| format!("it announces a message of {announced} bytes"))?;
+            let length = usize::try_from(announced)
+                .ok()
+                .filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
+            let length =
+                length.ok_or_else(|| format!("it announces a message of {announced} bytes"))?;
             let Some((message, behind)) = body.split_at_checked(length) else { break };
             rest = behind;
             if let Some(beat) = Beat::decode(message) {
@@ -656,7 +760,9 @@ impl ElectionLinks {
                 Err(error) => return self.close(registry, token, &error.to_string(), now_ms),
             }
             match link.stage {
-                Stage::Introducing { to, .. } => return self.introduced(registry, token, to, now_ms),
+                Stage::Introducing { to, .. } => {
+                    return self.introduced(registry, token, to, now_ms);
+                }
                 Stage::Unidentified { .. } => return,
                 Stage::Open { peer } => {
                     let Some(remote) = self.remotes.get_mut(&peer) else { return };
@@ -668,14 +774,16 @@ impl ElectionLinks {
         }
     }
 
-    /// Closes the connection over which a server with a higher number has got our opening, and gives it time to connect back.
+    /// Closes the connection over which a server with a higher number has got our opening, and
+    /// gives it time to connect back.
     fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
         debug!("Server {to} has our opening; it has the higher number and connects back");
         self.drop_link(registry, token);
         let is_protected = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
             if is_protected {
-                // We may have refused its login, and will do so again whenever we make it connect back.
+                // We may have refused its login, and will do so again whenever we make it connect
+                // back.
                 return remote.wait_longer(PROTECTED_CONNECT_BACK_MS, now_ms);
             }
             remote.silent_until_ms = now_ms + CONNECT_BACK_MS;
@@ -693,19 +801,28 @@ impl ElectionLinks {
     /// Closes a broken connection, and dials its server again if that still needs a notification.
     fn close(&mut self, registry: &Registry, token: Token, reason: &str, now_ms: u64) {
         let Some(link) = self.links.get(&token) else { return };
-        let (address, stage, is_silent) = (link.connection.address, link.stage, link.input.is_empty());
+        let (address, stage, is_silent) =
+            (link.connection.address, link.stage, link.input.is_empty());
         self.drop_link(registry, token);
         match stage {
             // Port scans and health checks.
-            Stage::Unidentified { .. } if is_silent => debug!("The connection of {address} has ended: {reason}"),
-            Stage::Unidentified { .. } => warn!("The connection of {address} to the election port is closed: {reason}"),
+            Stage::Unidentified { .. } if is_silent => {
+                debug!("The connection of {address} has ended: {reason}")
+            }
+            Stage::Unidentified { .. } => {
+                warn!("The connection of {address} to the election port is closed: {reason}")
+            }
             Stage::Introducing { to, .. } => {
                 debug!("Server {to} at {address} has not got our opening: {reason}");
                 self.plan_redial(to, now_ms);
             }
             Stage::Open { peer } => {
                 info!("Connection broken for id {peer}, my id = {}: {reason}", self.me);
-                let Some(remote) = self.remotes.get_mut(&peer).filter(|remote| remote.link == Some(token)) else { return };
+                let Some(remote) =
+                    self.remotes.get_mut(&peer).filter(|remote| remote.link == Some(token))
+                else {
+                    return;
+                };
                 remote.link = None;
                 self.changed.insert(peer);
                 // The last notification may be lost.
@@ -741,7 +858,9 @@ impl Link {
 impl Stage {
     fn deadline_ms(self) -> Option<u64> {
         match self {
-            Stage::Introducing { deadline_ms, .. } | Stage::Unidentified { deadline_ms } => Some(deadline_ms),
+            Stage::Introducing { deadline_ms, .. } | Stage::Unidentified { deadline_ms } => {
+                Some(deadline_ms)
+            }
             Stage::Open { .. } => None,
         }
     }

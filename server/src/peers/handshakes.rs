@@ -1,7 +1,8 @@
-//! Handshakes of protected connections, each on a thread of its own: the peer may be slow, and so may a KDC.
+//! Handshakes of protected connections, each on a thread of its own: the peer may be slow, and so
+//! may a KDC.
 //!
-//! At most [`MOST_ACCEPTED`] peers are served at once, and others wait. While they do, a peer that takes longer than [`SLOW_MS`] is
-//! dropped, so that silent ones hold nobody up for long.
+//! At most [`MOST_ACCEPTED`] peers are served at once, and others wait. While they do, a peer that
+//! takes longer than [`SLOW_MS`] is dropped, so that silent ones hold nobody up for long.
 
 use super::connection::Connection;
 use super::dial::Dialled;
@@ -18,11 +19,13 @@ use std::time::Duration;
 const MOST_ACCEPTED: usize = 128;
 /// Accepted connections that wait for a thread. A new one replaces the oldest.
 const MOST_WAITING: usize = 1024;
-/// Connections that we have made whose handshakes run, also those that nobody waits for any more: a KDC may be silent for minutes.
+/// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
+/// KDC may be silent for minutes.
 const MOST_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
-/// The least limit for a handshake, however short the ticks are: the first one of a JVM takes seconds.
+/// The least limit for a handshake, however short the ticks are: the first one of a JVM takes
+/// seconds.
 const LEAST_LIMIT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
@@ -82,7 +85,12 @@ enum Work {
 
 impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     /// `wakeup` is that of the thread that calls [`Self::take_finished`].
-    pub fn new(security: Arc<LinkSecurity>, port: Port, limit_ms: u64, wakeup: Arc<Wakeup>) -> Self {
+    pub fn new(
+        security: Arc<LinkSecurity>,
+        port: Port,
+        limit_ms: u64,
+        wakeup: Arc<Wakeup>,
+    ) -> Self {
         Self {
             security,
             port,
@@ -121,15 +129,25 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             return Some(0);
         }
         let awaited = self.running.values().filter(|running| running.stop.is_some());
-        let late = awaited.filter(|running| running.dialled.is_some()).map(|running| self.late_at_ms(running)).min();
+        let late = awaited
+            .filter(|running| running.dialled.is_some())
+            .map(|running| self.late_at_ms(running))
+            .min();
         let oldest = self.oldest_accepted().filter(|_| !self.waiting.is_empty());
         late.into_iter().chain(oldest.map(|(_, begun_ms)| begun_ms + SLOW_MS)).min()
     }
 
     /// Begins the handshake of a connection that we have made.
-    pub fn dial(&mut self, registry: &Registry, dialled: Dialled<K>, greeting: Greeting, now_ms: u64) {
+    pub fn dial(
+        &mut self,
+        registry: &Registry,
+        dialled: Dialled<K>,
+        greeting: Greeting,
+        now_ms: u64,
+    ) {
         let Dialled { to, host, connection } = dialled;
-        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED {
+        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED
+        {
             let reason = "too many logins are under way; does the KDC answer?".to_owned();
             return self.refuse(Some(to), connection.address, reason);
         }
@@ -159,11 +177,17 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         self.reports.take(&mut reports);
         let mut ended = std::mem::take(&mut self.refused);
         for Report { number, mut finished } in reports {
-            let Some(Running { stop: Some(_), .. }) = self.running.remove(&number) else { continue };
+            let Some(Running { stop: Some(_), .. }) = self.running.remove(&number) else {
+                continue;
+            };
             if let Ok(ready) = &mut finished.outcome
                 && let Err(error) = ready.connection.resume(registry)
             {
-                finished.outcome = Err(Refused { reason: error.to_string(), is_silent: false, is_login_refused: false });
+                finished.outcome = Err(Refused {
+                    reason: error.to_string(),
+                    is_silent: false,
+                    is_login_refused: false,
+                });
             }
             ended.push(finished);
         }
@@ -174,8 +198,17 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
 
     /// Reports handshakes that hang in a call that cannot be ended, as one to a KDC.
     fn give_up_late(&mut self, now_ms: u64, ended: &mut Vec<Finished<K>>) {
-        let is_late = |running: &Running<K>| running.dialled.is_some() && running.stop.is_some() && self.late_at_ms(running) <= now_ms;
-        let late: Vec<u64> = self.running.iter().filter(|(_, running)| is_late(running)).map(|(number, _)| *number).collect();
+        let is_late = |running: &Running<K>| {
+            running.dialled.is_some()
+                && running.stop.is_some()
+                && self.late_at_ms(running) <= now_ms
+        };
+        let late: Vec<u64> = self
+            .running
+            .iter()
+            .filter(|(_, running)| is_late(running))
+            .map(|(number, _)| *number)
+            .collect();
         for number in late {
             let Some(running) = self.running.get_mut(&number) else { continue };
             running.stop.take().iter().for_each(|stop| stop.set());
@@ -191,23 +224,39 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
 
     /// The number and the beginning of the oldest handshake with a peer that has connected.
     fn oldest_accepted(&self) -> Option<(u64, u64)> {
-        let mut accepted = self.running.iter().filter(|(_, running)| running.dialled.is_none() && running.stop.is_some());
+        let mut accepted = self
+            .running
+            .iter()
+            .filter(|(_, running)| running.dialled.is_none() && running.stop.is_some());
         accepted.next().map(|(number, running)| (*number, running.begun_ms))
     }
 
     fn serve_waiting(&mut self, now_ms: u64) {
         while !self.waiting.is_empty() {
-            let running = self.running.values().filter(|running| running.dialled.is_none() && running.stop.is_some()).count();
+            let running = self
+                .running
+                .values()
+                .filter(|running| running.dialled.is_none() && running.stop.is_some())
+                .count();
             if running >= MOST_ACCEPTED
                 && let Some((oldest, begun_ms)) = self.oldest_accepted()
             {
                 if begun_ms + SLOW_MS > now_ms {
                     return;
                 }
-                self.running.get_mut(&oldest).and_then(|running| running.stop.take()).iter().for_each(|stop| stop.set());
+                self.running
+                    .get_mut(&oldest)
+                    .and_then(|running| running.stop.take())
+                    .iter()
+                    .for_each(|stop| stop.set());
             }
             let Some(connection) = self.waiting.pop_front() else { return };
-            self.begin(None, connection, Work::Accept { hosts: self.hosts.clone(), port: self.port }, now_ms);
+            self.begin(
+                None,
+                connection,
+                Work::Accept { hosts: self.hosts.clone(), port: self.port },
+                now_ms,
+            );
         }
     }
 
@@ -222,21 +271,35 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         let run = move || {
             let outcome = match work {
                 Work::Dial { host, greeting } => stages.dial(&security, &host, greeting),
-                Work::Accept { hosts, port } => stages.accept(&security, &hosts, port == Port::Election),
+                Work::Accept { hosts, port } => {
+                    stages.accept(&security, &hosts, port == Port::Election)
+                }
             };
-            let _ = reports.push(Report { number, finished: Finished { dialled, address, outcome } });
+            let _ =
+                reports.push(Report { number, finished: Finished { dialled, address, outcome } });
         };
         match std::thread::Builder::new().name("QuorumConnectionThread".to_owned()).spawn(run) {
             Ok(_) => {
                 self.next_number += 1;
-                self.running.insert(number, Running { dialled, address, begun_ms: now_ms, stop: Some(stop) });
+                self.running.insert(
+                    number,
+                    Running { dialled, address, begun_ms: now_ms, stop: Some(stop) },
+                );
             }
-            Err(error) => self.refuse(dialled, address, format!("there is no thread for the handshake: {error}")),
+            Err(error) => self.refuse(
+                dialled,
+                address,
+                format!("there is no thread for the handshake: {error}"),
+            ),
         }
     }
 
     /// Reports a handshake that could not begin.
     fn refuse(&mut self, dialled: Option<K>, address: SocketAddr, reason: String) {
-        self.refused.push(Finished { dialled, address, outcome: Err(Refused { reason, is_silent: false, is_login_refused: false }) });
+        self.refused.push(Finished {
+            dialled,
+            address,
+            outcome: Err(Refused { reason, is_silent: false, is_login_refused: false }),
+        });
     }
 }

@@ -1,4 +1,5 @@
-//! One connection between a learner and the server that feeds it: the packets to send, and the socket.
+//! One connection between a learner and the server that feeds it: the packets to send, and the
+//! socket.
 //!
 //! Any thread may send. Reading is left to the thread of the peers ([`super::readers`]).
 
@@ -17,11 +18,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A learner with a longer queue is disconnected: it will be synchronised from the files when it connects again. The bound is
-/// this large since a learner that receives or writes a snapshot reads nothing else for minutes. Transactions in several queues
-/// are in memory once.
+/// A learner with a longer queue is disconnected: it will be synchronised from the files when it
+/// connects again. The bound is this large since a learner that receives or writes a snapshot reads
+/// nothing else for minutes. Transactions in several queues are in memory once.
 const LONGEST_QUEUE_BYTES: usize = 512 << 20;
-/// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as packets.
+/// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as
+/// packets.
 const ENCODED_AHEAD_BYTES: usize = 512 << 10;
 /// Unsent bytes beyond which a synchronisation waits.
 const SYNC_WINDOW_BYTES: usize = 4 << 20;
@@ -97,19 +99,26 @@ impl PacketQueue {
         Some(packet)
     }
 
-    /// Drops the transactions that a snapshot through this zxid contains, and returns the last proposal among them.
+    /// Drops the transactions that a snapshot through this zxid contains, and returns the last
+    /// proposal among them.
     ///
     /// # Errors
-    /// One of them is a reconfiguration. Its packet tells the learner about new members, which a snapshot does not.
+    /// One of them is a reconfiguration. Its packet tells the learner about new members, which a
+    /// snapshot does not.
     fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, &'static str> {
         let is_contained = |packet: &Packet| packet.zxid > Zxid::ZERO && packet.zxid <= through;
-        let activates = |packet: &Packet| matches!(packet.kind, PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE);
+        let activates = |packet: &Packet| {
+            matches!(packet.kind, PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE)
+        };
         if self.packets.iter().any(|packet| is_contained(packet) && activates(packet)) {
             return Err("the members have changed while a snapshot was taken for it");
         }
         let mut last = None;
         self.packets.retain(|packet| {
-            let is_transaction = matches!(packet.kind, PacketKind::PROPOSAL | PacketKind::COMMIT | PacketKind::INFORM);
+            let is_transaction = matches!(
+                packet.kind,
+                PacketKind::PROPOSAL | PacketKind::COMMIT | PacketKind::INFORM
+            );
             let is_dropped = is_transaction && is_contained(packet);
             if is_dropped && packet.kind == PacketKind::PROPOSAL {
                 last = Some(packet.zxid);
@@ -122,8 +131,14 @@ impl PacketQueue {
 }
 
 impl Link {
-    /// `tracked_packets` is the length of the history that is logged at the end of the link, if there is to be one.
-    pub fn new(id: LinkId, peer: SocketAddr, stream: Transport, tracked_packets: Option<u32>) -> Arc<Self> {
+    /// `tracked_packets` is the length of the history that is logged at the end of the link, if
+    /// there is to be one.
+    pub fn new(
+        id: LinkId,
+        peer: SocketAddr,
+        stream: Transport,
+        tracked_packets: Option<u32>,
+    ) -> Arc<Self> {
         let is_emptied_by_short_read = stream.is_emptied_by_short_read();
         let socket = Mutex::new(Socket { stream, sending: WriteBuffer::default() });
         let state = State {
@@ -139,9 +154,19 @@ impl Link {
             counts: Counts::default(),
             history: tracked_packets.map(PacketHistory::new),
         };
-        let established_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+        let established_ms =
+            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
         let (learner, state, writable) = (OnceLock::new(), Mutex::new(state), Condvar::new());
-        Arc::new(Self { id, peer, is_emptied_by_short_read, learner, established_ms, socket, state, writable })
+        Arc::new(Self {
+            id,
+            peer,
+            is_emptied_by_short_read,
+            learner,
+            established_ms,
+            socket,
+            state,
+            writable,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -210,7 +235,8 @@ impl Link {
         }
     }
 
-    /// Sets the counts of [`Self::traffic`] to zero. Packets that are queued now count when they have been sent.
+    /// Sets the counts of [`Self::traffic`] to zero. Packets that are queued now count when they
+    /// have been sent.
     pub fn reset_traffic(&self) {
         let mut state = self.lock();
         let queued = state.meter.packets.unsigned_abs();
@@ -228,12 +254,18 @@ impl Link {
         if let Some(history) = &mut state.history {
             history.add_sent(packet.kind);
         }
-        if !state.is_synchronising && state.queue.packets.is_empty() && state.unsent_bytes() < ENCODED_AHEAD_BYTES {
+        if !state.is_synchronising
+            && state.queue.packets.is_empty()
+            && state.unsent_bytes() < ENCODED_AHEAD_BYTES
+        {
             return packet.encode(state.out.tail());
         }
         state.queue.push(packet);
         if state.queue.bytes > LONGEST_QUEUE_BYTES {
-            warn!("The link with {} is dropped: {} bytes wait to be sent", self.peer, state.queue.bytes);
+            warn!(
+                "The link with {} is dropped: {} bytes wait to be sent",
+                self.peer, state.queue.bytes
+            );
             state.has_failed = true;
             state.queue = PacketQueue::default();
         }
@@ -312,7 +344,11 @@ impl Link {
             let mut state = self.lock();
             while state.unsent_bytes() > SYNC_WINDOW_BYTES && !state.has_failed {
                 state.has_waiter = true;
-                state = self.writable.wait_timeout(state, SYNC_CHECK_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+                state = self
+                    .writable
+                    .wait_timeout(state, SYNC_CHECK_INTERVAL)
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .0;
             }
             state.has_waiter = false;
             if state.has_failed {
@@ -323,7 +359,8 @@ impl Link {
         if self.flush() { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
 
-    /// Sends the packets that were held back, except those that the synchronisation, which reached `through`, contains.
+    /// Sends the packets that were held back, except those that the synchronisation, which reached
+    /// `through`, contains.
     ///
     /// # Errors
     /// The learner cannot continue from there.
@@ -337,8 +374,9 @@ impl Link {
         Ok(())
     }
 
-    /// Returns a second acknowledgement that a received packet implies: a learner that acknowledges its snapshot has also
-    /// stored the proposals that were not sent because the snapshot contains them.
+    /// Returns a second acknowledgement that a received packet implies: a learner that acknowledges
+    /// its snapshot has also stored the proposals that were not sent because the snapshot contains
+    /// them.
     pub fn implied_ack(&self, packet: &Packet) -> Option<Packet> {
         if packet.kind != PacketKind::ACK || packet.zxid.counter() != 0 {
             return None;
@@ -397,7 +435,9 @@ mod tests {
     fn transactions_in_several_queues_are_in_memory_once() {
         let payload = Bytes::from(vec![7; 1 << 20]);
         let links: Vec<_> = (0..4).map(|_| link()).collect();
-        let packets: Vec<Packet> = (1..=40).map(|zxid| Packet::with_data(PacketKind::INFORM, Zxid(zxid), payload.clone())).collect();
+        let packets: Vec<Packet> = (1..=40)
+            .map(|zxid| Packet::with_data(PacketKind::INFORM, Zxid(zxid), payload.clone()))
+            .collect();
         for packet in &packets {
             for (link, _) in &links {
                 link.push(packet);
@@ -413,7 +453,11 @@ mod tests {
             assert!(own <= 2 * (ENCODED_AHEAD_BYTES + (2 << 20)), "{own} bytes were encoded ahead");
             assert!(
                 state.queue.bytes > 20 << 20
-                    && state.queue.packets.iter().all(|one| one.data.as_ref().unwrap().as_ptr() == payload.as_ptr())
+                    && state
+                        .queue
+                        .packets
+                        .iter()
+                        .all(|one| one.data.as_ref().unwrap().as_ptr() == payload.as_ptr())
             );
             drop(state);
             assert!(deliver(&link, learner) == expected, "in order, each once");
@@ -427,7 +471,11 @@ mod tests {
         let expected = Mutex::new(Vec::new());
         let push = |bytes| {
             let mut expected = unpoisoned(expected.lock());
-            let packet = Packet::with_data(PacketKind::PROPOSAL, Zxid(expected.len() as i64), Bytes::from(vec![7; bytes]));
+            let packet = Packet::with_data(
+                PacketKind::PROPOSAL,
+                Zxid(expected.len() as i64),
+                Bytes::from(vec![7; bytes]),
+            );
             packet.encode(&mut expected);
             link.push(&packet);
         };
@@ -456,7 +504,11 @@ mod tests {
             link.flush()
         });
         assert!((32..=34).contains(&pushed.count()));
-        assert_eq!(link.traffic().queued_bytes, link.lock().unsent_bytes() as u64, "the queue has been freed");
+        assert_eq!(
+            link.traffic().queued_bytes,
+            link.lock().unsent_bytes() as u64,
+            "the queue has been freed"
+        );
     }
 
     /// The snapshot was taken when 5 was committed; the synchronisation was to reach 3.
@@ -469,7 +521,15 @@ mod tests {
         let at = |counter| Zxid::new(1, counter);
         let proposal = |counter| Packet::with_data(PacketKind::PROPOSAL, at(counter), data());
         let commit = |counter| Packet::new(PacketKind::COMMIT, at(counter));
-        let all = [new_leader.clone(), proposal(4), commit(4), proposal(5), proposal(6), commit(5), commit(6)];
+        let all = [
+            new_leader.clone(),
+            proposal(4),
+            commit(4),
+            proposal(5),
+            proposal(6),
+            commit(5),
+            commit(6),
+        ];
         all.iter().for_each(|packet| link.push(packet));
         assert!(link.flush());
         assert_eq!(link.lock().unsent_bytes(), 0, "the packets are held back");
@@ -478,7 +538,11 @@ mod tests {
         [new_leader, proposal(6), commit(6)].iter().for_each(|packet| packet.encode(&mut expected));
         assert_eq!(deliver(&link, learner), expected);
         let ack = |zxid| Packet::new(PacketKind::ACK, zxid);
-        assert_eq!(link.implied_ack(&ack(at(2))), None, "Java's followers may acknowledge transactions before NEWLEADER");
+        assert_eq!(
+            link.implied_ack(&ack(at(2))),
+            None,
+            "Java's followers may acknowledge transactions before NEWLEADER"
+        );
         assert_eq!(link.implied_ack(&ack(at(0))), Some(ack(at(5))));
         assert_eq!(link.implied_ack(&ack(at(0))), None, "once");
         // A snapshot cannot replace the packet that activates a configuration.

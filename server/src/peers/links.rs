@@ -1,7 +1,8 @@
 //! The open links with learners and with a leader, which all threads may send on.
 //!
-//! Packets are queued under the core's lock, so that they keep the core's order, and sent after it has been released. What a
-//! socket does not take at once is sent by the thread of the peers when the socket is writable.
+//! Packets are queued under the core's lock, so that they keep the core's order, and sent after it
+//! has been released. What a socket does not take at once is sent by the thread of the peers when
+//! the socket is writable.
 
 use super::link::Link;
 use log::{info, warn};
@@ -16,7 +17,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A synchronisation tries this often, at this interval, to find transactions in the log that are still being written.
+/// A synchronisation tries this often, at this interval, to find transactions in the log that are
+/// still being written.
 const LOG_ATTEMPTS: usize = 50;
 const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval at which the core hears of a running synchronisation. The shortest tick needs no more.
@@ -24,7 +26,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A task for the thread of the peers.
 pub enum Task {
-    /// Any step but [`PeerStep::Send`] and [`PeerStep::Synchronise`], which the calling thread carries out itself.
+    /// Any step but [`PeerStep::Send`] and [`PeerStep::Synchronise`], which the calling thread
+    /// carries out itself.
     Step(PeerStep),
     /// Adopts a proposed or committed configuration.
     Config(ConfigStep),
@@ -45,7 +48,8 @@ pub struct Links {
     pub wakeup: Arc<Wakeup>,
     /// A snapshot from the leader that has not been installed yet.
     pub received: Mutex<Option<Received>>,
-    /// For learners that cannot be synchronised from the files. Absent before the server runs and when it stops.
+    /// For learners that cannot be synchronised from the files. Absent before the server runs and
+    /// when it stops.
     pub snapshotter: Mutex<Option<Arc<Snapshotter>>>,
     pub metrics: Metrics,
 }
@@ -54,7 +58,14 @@ impl Links {
     pub fn new(wakeup: Arc<Wakeup>, metrics: Metrics) -> Arc<Self> {
         // The core bounds the queue: it asks for a few tasks for each link and election.
         let tasks = Queue::new(usize::MAX, wakeup.clone());
-        Arc::new(Self { links: Mutex::default(), tasks, wakeup, received: Mutex::default(), snapshotter: Mutex::default(), metrics })
+        Arc::new(Self {
+            links: Mutex::default(),
+            tasks,
+            wakeup,
+            received: Mutex::default(),
+            snapshotter: Mutex::default(),
+            metrics,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<LinkId, Arc<Link>>> {
@@ -78,7 +89,8 @@ impl Links {
         let _ = self.tasks.push(task);
     }
 
-    /// Queues a packet if the link is still open, and adds the link to those that [`Self::flush`] has to send on.
+    /// Queues a packet if the link is still open, and adds the link to those that [`Self::flush`]
+    /// has to send on.
     pub fn send(&self, id: LinkId, packet: &Packet, unsent: &mut Vec<Arc<Link>>) {
         if let Some(link) = unsent.iter().find(|link| link.id == id) {
             link.push(packet);
@@ -112,13 +124,23 @@ impl Links {
         self.submit(Task::Step(PeerStep::Close { link: id }));
     }
 
-    /// Synchronises a learner from the files, on a thread of its own. Other packets of the link are held back until then.
-    pub fn synchronise(self: &Arc<Self>, id: LinkId, job: SyncJob, store: &Arc<Mutex<Store>>, log_share: Option<f64>) {
+    /// Synchronises a learner from the files, on a thread of its own. Other packets of the link are
+    /// held back until then.
+    pub fn synchronise(
+        self: &Arc<Self>,
+        id: LinkId,
+        job: SyncJob,
+        store: &Arc<Mutex<Store>>,
+        log_share: Option<f64>,
+    ) {
         let Some(link) = self.get(id) else { return };
         link.begin_synchronisation();
-        let synchronisation = Synchronisation { links: self.clone(), link, job, store: store.clone(), log_share };
+        let synchronisation =
+            Synchronisation { links: self.clone(), link, job, store: store.clone(), log_share };
         let name = format!("LearnerHandler-{}", synchronisation.link.peer);
-        if let Err(error) = std::thread::Builder::new().name(name).spawn(move || synchronisation.run()) {
+        if let Err(error) =
+            std::thread::Builder::new().name(name).spawn(move || synchronisation.run())
+        {
             warn!("No thread to synchronise a learner: {error}");
             self.submit(Task::Failed(id));
         }
@@ -137,7 +159,8 @@ struct Synchronisation {
 impl Synchronisation {
     fn run(self) {
         let Self { links, link, job, .. } = &self;
-        let learner = link.learner().map_or_else(|| "without a number".to_owned(), |sid| sid.0.to_string());
+        let learner =
+            link.learner().map_or_else(|| "without a number".to_owned(), |sid| sid.0.to_string());
         let outcome = self.send().and_then(|served| match link.end_synchronisation(served.last) {
             Ok(()) => Ok(served),
             Err(reason) => Err(SyncError::Files(reason.to_owned())),
@@ -151,10 +174,15 @@ impl Synchronisation {
                 };
                 link.count_synchronisation(kind);
                 // As in Java, TRUNC counts as DIFF.
-                let counter = if matches!(plan, SyncPlan::Snap) { Counter::SnapCount } else { Counter::DiffCount };
+                let counter = if matches!(plan, SyncPlan::Snap) {
+                    Counter::SnapCount
+                } else {
+                    Counter::DiffCount
+                };
                 links.metrics.record(|recorder| recorder.add(counter, 1));
                 info!(
-                    "Synchronised learner {learner} at {} with {kind} {at}: its history ended with {}, ours with {}",
+                    "Synchronised learner {learner} at {} with {kind} {at}: its history ended \
+                     with {}, ours with {}",
                     link.peer, job.peer_last, job.through
                 );
             }
@@ -175,14 +203,19 @@ impl Synchronisation {
             }
             Ok(())
         };
-        let snapshotter = self.links.snapshotter.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let snapshotter =
+            self.links.snapshotter.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut take = |through| match &snapshotter {
             Some(snapshotter) => snapshotter(through),
             None => Err(io::Error::other("the server is starting, or being stopped")),
         };
         let mut attempts = LOG_ATTEMPTS;
         loop {
-            let means = Means { log_share: self.log_share, waits_for_log: attempts > 0, take: Some(&mut take) };
+            let means = Means {
+                log_share: self.log_share,
+                waits_for_log: attempts > 0,
+                take: Some(&mut take),
+            };
             match synchronise_within(&self.store, &self.job, means, &mut send) {
                 Err(SyncError::TooEarly(_)) if attempts > 0 => {
                     attempts -= 1;

@@ -1,4 +1,5 @@
-//! Accepts connections of other servers: resolves and binds this server's addresses, and tries again where that fails.
+//! Accepts connections of other servers: resolves and binds this server's addresses, and tries
+//! again where that fails.
 
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
@@ -10,7 +11,8 @@ use oxkeeper_zab::HostPort;
 use std::io;
 use std::net::SocketAddr;
 
-/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new event.
+/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
+/// event.
 const ACCEPT_PAUSE_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
@@ -66,13 +68,21 @@ enum PortState {
 
 impl Listeners {
     pub fn new(options: ListenOptions, tokens: Tokens) -> Self {
-        Self { options, tokens, ports: Vec::new(), generation: 0, lookups: Lookups::new(), events: Vec::new() }
+        Self {
+            options,
+            tokens,
+            ports: Vec::new(),
+            generation: 0,
+            lookups: Lookups::new(),
+            events: Vec::new(),
+        }
     }
 
     /// Listens on these addresses in place of earlier ones, from the next [`Self::tick`] on.
     pub fn open(&mut self, registry: &Registry, addresses: Vec<HostPort>) {
         self.close(registry);
-        let port = |address| Port { address, state: PortState::Closed { bind_at_ms: 0 }, failures: 0 };
+        let port =
+            |address| Port { address, state: PortState::Closed { bind_at_ms: 0 }, failures: 0 };
         self.ports = addresses.into_iter().map(port).collect();
     }
 
@@ -91,7 +101,8 @@ impl Listeners {
 
     /// Returns whether every address has failed as often as the options allow.
     pub fn has_given_up(&self) -> bool {
-        !self.ports.is_empty() && self.ports.iter().all(|port| matches!(port.state, PortState::GivenUp))
+        !self.ports.is_empty()
+            && self.ports.iter().all(|port| matches!(port.state, PortState::GivenUp))
     }
 
     /// Returns the addresses as configured.
@@ -132,18 +143,21 @@ impl Listeners {
 
     /// Binds the addresses that are due.
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        for Answer { key: (generation, index), found, is_late } in self.lookups.take_answers(now_ms) {
+        for Answer { key: (generation, index), found, is_late } in self.lookups.take_answers(now_ms)
+        {
             if generation == self.generation && !is_late {
                 self.bind(registry, index, found, now_ms);
             }
         }
         for index in 0..self.ports.len() {
             let port = &self.ports[index];
-            if !matches!(port.state, PortState::Closed { bind_at_ms } if bind_at_ms <= now_ms) || !self.may_bind(port) {
+            if !matches!(port.state, PortState::Closed { bind_at_ms } if bind_at_ms <= now_ms)
+                || !self.may_bind(port)
+            {
                 continue;
             }
-            // A server that has just been elected must not wait for a name server. If the known address is an old one, binding
-            // fails, and the next attempt looks the name up.
+            // A server that has just been elected must not wait for a name server. If the known
+            // address is an old one, binding fails, and the next attempt looks the name up.
             let last_known = || names::last_known(&port.address).filter(|_| port.failures == 0);
             match names::numeric(&port.address).map(|address| vec![address]).or_else(last_known) {
                 Some(found) => self.bind(registry, index, Ok(found), now_ms),
@@ -170,9 +184,17 @@ impl Listeners {
                 }
                 match listener.accept() {
                     Ok(Some((stream, address))) => {
-                        match Connection::register(registry, stream.into(), address, self.tokens.next(), self.options.socket) {
+                        match Connection::register(
+                            registry,
+                            stream.into(),
+                            address,
+                            self.tokens.next(),
+                            self.options.socket,
+                        ) {
                             Ok(connection) => accepted.push(connection),
-                            Err(error) => warn!("The connection of {address} cannot be served: {error}"),
+                            Err(error) => {
+                                warn!("The connection of {address} cannot be served: {error}")
+                            }
                         }
                     }
                     Ok(None) => break,
@@ -191,11 +213,18 @@ impl Listeners {
         port.failures == 0 || !self.options.is_one_enough || self.bound().next().is_none()
     }
 
-    fn bind(&mut self, registry: &Registry, index: usize, found: io::Result<Vec<SocketAddr>>, now_ms: u64) {
+    fn bind(
+        &mut self,
+        registry: &Registry,
+        index: usize,
+        found: io::Result<Vec<SocketAddr>>,
+        now_ms: u64,
+    ) {
         let port = &mut self.ports[index];
         let token = self.tokens.next();
         let bound = found.and_then(|found| {
-            let address = names::first_choice(&found).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+            let address = names::first_choice(&found)
+                .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
             let mut listener = Listener::bind(address, -1)?;
             listener.register(registry, token, Interest::READABLE)?;
             Ok((listener, address))
@@ -208,8 +237,13 @@ impl Listeners {
             }
             Err(error) => {
                 port.failures += 1;
-                let is_last = self.options.most_attempts > 0 && port.failures >= self.options.most_attempts;
-                port.state = if is_last { PortState::GivenUp } else { PortState::Closed { bind_at_ms: now_ms + self.options.retry_ms } };
+                let is_last =
+                    self.options.most_attempts > 0 && port.failures >= self.options.most_attempts;
+                port.state = if is_last {
+                    PortState::GivenUp
+                } else {
+                    PortState::Closed { bind_at_ms: now_ms + self.options.retry_ms }
+                };
                 self.events.push(ListenEvent::Failed { address, error });
             }
         }

@@ -1,11 +1,11 @@
 //! The connections with other servers, and the thread that owns them.
 //!
-//! Members elect a leader over the election port ([`election_links`]). The leader then opens its quorum port, and learners
-//! connect to it ([`links`]). Both kinds of connections are made by [`dial`] and [`listen`], and pass through the stages that
-//! [`connection`] lists.
+//! Members elect a leader over the election port ([`election_links`]). The leader then opens its
+//! quorum port, and learners connect to it ([`links`]). Both kinds of connections are made by
+//! [`dial`] and [`listen`], and pass through the stages that [`connection`] lists.
 //!
-//! This thread reads packets and passes them to the core in batches. Most packets are sent by the thread that caused them.
-//! The election connections have a thread of their own ([`beats`]).
+//! This thread reads packets and passes them to the core in batches. Most packets are sent by the
+//! thread that caused them. The election connections have a thread of their own ([`beats`]).
 
 mod beats;
 mod connection;
@@ -73,7 +73,8 @@ pub trait Host: Send + Sync {
     fn next_timer_ms(&self) -> Option<u64>;
     /// Passes these inputs to the core and carries out what follows.
     fn handle_inputs(&self, now: Now, inputs: &mut Vec<Input>);
-    /// Whether the leader has sent more than the disk has taken, and should not be read for a while.
+    /// Whether the leader has sent more than the disk has taken, and should not be read for a
+    /// while.
     fn is_log_behind(&self) -> bool;
     /// Moves the port for clients to another address.
     fn move_client_port(&self, address: SocketAddr);
@@ -94,7 +95,11 @@ impl PeerSockets {
     ///
     /// # Errors
     /// The system has no poll for us.
-    pub fn open(ensemble: &EnsembleConfig, security: Option<Arc<LinkSecurity>>, metrics: &Metrics) -> io::Result<Self> {
+    pub fn open(
+        ensemble: &EnsembleConfig,
+        security: Option<Arc<LinkSecurity>>,
+        metrics: &Metrics,
+    ) -> io::Result<Self> {
         let poll = Poll::new()?;
         let links = Links::new(Wakeup::of_poll(poll.registry(), WAKE)?, metrics.clone());
         let (election, election_poll) = SharedElection::open(|registry, wakeup| {
@@ -141,7 +146,8 @@ struct Oracle {
 }
 
 impl Peers {
-    /// Returns this thread and that of the election connections. `longest_transaction` bounds the packets.
+    /// Returns this thread and that of the election connections. `longest_transaction` bounds the
+    /// packets.
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
@@ -150,17 +156,31 @@ impl Peers {
         longest_transaction: usize,
     ) -> (Self, Beats) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
-        let beats = Beats { host: host.clone(), poll: election_poll, election: election.clone(), vitals, peers: links.wakeup.clone() };
+        let beats = Beats {
+            host: host.clone(),
+            poll: election_poll,
+            election: election.clone(),
+            vitals,
+            peers: links.wakeup.clone(),
+        };
         let handshakes = security.map(|security| {
             let limit_ms = security.learner_limit_ms;
-            let mut handshakes = Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
+            let mut handshakes =
+                Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
             handshakes.set_hosts(ensemble.hosts());
             handshakes
         });
-        let socket = SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within: None };
-        let dial = DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
-        let listen =
-            ListenOptions { retry_ms: BIND_PAUSE_MS, most_attempts: 0, is_one_enough: true, accepts_per_turn: ACCEPTS_PER_TURN, socket };
+        let socket =
+            SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within: None };
+        let dial =
+            DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
+        let listen = ListenOptions {
+            retry_ms: BIND_PAUSE_MS,
+            most_attempts: 0,
+            is_one_enough: true,
+            accepts_per_turn: ACCEPTS_PER_TURN,
+            socket,
+        };
         let peers = Self {
             host,
             poll,
@@ -212,15 +232,28 @@ impl Peers {
     /// Waits for an event, a task or the next timer.
     fn sleep(&mut self, core_timer_ms: Option<u64>, events: &mut Events) {
         let handshakes = self.handshakes.as_ref();
-        let timers =
-            [core_timer_ms, self.dialer.next_timer_ms(), self.listeners.next_timer_ms(), handshakes.and_then(Handshakes::next_timer_ms)];
-        let longest_ms = if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { LONGEST_SLEEP_MS };
+        let timers = [
+            core_timer_ms,
+            self.dialer.next_timer_ms(),
+            self.listeners.next_timer_ms(),
+            handshakes.and_then(Handshakes::next_timer_ms),
+        ];
+        let longest_ms =
+            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { LONGEST_SLEEP_MS };
         let now_ms = self.host.now().mono_ms;
-        let wait_ms = timers.into_iter().flatten().min().map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
-        let has_finished = || handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_news();
+        let wait_ms = timers
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
+        let has_finished =
+            || handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_news();
         let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
-        let may_sleep = !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.fall_asleep(has_task);
-        let polled = self.poll.poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+        let may_sleep =
+            !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.fall_asleep(has_task);
+        let polled = self
+            .poll
+            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
         self.links.wakeup.awake();
         match polled {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
@@ -230,7 +263,9 @@ impl Peers {
 
     fn on_event(&mut self, event: &Event, now_ms: u64) {
         let registry = self.poll.registry();
-        if !self.readers.on_event(registry, event, &mut self.inputs) && !self.dialer.on_event(registry, event.token(), now_ms) {
+        if !self.readers.on_event(registry, event, &mut self.inputs)
+            && !self.dialer.on_event(registry, event.token(), now_ms)
+        {
             self.listeners.on_event(event.token());
         }
     }
@@ -243,7 +278,12 @@ impl Peers {
                 Task::Step(step) => self.step(step, now_ms),
                 Task::Config(step) => self.configure(step),
                 Task::Progress(link) => self.inputs.push(Input::Progress { link }),
-                Task::Failed(id) => self.readers.fail(self.poll.registry(), id, "it could not be sent to", &mut self.inputs),
+                Task::Failed(id) => self.readers.fail(
+                    self.poll.registry(),
+                    id,
+                    "it could not be sent to",
+                    &mut self.inputs,
+                ),
             }
         }
         self.tasks = tasks;
@@ -252,11 +292,20 @@ impl Peers {
     fn step(&mut self, step: PeerStep, now_ms: u64) {
         let registry = self.poll.registry();
         match step {
-            PeerStep::Notify { to, message } => self.election.change(|links, registry| links.send(registry, to, message, now_ms)),
-            PeerStep::Dial { link, leader, port } => {
-                self.dialer.dial(registry, link, self.ensemble.learner_addresses(leader, port), now_ms);
+            PeerStep::Notify { to, message } => {
+                self.election.change(|links, registry| links.send(registry, to, message, now_ms))
             }
-            PeerStep::Listen { on: true, port } => self.listeners.open(registry, self.ensemble.own_learner_addresses(port)),
+            PeerStep::Dial { link, leader, port } => {
+                self.dialer.dial(
+                    registry,
+                    link,
+                    self.ensemble.learner_addresses(leader, port),
+                    now_ms,
+                );
+            }
+            PeerStep::Listen { on: true, port } => {
+                self.listeners.open(registry, self.ensemble.own_learner_addresses(port))
+            }
             PeerStep::Listen { on: false, .. } => self.listeners.close(registry),
             PeerStep::Close { link: id } => {
                 if let Some(link) = self.links.get(id) {
@@ -266,7 +315,9 @@ impl Peers {
                 self.handshakes.iter_mut().for_each(|handshakes| handshakes.cancel(id));
                 self.readers.close(registry, id);
             }
-            PeerStep::Send { .. } | PeerStep::Synchronise { .. } => unreachable!("the calling thread carries these out"),
+            PeerStep::Send { .. } | PeerStep::Synchronise { .. } => {
+                unreachable!("the calling thread carries these out")
+            }
         }
     }
 
@@ -274,15 +325,23 @@ impl Peers {
         let ensemble = &mut self.ensemble;
         let is_active = matches!(step, ConfigStep::Activate(_));
         match step {
-            ConfigStep::Propose(config) => ensemble.last_seen = Some(*config).filter(|config| config.version > ensemble.config.version),
+            ConfigStep::Propose(config) => {
+                ensemble.last_seen =
+                    Some(*config).filter(|config| config.version > ensemble.config.version)
+            }
             ConfigStep::Activate(config) => {
                 let members: Vec<String> = config.members.keys().map(Sid::to_string).collect();
-                info!("The members are now {}, in version {:x}", members.join(", "), config.version);
+                info!(
+                    "The members are now {}, in version {:x}",
+                    members.join(", "),
+                    config.version
+                );
                 ensemble.activate(*config);
             }
         }
         let (config, last_seen) = ensemble.reached();
-        self.election.change(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
+        self.election
+            .change(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_hosts(ensemble.hosts());
         }
@@ -298,9 +357,15 @@ impl Peers {
         let host = self.host.clone();
         // A name server may take long.
         let resolver = std::thread::Builder::new().name("Resolver".to_owned()).spawn(move || {
-            match names::look_up(&client.host, client.port).ok().as_deref().and_then(names::first_choice) {
+            match names::look_up(&client.host, client.port)
+                .ok()
+                .as_deref()
+                .and_then(names::first_choice)
+            {
                 Some(address) => host.move_client_port(address),
-                None => error!("The configuration's address for clients, {client}, is not one of this machine"),
+                None => error!(
+                    "The configuration's address for clients, {client}, is not one of this machine"
+                ),
             }
         });
         if let Err(error) = resolver {
@@ -313,22 +378,37 @@ impl Peers {
         self.dialer.tick(self.poll.registry(), now_ms);
         for event in self.dialer.take_events() {
             match event {
-                DialEvent::Connected(dialled) => match self.handshakes.as_mut().filter(|handshakes| handshakes.protects_dials()) {
-                    Some(handshakes) => handshakes.dial(self.poll.registry(), dialled, Greeting::default(), now_ms),
+                DialEvent::Connected(dialled) => match self
+                    .handshakes
+                    .as_mut()
+                    .filter(|handshakes| handshakes.protects_dials())
+                {
+                    Some(handshakes) => {
+                        handshakes.dial(self.poll.registry(), dialled, Greeting::default(), now_ms)
+                    }
                     None => self.add_link(dialled.to, dialled.connection),
                 },
                 DialEvent::AddressFailed { address, reason, .. } => {
-                    warn!("Unexpected exception, when connecting to the leader at {address}: {reason}");
+                    warn!(
+                        "Unexpected exception, when connecting to the leader at {address}: \
+                         {reason}"
+                    );
                 }
-                DialEvent::NotResolved { error, .. } => warn!("Cannot find an address of the leader: {error}"),
+                DialEvent::NotResolved { error, .. } => {
+                    warn!("Cannot find an address of the leader: {error}")
+                }
                 DialEvent::Unreachable { to } => self.inputs.push(Input::LinkDown { link: to }),
             }
         }
         self.listeners.tick(self.poll.registry(), now_ms);
         for event in self.listeners.take_events() {
             match event {
-                ListenEvent::Bound { bound_to, .. } => info!("Listening for learners on {bound_to}"),
-                ListenEvent::Failed { address, error } => warn!("Couldn't bind to the port for learners {address}: {error}"),
+                ListenEvent::Bound { bound_to, .. } => {
+                    info!("Listening for learners on {bound_to}")
+                }
+                ListenEvent::Failed { address, error } => {
+                    warn!("Couldn't bind to the port for learners {address}: {error}")
+                }
             }
         }
         for connection in self.listeners.accept(self.poll.registry(), now_ms) {
@@ -357,7 +437,9 @@ impl Peers {
 
     fn finish_handshakes(&mut self, now_ms: u64) {
         let Some(handshakes) = &mut self.handshakes else { return };
-        for Finished { dialled, address, outcome } in handshakes.take_finished(self.poll.registry(), now_ms) {
+        for Finished { dialled, address, outcome } in
+            handshakes.take_finished(self.poll.registry(), now_ms)
+        {
             match (outcome, dialled) {
                 (Ok(Ready { connection, received, .. }), _) => {
                     let id = dialled.unwrap_or_else(|| self.new_link());
@@ -365,30 +447,45 @@ impl Peers {
                     self.readers.take(self.poll.registry(), id, &received, &mut self.inputs);
                 }
                 (Err(Refused { reason, .. }), Some(id)) => {
-                    warn!("Unexpected exception, when connecting to the leader at {address}: {reason}");
+                    warn!(
+                        "Unexpected exception, when connecting to the leader at {address}: \
+                         {reason}"
+                    );
                     self.inputs.push(Input::LinkDown { link: id });
                 }
-                (Err(Refused { reason, is_silent: true, .. }), None) => debug!("The connection of {address} has ended: {reason}"),
-                (Err(Refused { reason, .. }), None) => warn!("The learner at {address} is refused: {reason}"),
+                (Err(Refused { reason, is_silent: true, .. }), None) => {
+                    debug!("The connection of {address} has ended: {reason}")
+                }
+                (Err(Refused { reason, .. }), None) => {
+                    warn!("The learner at {address} is refused: {reason}")
+                }
             }
         }
     }
 
     fn add_link(&mut self, id: LinkId, connection: Connection) {
         let Connection { stream, address, token } = connection;
-        self.readers.add(Link::new(id, address, stream, self.ensemble.options.tracked_packets), token);
+        self.readers
+            .add(Link::new(id, address, stream, self.ensemble.options.tracked_packets), token);
         self.inputs.push(Input::LinkUp { link: id });
     }
 
     /// Takes what has come in on the election connections.
     fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
         let mut links = self.election.lock();
-        let (received, changes, failure) = (links.take_received(), links.take_changes(), links.failure().cloned());
+        let (received, changes, failure) =
+            (links.take_received(), links.take_changes(), links.failure().cloned());
         drop(links);
         // Before any input that the core may decide on with the oracle.
         self.ask_oracle(now_ms, is_tick_due || !received.is_empty());
-        self.inputs.extend(received.into_iter().map(|(from, message)| Input::Notification { from, message }));
-        self.inputs.extend(changes.into_iter().map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }));
+        self.inputs.extend(
+            received.into_iter().map(|(from, message)| Input::Notification { from, message }),
+        );
+        self.inputs.extend(
+            changes
+                .into_iter()
+                .map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }),
+        );
         if let Some(failure) = failure {
             // As in Java: without its election port a member can never join the ensemble again.
             error!("{}", failure.message);
@@ -396,8 +493,8 @@ impl Peers {
         }
     }
 
-    /// Reads the oracle's file at least once in [`LONGEST_SLEEP_MS`], and at once if `is_needed`. As in Java, a file that cannot
-    /// be read says no.
+    /// Reads the oracle's file at least once in [`LONGEST_SLEEP_MS`], and at once if `is_needed`.
+    /// As in Java, a file that cannot be read says no.
     fn ask_oracle(&mut self, now_ms: u64, is_needed: bool) {
         let Some(path) = &self.ensemble.options.oracle_path else { return };
         if !is_needed && now_ms < self.oracle.read_again_ms {

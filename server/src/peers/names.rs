@@ -1,6 +1,6 @@
-//! Resolves the names of servers. Each connect looks them up again. While no name server answers, the last known addresses
-//! are used, as in Java, so that an ensemble can elect and follow a leader without one. An answer that arrives later and
-//! differs is reported, too.
+//! Resolves the names of servers. Each connect looks them up again. While no name server answers,
+//! the last known addresses are used, as in Java, so that an ensemble can elect and follow a leader
+//! without one. An answer that arrives later and differs is reported, too.
 
 use log::warn;
 use oxkeeper_zab::HostPort;
@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 const ANSWER_LIMIT: Duration = Duration::from_millis(250);
 /// Bound on the cache: any program that reaches the election port can send names.
 const MOST_NAMES: usize = 200;
-/// Callbacks that wait for one late answer. Further callers look the name up again with their next attempt.
+/// Callbacks that wait for one late answer. Further callers look the name up again with their next
+/// attempt.
 const MOST_CALLBACKS: usize = 64;
 /// Interval at which [`Lookups`] wants to be asked while answers are outstanding.
 const CHECK_INTERVAL_MS: u64 = 2;
@@ -69,7 +70,9 @@ impl<K: Copy + Send + 'static> Lookups<K> {
         let look_up = move || {
             let late = sender.clone();
             // Sending fails only when the server has stopped.
-            let found = look_up_twice(&host, port, move |found| drop(late.send(Answer { key, found: Ok(found), is_late: true })));
+            let found = look_up_twice(&host, port, move |found| {
+                drop(late.send(Answer { key, found: Ok(found), is_late: true }))
+            });
             let _ = sender.send(Answer { key, found, is_late: false });
         };
         if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(look_up) {
@@ -102,11 +105,16 @@ pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     look_up_twice(host, port, |_| ())
 }
 
-/// As [`look_up`], but calls `late`, on another thread, if different addresses arrive after the last known ones were returned.
+/// As [`look_up`], but calls `late`, on another thread, if different addresses arrive after the
+/// last known ones were returned.
 ///
 /// # Errors
 /// As [`look_up`].
-fn look_up_twice(host: &str, port: u16, late: impl FnOnce(Vec<SocketAddr>) + Send + 'static) -> io::Result<Vec<SocketAddr>> {
+fn look_up_twice(
+    host: &str,
+    port: u16,
+    late: impl FnOnce(Vec<SocketAddr>) + Send + 'static,
+) -> io::Result<Vec<SocketAddr>> {
     let query = |name: &str| {
         let found = (name, 0).to_socket_addrs()?;
         Ok(found.filter(|address| address.is_ipv4() || !oxkeeper_net::is_ipv4_only()).collect())
@@ -142,7 +150,10 @@ fn look_up_by(
         let mut names = names();
         let before = names.last.get(host).cloned();
         let is_pending = names.pending.contains_key(host);
-        names.pending.entry(host.to_owned()).or_insert_with(|| Pending { begun: Instant::now(), callbacks: Vec::new() });
+        names
+            .pending
+            .entry(host.to_owned())
+            .or_insert_with(|| Pending { begun: Instant::now(), callbacks: Vec::new() });
         (before, is_pending)
     };
     let found = match (&before, is_pending) {
@@ -153,15 +164,21 @@ fn look_up_by(
     let Some(before) = before else { return found.map(|found| with_port(found, port)) };
     match found {
         Ok(found) => Ok(with_port(found, port)),
-        Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(with_port(await_late_answer(host, before, port, late), port)),
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+            Ok(with_port(await_late_answer(host, before, port, late), port))
+        }
         Err(error) => {
-            warn!("{host} cannot be looked up ({error}): using its last known address {}", listed(&before));
+            warn!(
+                "{host} cannot be looked up ({error}): using its last known address {}",
+                listed(&before)
+            );
             Ok(with_port(before, port))
         }
     }
 }
 
-/// Queries on a thread of its own, which continues after the limit and keeps the answer for later lookups.
+/// Queries on a thread of its own, which continues after the limit and keeps the answer for later
+/// lookups.
 fn query_within(
     host: &str,
     query: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
@@ -170,9 +187,12 @@ fn query_within(
     let (sender, receiver) = sync_channel(1);
     let name = host.to_owned();
     let query = move || {
-        let found = query(&name).and_then(|found| if found.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(found) });
+        let found = query(&name).and_then(|found| {
+            if found.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(found) }
+        });
         let mut names = names();
-        let callbacks = names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
+        let callbacks =
+            names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
         if let Ok(found) = &found
             && (names.last.len() < MOST_NAMES || names.last.contains_key(&name))
         {
@@ -192,8 +212,8 @@ fn query_within(
     receiver.recv_timeout(limit).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Registers `late` for an answer that is outstanding. Returns the addresses to use until then: `before`, unless the answer
-/// has just arrived.
+/// Registers `late` for an answer that is outstanding. Returns the addresses to use until then:
+/// `before`, unless the answer has just arrived.
 fn await_late_answer(
     host: &str,
     before: Vec<SocketAddr>,
@@ -216,7 +236,10 @@ fn await_late_answer(
     drop(names);
     // Otherwise another link has just asked.
     if is_late {
-        warn!("The name server has not answered for {host} yet: using its last known address {}", listed(&before));
+        warn!(
+            "The name server has not answered for {host} yet: using its last known address {}",
+            listed(&before)
+        );
     }
     before
 }
@@ -242,14 +265,21 @@ mod tests {
         let refused = |_: &str| Err(io::Error::other("no name server"));
         let never = |_| panic!("nothing was late");
         assert!(look_up_by(name, 1, refused, never).is_err(), "no address is known");
-        assert_eq!(look_up_by(name, 2, move |_| Ok(vec![at("[fe80::1%3]:0")]), never).expect("found"), [at("[fe80::1%3]:2")]);
+        assert_eq!(
+            look_up_by(name, 2, move |_| Ok(vec![at("[fe80::1%3]:0")]), never).expect("found"),
+            [at("[fe80::1%3]:2")]
+        );
         assert_eq!(look_up_by(name, 3, refused, never).expect("known"), [at("[fe80::1%3]:3")]);
-        assert_eq!(look_up_by(name, 3, |_| Ok(Vec::new()), never).expect("known"), [at("[fe80::1%3]:3")]);
+        assert_eq!(
+            look_up_by(name, 3, |_| Ok(Vec::new()), never).expect("known"),
+            [at("[fe80::1%3]:3")]
+        );
         // On a busy machine an earlier query may still be running.
         while names().pending.contains_key(name) {
             thread::yield_now();
         }
-        // A slow name server is neither waited for nor queried by a second thread, and its late answer still counts.
+        // A slow name server is neither waited for nor queried by a second thread, and its late
+        // answer still counts.
         let (go, wait) = sync_channel::<()>(0);
         let slow = move |_: &str| {
             let _ = wait.recv();
@@ -261,11 +291,20 @@ mod tests {
             move |found| sender.send(found).expect("the test receives")
         };
         assert_eq!(look_up_by(name, 4, slow, late(&sender)).expect("known"), [at("[fe80::1%3]:4")]);
-        assert_eq!(look_up_by(name, 5, |_| panic!("queried twice"), late(&sender)).expect("known"), [at("[fe80::1%3]:5")]);
+        assert_eq!(
+            look_up_by(name, 5, |_| panic!("queried twice"), late(&sender)).expect("known"),
+            [at("[fe80::1%3]:5")]
+        );
         go.send(()).expect("the query waits");
         // Both callbacks run, each with its own port.
-        assert_eq!([receiver.recv(), receiver.recv()].map(Result::unwrap), [vec![at("127.0.7.2:4")], vec![at("127.0.7.2:5")]]);
-        assert_eq!(last_known(&HostPort { host: name.to_owned(), port: 6 }).expect("known"), [at("127.0.7.2:6")]);
+        assert_eq!(
+            [receiver.recv(), receiver.recv()].map(Result::unwrap),
+            [vec![at("127.0.7.2:4")], vec![at("127.0.7.2:5")]]
+        );
+        assert_eq!(
+            last_known(&HostPort { host: name.to_owned(), port: 6 }).expect("known"),
+            [at("127.0.7.2:6")]
+        );
         assert_eq!(look_up("::1", 7).expect("an address"), [at("[::1]:7")]);
     }
 }

@@ -84,12 +84,23 @@ impl Readers {
     pub fn add(&mut self, link: Arc<Link>, token: Token) {
         self.links.insert(link.clone());
         self.by_token.insert(token, link.id);
-        let reader = Reader { token, input: LinkReader::default(), is_readable: false, is_closed_by_peer: false, link };
+        let reader = Reader {
+            token,
+            input: LinkReader::default(),
+            is_readable: false,
+            is_closed_by_peer: false,
+            link,
+        };
         self.readers.insert(reader.link.id, reader);
     }
 
     /// Handles an event of the poll. Returns false if the token is not one of a link.
-    pub fn on_event(&mut self, registry: &Registry, event: &Event, inputs: &mut Vec<Input>) -> bool {
+    pub fn on_event(
+        &mut self,
+        registry: &Registry,
+        event: &Event,
+        inputs: &mut Vec<Input>,
+    ) -> bool {
         let Some(id) = self.by_token.get(&event.token()).copied() else { return false };
         let Some(reader) = self.readers.get_mut(&id) else { return false };
         reader.is_closed_by_peer |= event.is_read_closed() || event.is_error();
@@ -105,12 +116,23 @@ impl Readers {
     }
 
     /// Handles bytes that have arrived with the handshake of a new link.
-    pub fn take(&mut self, registry: &Registry, id: LinkId, received: &[u8], inputs: &mut Vec<Input>) {
-        let Some(reader) = self.readers.get_mut(&id).filter(|_| !received.is_empty()) else { return };
+    pub fn take(
+        &mut self,
+        registry: &Registry,
+        id: LinkId,
+        received: &[u8],
+        inputs: &mut Vec<Input>,
+    ) {
+        let Some(reader) = self.readers.get_mut(&id).filter(|_| !received.is_empty()) else {
+            return;
+        };
         let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
         let longest = if store.is_some() { self.longest_packet } else { UNIDENTIFIED_BYTES };
         let links = &self.links;
-        if let Err(error) = reader.input.feed(received, longest, store, |arrival| arrived(links, &reader.link, arrival, inputs)) {
+        if let Err(error) = reader
+            .input
+            .feed(received, longest, store, |arrival| arrived(links, &reader.link, arrival, inputs))
+        {
             self.fail(registry, id, &error.to_string(), inputs);
         }
     }
@@ -145,17 +167,29 @@ impl Readers {
         let mut total = 0;
         loop {
             match reader.link.read(&mut self.scratch) {
-                Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer has closed it")),
+                Ok(0) => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::UnexpectedEof,
+                        "the peer has closed it",
+                    ));
+                }
                 Ok(n) => {
                     total += n;
                     let inputs_before = inputs.len();
-                    reader.input.feed(&self.scratch[..n], longest, store, |arrival| arrived(links, &reader.link, arrival, inputs))?;
-                    // A long packet or a snapshot takes its time, and its sender is alive meanwhile.
+                    reader.input.feed(&self.scratch[..n], longest, store, |arrival| {
+                        arrived(links, &reader.link, arrival, inputs)
+                    })?;
+                    // A long packet or a snapshot takes its time, and its sender is alive
+                    // meanwhile.
                     if reader.input.is_receiving() || inputs.len() == inputs_before {
                         inputs.push(Input::Progress { link: id });
                     }
-                    // A short read has emptied the socket. It does not show the end of the stream, though.
-                    if n < self.scratch.len() && reader.link.is_emptied_by_short_read && !reader.is_closed_by_peer {
+                    // A short read has emptied the socket. It does not show the end of the stream,
+                    // though.
+                    if n < self.scratch.len()
+                        && reader.link.is_emptied_by_short_read
+                        && !reader.is_closed_by_peer
+                    {
                         reader.is_readable = false;
                         return Ok(Rest::Empty);
                     }
@@ -215,7 +249,12 @@ fn arrived(links: &Links, link: &Link, arrival: Arrival, inputs: &mut Vec<Input>
                 link.identify(Sid(sid), &links.metrics);
             }
             let implied = link.implied_ack(&packet);
-            inputs.extend([packet].into_iter().chain(implied).map(|packet| Input::Packet { link: link.id, packet }));
+            inputs.extend(
+                [packet]
+                    .into_iter()
+                    .chain(implied)
+                    .map(|packet| Input::Packet { link: link.id, packet }),
+            );
         }
         Arrival::Snapshot(received) => {
             *unpoisoned(links.received.lock()) = Some(received);

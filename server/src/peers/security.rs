@@ -30,13 +30,15 @@ impl LinkSecurity {
         if tls.is_none() && logins.is_none() {
             return Ok(None);
         }
-        let learner_limit_ms = u64::from(config.tick_time_ms) * u64::from(ensemble.options.init_limit);
+        let learner_limit_ms =
+            u64::from(config.tick_time_ms) * u64::from(ensemble.options.init_limit);
         Ok(Some(Arc::new(Self { tls, logins, learner_limit_ms })))
     }
 
     /// Whether a connection that we make has a handshake before it is open.
     pub fn protects_dials(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.dials) || self.logins.as_ref().is_some_and(Logins::has_initiator)
+        self.tls.as_ref().is_some_and(|tls| tls.dials)
+            || self.logins.as_ref().is_some_and(Logins::has_initiator)
     }
 }
 
@@ -57,24 +59,38 @@ impl LinkTls {
             return Ok(None);
         }
         let context = tls::open(tls::options(config, Family::Quorum)?, Side::Both)?;
-        // A wildcard does not tell by which name the others dial this member. They report its certificate instead.
-        for own in config.ensemble.iter().flat_map(|ensemble| ensemble.own_addresses()).filter(|own| !own.is_wildcard()) {
-            let addresses = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip().to_string());
+        // A wildcard does not tell by which name the others dial this member. They report its
+        // certificate instead.
+        for own in config
+            .ensemble
+            .iter()
+            .flat_map(|ensemble| ensemble.own_addresses())
+            .filter(|own| !own.is_wildcard())
+        {
+            let addresses = (own.host.as_str(), 0)
+                .to_socket_addrs()
+                .into_iter()
+                .flatten()
+                .map(|address| address.ip().to_string());
             context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context.misfits().iter().for_each(|misfit| log::warn!("{}: {}", misfit_text(misfit), MISFIT_REMEDY));
+        context
+            .misfits()
+            .iter()
+            .for_each(|misfit| log::warn!("{}: {}", misfit_text(misfit), MISFIT_REMEDY));
         let detection_limit = Duration::from_millis(context.options().detection_ms());
         let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))
     }
 
-    /// Begins a session with a server that we have dialled. Its certificate must name the host of its line, or the address.
+    /// Begins a session with a server that we have dialled. Its certificate must name the host of
+    /// its line, or the address.
     pub fn dial(&self, host: &str, address: IpAddr) -> Session {
         self.context.dial(&[host, &address.to_string()])
     }
 
-    /// Begins a session with a server that has connected. Its certificate must name its address, or the host of any member: who it is
-    /// shows only later.
+    /// Begins a session with a server that has connected. Its certificate must name its address, or
+    /// the host of any member: who it is shows only later.
     pub fn accept(&self, hosts: &[String], address: IpAddr) -> Session {
         let address = address.to_string();
         let names: Vec<&str> = hosts.iter().map(String::as_str).chain([&*address]).collect();

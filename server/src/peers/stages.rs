@@ -19,8 +19,8 @@ const SOCKET: Token = Token(0);
 const STOP: Token = Token(1);
 const SCRATCH_BYTES: usize = 16 << 10;
 
-/// Time for a server that has connected to the election port to begin its login, if it need not log in. One that does not may have
-/// nothing to say before it hears from us.
+/// Time for a server that has connected to the election port to begin its login, if it need not log
+/// in. One that does not may have nothing to say before it hears from us.
 const OPTIONAL_LOGIN_WAIT: Duration = Duration::from_secs(2);
 
 /// Ends the wait of a handshake from another thread.
@@ -41,9 +41,11 @@ impl Stop {
 #[derive(Debug)]
 pub struct Refused {
     pub reason: String,
-    /// The peer has not sent a byte, as port scans and health checks do. False on a port for TLS alone, where Java logs them, too.
+    /// The peer has not sent a byte, as port scans and health checks do. False on a port for TLS
+    /// alone, where Java logs them, too.
     pub is_silent: bool,
-    /// One of the two sides has refused the other's login, or we have nothing to log in with. The next attempt will hardly fare better.
+    /// One of the two sides has refused the other's login, or we have nothing to log in with. The
+    /// next attempt will hardly fare better.
     pub is_login_refused: bool,
 }
 
@@ -91,8 +93,15 @@ impl Stages {
     /// Takes a connection that is registered nowhere.
     pub fn new(mut connection: Connection, limit: Duration) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let stop = Arc::new(Stop { is_set: AtomicBool::new(false), waker: Waker::new(poll.registry(), STOP)? });
-        connection.stream.register(poll.registry(), SOCKET, Interest::READABLE | Interest::WRITABLE)?;
+        let stop = Arc::new(Stop {
+            is_set: AtomicBool::new(false),
+            waker: Waker::new(poll.registry(), STOP)?,
+        });
+        connection.stream.register(
+            poll.registry(),
+            SOCKET,
+            Interest::READABLE | Interest::WRITABLE,
+        )?;
         Ok(Self {
             connection,
             poll,
@@ -110,40 +119,62 @@ impl Stages {
     }
 
     /// Opens a connection that we have made to a server on this host.
-    pub fn dial(mut self, security: &LinkSecurity, host: &str, greeting: Greeting) -> Result<Ready, Refused> {
+    pub fn dial(
+        mut self,
+        security: &LinkSecurity,
+        host: &str,
+        greeting: Greeting,
+    ) -> Result<Ready, Refused> {
         let secured = match security.tls.as_ref().filter(|tls| tls.dials) {
             Some(tls) => self.secure(tls.dial(host, self.connection.address.ip()), tls),
             None => Ok(()),
         };
-        let outcome = secured.and_then(|()| self.log_in(security.logins.as_ref(), host, greeting.bytes));
+        let outcome =
+            secured.and_then(|()| self.log_in(security.logins.as_ref(), host, greeting.bytes));
         if greeting.is_all && outcome.is_ok() {
             self.wait_for_end();
         }
         self.finish(outcome.map(|()| None))
     }
 
-    /// Waits until the peer has closed the connection. Closing it first could cost the peer what it has not read yet: bytes that it
-    /// sends meanwhile, such as tickets of TLS, would reset the connection.
+    /// Waits until the peer has closed the connection. Closing it first could cost the peer what it
+    /// has not read yet: bytes that it sends meanwhile, such as tickets of TLS, would reset the
+    /// connection.
     fn wait_for_end(&mut self) {
         while let Ok(Arrival::Bytes) = self.receive(self.deadline) {
             self.received.clear();
         }
     }
 
-    /// Opens a connection that we have accepted. `has_opening` tells whether its port expects a first message.
-    pub fn accept(mut self, security: &LinkSecurity, hosts: &[String], has_opening: bool) -> Result<Ready, Refused> {
+    /// Opens a connection that we have accepted. `has_opening` tells whether its port expects a
+    /// first message.
+    pub fn accept(
+        mut self,
+        security: &LinkSecurity,
+        hosts: &[String],
+        has_opening: bool,
+    ) -> Result<Ready, Refused> {
         let outcome = self.accept_by(security, hosts, has_opening);
         self.finish(outcome)
     }
 
-    fn accept_by(&mut self, security: &LinkSecurity, hosts: &[String], has_opening: bool) -> Result<Option<Opening>, String> {
+    fn accept_by(
+        &mut self,
+        security: &LinkSecurity,
+        hosts: &[String],
+        has_opening: bool,
+    ) -> Result<Option<Opening>, String> {
         if let Some(tls) = &security.tls {
             self.secure(tls.accept(hosts, self.connection.address.ip()), tls)?;
         }
         let opening = if has_opening { Some(self.read_opening()?) } else { None };
         if let Some(logins) = &security.logins {
             let has_first_word = !has_opening || logins.are_required;
-            let begins_by = if has_first_word { self.deadline } else { self.deadline.min(Instant::now() + OPTIONAL_LOGIN_WAIT) };
+            let begins_by = if has_first_word {
+                self.deadline
+            } else {
+                self.deadline.min(Instant::now() + OPTIONAL_LOGIN_WAIT)
+            };
             self.admit(logins, hosts, begins_by)?;
         }
         Ok(opening)
@@ -173,7 +204,9 @@ impl Stages {
                     match self.receive(detected_until)? {
                         Arrival::Bytes => {}
                         Arrival::Nothing | Arrival::End => {
-                            session.end_detection(&mut plain).map_err(|error| self.refuse(&error))?;
+                            session
+                                .end_detection(&mut plain)
+                                .map_err(|error| self.refuse(&error))?;
                             self.received.append(&mut plain);
                             return Ok(());
                         }
@@ -189,12 +222,19 @@ impl Stages {
     fn refuse(&mut self, error: &SessionError) -> String {
         self.is_insecure = *error == SessionError::NotTls;
         // Java's words, which others look for.
-        if self.is_insecure { format!("Blocked insecure connection attempt: {error}") } else { error.to_string() }
+        if self.is_insecure {
+            format!("Blocked insecure connection attempt: {error}")
+        } else {
+            error.to_string()
+        }
     }
 
     fn finish(mut self, outcome: Result<Option<Opening>, String>) -> Result<Ready, Refused> {
         let outcome = outcome.and_then(|opening| {
-            self.connection.stream.deregister(self.poll.registry()).map_err(|error| error.to_string())?;
+            self.connection
+                .stream
+                .deregister(self.poll.registry())
+                .map_err(|error| error.to_string())?;
             Ok(opening)
         });
         match outcome {
@@ -203,15 +243,22 @@ impl Stages {
                 self.connection.stream.take_decrypted(&mut self.received);
                 Ok(Ready { connection: self.connection, opening, received: self.received })
             }
-            Err(reason) => {
-                Err(Refused { reason, is_silent: !self.has_spoken && !self.is_insecure, is_login_refused: self.is_login_refused })
-            }
+            Err(reason) => Err(Refused {
+                reason,
+                is_silent: !self.has_spoken && !self.is_insecure,
+                is_login_refused: self.is_login_refused,
+            }),
         }
     }
 
-    /// Sends the greeting, and logs in if we do so. The first packet of the login is made before anything is sent, since a KDC may
-    /// be slow and the peer's time is limited.
-    fn log_in(&mut self, logins: Option<&Logins>, host: &str, mut unsent: Vec<u8>) -> Result<(), String> {
+    /// Sends the greeting, and logs in if we do so. The first packet of the login is made before
+    /// anything is sent, since a KDC may be slow and the peer's time is limited.
+    fn log_in(
+        &mut self,
+        logins: Option<&Logins>,
+        host: &str,
+        mut unsent: Vec<u8>,
+    ) -> Result<(), String> {
         let login = logins.map_or(Ok(None), |logins| logins.dial(host));
         self.is_login_refused = login.is_err();
         let Some(mut login) = login? else { return self.send(&mut unsent) };
@@ -221,7 +268,10 @@ impl Stages {
             let progress = progress.map_err(|error| error.to_string())?;
             self.send(&mut unsent)?;
             if progress != Progress::Waiting {
-                info!("Successfully completed the authentication using SASL. server addr: {}", self.connection.address);
+                info!(
+                    "Successfully completed the authentication using SASL. server addr: {}",
+                    self.connection.address
+                );
                 return Ok(());
             }
             self.wait_for_more()?;
@@ -230,7 +280,9 @@ impl Stages {
 
     fn read_opening(&mut self) -> Result<Opening, String> {
         loop {
-            if let Some((opening, length)) = Opening::decode(&self.received).map_err(|error| error.to_string())? {
+            if let Some((opening, length)) =
+                Opening::decode(&self.received).map_err(|error| error.to_string())?
+            {
                 self.received.drain(..length);
                 return Ok(opening);
             }
@@ -238,8 +290,14 @@ impl Stages {
         }
     }
 
-    /// Lets the peer log in. One that need not do so may say nothing at all, or close the connection after its first message.
-    fn admit(&mut self, logins: &Logins, hosts: &[String], begins_by: Instant) -> Result<(), String> {
+    /// Lets the peer log in. One that need not do so may say nothing at all, or close the
+    /// connection after its first message.
+    fn admit(
+        &mut self,
+        logins: &Logins,
+        hosts: &[String],
+        begins_by: Instant,
+    ) -> Result<(), String> {
         let mut login = logins.accept(hosts);
         let (mut unsent, mut has_begun) = (Vec::new(), false);
         loop {
@@ -248,15 +306,24 @@ impl Stages {
             let sent = self.send(&mut unsent);
             let address = self.connection.address;
             // Java's words, which others look for.
-            match progress.map_err(|error: QuorumError| format!("Failed to authenticate using SASL: {error}"))? {
+            match progress.map_err(|error: QuorumError| {
+                format!("Failed to authenticate using SASL: {error}")
+            })? {
                 Progress::Waiting => {}
                 Progress::LoggedIn(name) => {
-                    info!("Successfully completed the authentication using SASL. learner addr: {address}, as {}", name.unwrap_or_default());
+                    info!(
+                        "Successfully completed the authentication using SASL. learner addr: \
+                         {address}, as {}",
+                        name.unwrap_or_default()
+                    );
                     return sent;
                 }
                 Progress::Anonymous(refusal) => {
                     if let Some(refusal) = refusal {
-                        warn!("Failed to authenticate using SASL, which is not required: {refusal}. The connection of {address} stays");
+                        warn!(
+                            "Failed to authenticate using SASL, which is not required: {refusal}. \
+                             The connection of {address} stays"
+                        );
                     }
                     return sent;
                 }
@@ -302,7 +369,9 @@ impl Stages {
     fn send(&mut self, unsent: &mut Vec<u8>) -> Result<(), String> {
         let mut out = WriteBuffer::default();
         out.tail().append(unsent);
-        while self.connection.stream.send(&mut out).map_err(|error| error.to_string())? == FlushOutcome::WouldBlock {
+        while self.connection.stream.send(&mut out).map_err(|error| error.to_string())?
+            == FlushOutcome::WouldBlock
+        {
             if !self.wait(self.deadline)? {
                 return Err(Arrival::Nothing.reason());
             }
@@ -316,7 +385,9 @@ impl Stages {
         let left = until.saturating_duration_since(Instant::now());
         match self.poll.poll(&mut events, Some(left)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.to_string()),
-            _ if self.stop.is_set.load(Ordering::SeqCst) => return Err("others wait, and it is slow".to_owned()),
+            _ if self.stop.is_set.load(Ordering::SeqCst) => {
+                return Err("others wait, and it is slow".to_owned());
+            }
             _ => {}
         }
         Ok(!events.is_empty() || Instant::now() < until)

@@ -10,7 +10,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Instant, SystemTime};
 
-/// Counts packets as Java does: received ones from the first ACK on, sent ones from behind LEADERINFO on.
+/// Counts packets as Java does: received ones from the first ACK on, sent ones from behind
+/// LEADERINFO on.
 #[derive(Default)]
 pub struct Counts {
     pub queued_ever: u64,
@@ -71,13 +72,17 @@ impl QueueMeter {
     pub fn finish(&mut self) {
         self.packets = 0;
         if let (Some(since), Some((recorder, learner))) = (self.since.take(), &self.recorder) {
-            recorder.observe_for(SummarySet::LearnerHandlerQpTime, learner, since.elapsed().as_millis() as i64);
+            recorder.observe_for(
+                SummarySet::LearnerHandlerQpTime,
+                learner,
+                since.elapsed().as_millis() as i64,
+            );
         }
     }
 }
 
-/// The last packets of a link in each direction, oldest first (`messageTracker.*`). A synchronisation counts as one packet
-/// when all of it has been sent.
+/// The last packets of a link in each direction, oldest first (`messageTracker.*`). A
+/// synchronisation counts as one packet when all of it has been sent.
 pub struct PacketHistory {
     capacity: usize,
     sent: VecDeque<(SystemTime, PacketKind)>,
@@ -111,13 +116,22 @@ impl PacketHistory {
     /// Logs the packets in the words of Java's `MessageTracker`.
     pub fn log(&self, peer: SocketAddr) {
         let zone = Zone::local();
-        for (direction, packets) in [("receivedBuffer from", &self.received), ("sentBuffer to", &self.sent)] {
+        for (direction, packets) in
+            [("receivedBuffer from", &self.received), ("sentBuffer to", &self.sent)]
+        {
             let level = if packets.is_empty() { log::Level::Info } else { log::Level::Warn };
-            Self::lines(direction, peer, packets, &zone).iter().for_each(|line| log::log!(level, "{line}"));
+            Self::lines(direction, peer, packets, &zone)
+                .iter()
+                .for_each(|line| log::log!(level, "{line}"));
         }
     }
 
-    fn lines(direction: &str, peer: SocketAddr, packets: &VecDeque<(SystemTime, PacketKind)>, zone: &Zone) -> Vec<String> {
+    fn lines(
+        direction: &str,
+        peer: SocketAddr,
+        packets: &VecDeque<(SystemTime, PacketKind)>,
+        zone: &Zone,
+    ) -> Vec<String> {
         if packets.is_empty() {
             return vec![format!("No buffered timestamps for messages {direction} {peer}")];
         }
@@ -141,7 +155,11 @@ mod tests {
         for kind in [PacketKind::LEADERINFO, PacketKind::DIFF, PacketKind(99)] {
             history.add_sent(kind);
         }
-        history.sent.iter_mut().zip(1..).for_each(|(one, at)| one.0 = UNIX_EPOCH + Duration::from_millis(at));
+        history
+            .sent
+            .iter_mut()
+            .zip(1..)
+            .for_each(|(one, at)| one.0 = UNIX_EPOCH + Duration::from_millis(at));
         let peer = SocketAddr::from(([127, 0, 0, 1], 2888));
         let lines = PacketHistory::lines("sentBuffer to", peer, &history.sent, &Zone::utc());
         let expected = [
@@ -150,7 +168,11 @@ mod tests {
             "sentBuffer to 127.0.0.1:2888  TimeStamp: 1970-01-01 00:00:00,002 Type: UNKNOWN",
         ];
         assert_eq!(lines, expected);
-        let lines = PacketHistory::lines("receivedBuffer from", peer, &history.received, &Zone::utc());
-        assert_eq!(lines, ["No buffered timestamps for messages receivedBuffer from 127.0.0.1:2888"]);
+        let lines =
+            PacketHistory::lines("receivedBuffer from", peer, &history.received, &Zone::utc());
+        assert_eq!(
+            lines,
+            ["No buffered timestamps for messages receivedBuffer from 127.0.0.1:2888"]
+        );
     }
 }

@@ -27,7 +27,12 @@ impl Transport {
 
     /// Puts a session whose handshake is complete between the socket and the caller.
     pub fn secure(&mut self, session: Session) {
-        self.tls = Some(Box::new(Tls { session, plain: Vec::new(), taken: 0, unsent: WriteBuffer::default() }));
+        self.tls = Some(Box::new(Tls {
+            session,
+            plain: Vec::new(),
+            taken: 0,
+            unsent: WriteBuffer::default(),
+        }));
     }
 
     /// Returns the socket, for its options and its state.
@@ -35,7 +40,8 @@ impl Transport {
         &self.socket
     }
 
-    /// Sends all bytes of the buffer. Unlike the buffer alone, it knows of encrypted bytes that the socket has not taken.
+    /// Sends all bytes of the buffer. Unlike the buffer alone, it knows of encrypted bytes that the
+    /// socket has not taken.
     ///
     /// # Errors
     /// The connection is broken.
@@ -89,11 +95,21 @@ impl Read for Transport {
 }
 
 impl Source for Transport {
-    fn register(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn register(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         self.socket.register(registry, token, interests)
     }
 
-    fn reregister(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
+    fn reregister(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        interests: Interest,
+    ) -> io::Result<()> {
         self.socket.reregister(registry, token, interests)
     }
 
@@ -123,7 +139,8 @@ impl Tls {
             if count == 0 {
                 return Ok(0);
             }
-            let outcome = self.session.receive(&mut into[..count], &mut self.plain, self.unsent.tail());
+            let outcome =
+                self.session.receive(&mut into[..count], &mut self.plain, self.unsent.tail());
             // Answers to a change of keys, or an alert.
             let sent = self.unsent.flush(socket);
             outcome.map_err(|error| broken(socket, &error))?;
@@ -150,8 +167,10 @@ impl Tls {
 }
 
 fn broken(socket: &Stream, error: &SessionError) -> io::Error {
-    // The peer's verdict on our certificate may come behind the handshake, and no other message tells of it.
-    let peer = socket.peer_address().map_or_else(|_| "a server".to_owned(), |address| address.to_string());
+    // The peer's verdict on our certificate may come behind the handshake, and no other message
+    // tells of it.
+    let peer =
+        socket.peer_address().map_or_else(|_| "a server".to_owned(), |address| address.to_string());
     warn!("TLS with {peer} has failed: {error}");
     io::Error::new(ErrorKind::InvalidData, error.to_string())
 }
@@ -169,7 +188,9 @@ impl Write for Encrypting<'_> {
             return Err(ErrorKind::WouldBlock.into());
         }
         let count = bytes.len().min(ENCRYPTED_AHEAD_BYTES);
-        session.send(&bytes[..count], unsent.tail()).map_err(|error| broken(self.socket, &error))?;
+        session
+            .send(&bytes[..count], unsent.tail())
+            .map_err(|error| broken(self.socket, &error))?;
         unsent.flush(self.socket)?;
         Ok(count)
     }
@@ -208,7 +229,9 @@ mod tests {
             "ssl.quorum.trustStore.location" => Some(format!("{STORES}ca.pem")),
             _ => None,
         };
-        let context = Context::open(Options::read(Family::Quorum, true, &option).unwrap(), Side::Both).unwrap();
+        let context =
+            Context::open(Options::read(Family::Quorum, true, &option).unwrap(), Side::Both)
+                .unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), -1).unwrap();
         let client = Transport::connect(listener.local_address().unwrap()).unwrap();
         let server = loop {
@@ -216,12 +239,16 @@ mod tests {
                 break Transport::from(stream);
             }
         };
-        let mut ends = [(client, context.dial(&["localhost"])), (server, context.accept(PortMode::Tls, &[]))];
+        let mut ends =
+            [(client, context.dial(&["localhost"])), (server, context.accept(PortMode::Tls, &[]))];
         while ends.iter().any(|(_, session)| session.phase() != Phase::Open) {
             for (transport, session) in &mut ends {
                 let (mut plain, mut out) = (Vec::new(), WriteBuffer::default());
                 session.receive(&mut arrived(transport, 4096), &mut plain, out.tail()).unwrap();
-                assert_eq!((transport.send(&mut out).unwrap(), plain.len()), (FlushOutcome::Done, 0));
+                assert_eq!(
+                    (transport.send(&mut out).unwrap(), plain.len()),
+                    (FlushOutcome::Done, 0)
+                );
             }
         }
         ends.map(|(mut transport, session)| {
@@ -233,7 +260,8 @@ mod tests {
     #[test]
     fn encrypted_bytes_arrive_in_order_through_full_sockets_and_small_buffers() {
         let [mut client, mut server] = pair();
-        let sent: Vec<u8> = (0..8_000_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        let sent: Vec<u8> =
+            (0..8_000_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         let (mut out, mut received, mut was_full) = (WriteBuffer::default(), Vec::new(), false);
         out.tail().extend_from_slice(&sent);
         // The socket is full before anything is read.

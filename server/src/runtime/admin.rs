@@ -1,7 +1,8 @@
 //! The AdminServer: answers HTTP requests from the state of the running server.
 //!
-//! It listens from the beginning of a start to the end of a stop. In between, [`AdminServer::attach`] connects it with the server.
-//! `admin::commands` prints the answers, [`super::console`] has the console page. [`guard`] decides who may ask for what.
+//! It listens from the beginning of a start to the end of a stop. In between,
+//! [`AdminServer::attach`] connects it with the server. `admin::commands` prints the answers,
+//! [`super::console`] has the console page. [`guard`] decides who may ask for what.
 
 pub mod guard;
 
@@ -17,7 +18,9 @@ use super::{console, https, metrics_page, restore};
 use guard::{Action, Refusal};
 use log::{info, warn};
 use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
-use oxkeeper_monitor::admin::commands::{self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView};
+use oxkeeper_monitor::admin::commands::{
+    self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
+};
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
 use oxkeeper_monitor::admin::page::Page;
 use oxkeeper_monitor::four_letter::{Mode, environment};
@@ -80,14 +83,16 @@ impl AdminServer {
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_ADMIN_SERVER,
             message: format!(
-                "Unable to start AdminServer, exiting abnormally: Problem starting AdminServer on address {shown}, port {} and command URL \
-                 {}: {error} (admin.serverPort sets another port, admin.enableServer=false does without)",
+                "Unable to start AdminServer, exiting abnormally: Problem starting AdminServer on \
+                 address {shown}, port {} and command URL {}: {error} (admin.serverPort sets \
+                 another port, admin.enableServer=false does without)",
                 config.port, config.command_url
             ),
         };
         let listener = http::bind(config.address, config.port).map_err(refuse)?;
         let port = listener.local_addr().map_err(refuse)?.port();
-        // Java takes the number for microseconds in the command snapshot, and for milliseconds in restore.
+        // Java takes the number for microseconds in the command snapshot, and for milliseconds in
+        // restore.
         let interval = config.rate_limiter_interval;
         let server = Arc::new(Self {
             attached: RwLock::default(),
@@ -109,10 +114,16 @@ impl AdminServer {
             .name("admin".to_owned())
             .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))
             .map_err(refuse)?;
-        info!("Started AdminServer on address {shown}, port {port} and command URL {}", config.command_url);
+        info!(
+            "Started AdminServer on address {shown}, port {port} and command URL {}",
+            config.command_url
+        );
         if config.console_enabled {
             let address = config.address.filter(|address| !address.is_unspecified());
-            let address = address.map_or_else(|| format!("localhost:{port}"), |address| SocketAddr::new(address, port).to_string());
+            let address = address.map_or_else(
+                || format!("localhost:{port}"),
+                |address| SocketAddr::new(address, port).to_string(),
+            );
             info!("The console is at {scheme}://{address}/");
         }
         Ok(Some(server))
@@ -136,12 +147,15 @@ impl AdminServer {
     }
 
     fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
-        let refuse = |status, error: &str| json(status, commands::answer(name, None, Some(error), |_| {}));
+        let refuse =
+            |status, error: &str| json(status, commands::answer(name, None, Some(error), |_| {}));
         let Some(command) = AdminCommand::find(name) else {
             return refuse(200, &format!("Unknown command: {name}"));
         };
         let attached = self.attached();
-        let serving = attached.as_ref().filter(|attached| !attached.services.is_stopping() && attached.words.is_serving());
+        let serving = attached
+            .as_ref()
+            .filter(|attached| !attached.services.is_stopping() && attached.words.is_serving());
         if serving.is_none() && (command.needs_service() || command == AdminCommand::Monitor) {
             // Java fails with a null pointer when it has no server to ask for metrics.
             return refuse(if command.needs_service() { 200 } else { 500 }, NOT_SERVING);
@@ -199,13 +213,17 @@ impl AdminServer {
             return refuse(503, "Snapshot command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(500, "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true");
+            return refuse(
+                500,
+                "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
         }
         if !unpoisoned(self.snapshots.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return refuse(429, "Snapshot request was rate limited");
         }
-        let streaming = request.parameter("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let streaming =
+            request.parameter("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let taken = attached.snapshots.take(&attached.dispatcher).and_then(|(zxid, path)| {
             let file = File::open(path)?;
             let length = file.metadata()?.len();
@@ -215,15 +233,27 @@ impl AdminServer {
             Ok((zxid, file, length)) => {
                 let response = if streaming {
                     let content = http::Content::File(file, length);
-                    Response { status: 200, fields: vec![("Content-Type", "application/octet-stream".to_owned())], content }
+                    Response {
+                        status: 200,
+                        fields: vec![("Content-Type", "application/octet-stream".to_owned())],
+                        content,
+                    }
                 } else {
                     json(200, commands::answer(name, None, None, |_| {}))
                 };
-                response.with("last_zxid", zxid.to_string()).with("snapshot_size", length.to_string())
+                response
+                    .with("last_zxid", zxid.to_string())
+                    .with("snapshot_size", length.to_string())
             }
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
-                refuse(500, &format!("Exception occurred when taking the snapshot via the snapshot admin command: {failure}"))
+                refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when taking the snapshot via the snapshot admin \
+                         command: {failure}"
+                    ),
+                )
             }
         }
     }
@@ -239,7 +269,10 @@ impl AdminServer {
             return refuse(503, "Restore command is disabled");
         }
         if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(500, "Restore command requires serializeLastProcessedZxidEnable flag is set to true");
+            return refuse(
+                500,
+                "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
         }
         if !unpoisoned(self.restores.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
@@ -256,7 +289,13 @@ impl AdminServer {
             Ok(staged) => staged,
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-                return refuse(500, &format!("Exception occurred when restore snapshot via the restore command: {failure}"));
+                return refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when restore snapshot via the restore command: \
+                         {failure}"
+                    ),
+                );
             }
         };
         let zxid = staged.zxid;
@@ -266,12 +305,19 @@ impl AdminServer {
         drop(attached);
         let mut attachments = unpoisoned(self.attachments.lock());
         while *attachments == before && begun.elapsed() < RESTORE_TIME {
-            attachments = self.attached_again.wait_timeout(attachments, Duration::from_secs(1)).unwrap_or_else(PoisonError::into_inner).0;
+            attachments = self
+                .attached_again
+                .wait_timeout(attachments, Duration::from_secs(1))
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
         drop(attachments);
         if let Some(restored) = self.attached() {
             let elapsed_ms = begun.elapsed().as_millis() as i64;
-            restored.services.metrics.record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
+            restored
+                .services
+                .metrics
+                .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
         }
         json(200, commands::answer(name, None, None, |json| json.key("last_zxid").integer(zxid.0)))
     }
@@ -280,24 +326,33 @@ impl AdminServer {
 /// Limit for receiving and loading a snapshot.
 const RESTORE_TIME: Duration = Duration::from_secs(3600);
 
-/// A single restored member would have a history that the others do not have, or would be synchronised again.
-const RESTORE_BY_HAND: &str = "Members of an ensemble are restored together, and at a start only: stop all of them, move log.* and snapshot.* out of \
-     version-2 on each (the epoch files stay), run `oxkeeper restore --member --from BACKUP --to DATADIR` on each, start them (docs/backup.md)";
+/// A single restored member would have a history that the others do not have, or would be
+/// synchronised again.
+const RESTORE_BY_HAND: &str = "Members of an ensemble are restored together, and at a start only: \
+                               stop all of them, move log.* and snapshot.* out of version-2 on \
+                               each (the epoch files stay), run `oxkeeper restore --member --from \
+                               BACKUP --to DATADIR` on each, start them (docs/backup.md)";
 
 impl Handler for AdminServer {
     fn takes_plain(&self) {
         if let Some(attached) = self.attached() {
-            attached.services.metrics.record(|recorder| recorder.add(Counter::InsecureAdminCount, 1));
+            attached
+                .services
+                .metrics
+                .record(|recorder| recorder.add(Counter::InsecureAdminCount, 1));
         }
     }
 
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         let commands = self.config.command_url.as_str();
         let path = request.path.as_str();
-        let under_commands = path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let under_commands =
+            path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
-            "OPTIONS" if under_commands.is_some() => return Response::empty(200).with("Allow", "GET, HEAD, POST, OPTIONS"),
+            "OPTIONS" if under_commands.is_some() => {
+                return Response::empty(200).with("Allow", "GET, HEAD, POST, OPTIONS");
+            }
             "TRACE" => return Response::empty(403),
             _ => return Response::empty(405).with("Allow", "GET, HEAD, POST, OPTIONS"),
         }
@@ -308,7 +363,8 @@ impl Handler for AdminServer {
         }
         if path.starts_with("/api/")
             && path != "/api/health"
-            && let Err(refusal) = guard::check_site(&self.config, &self.host, request, Action::Guarded)
+            && let Err(refusal) =
+                guard::check_site(&self.config, &self.host, request, Action::Guarded)
         {
             return one_field("error", Err(refusal));
         }
@@ -321,7 +377,14 @@ impl Handler for AdminServer {
             "/metrics" => metrics(attached.as_deref(), request),
             "/api/log_level" => self.log_level(attached.as_deref(), request),
             "/api/move_leader" => self.move_leader(attached.as_deref(), request),
-            _ if self.config.console_enabled => console::handle(&self.page, &self.config, attached.as_deref(), &self.turn, request, body),
+            _ if self.config.console_enabled => console::handle(
+                &self.page,
+                &self.config,
+                attached.as_deref(),
+                &self.turn,
+                request,
+                body,
+            ),
             _ => Response::failure(404, "There is nothing here."),
         }
     }
@@ -329,7 +392,8 @@ impl Handler for AdminServer {
 
 /// A longer turn of a reactor fails `/livez`. The watchdog of the systemd unit waits as long.
 const LONGEST_TURN_MS: u64 = 30_000;
-/// Within this time a server moves the leader once, and changes the level of its log [`MOST_LEVEL_CHANGES`] times.
+/// Within this time a server moves the leader once, and changes the level of its log
+/// [`MOST_LEVEL_CHANGES`] times.
 const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
 const MOST_LEVEL_CHANGES: usize = 5;
 const PLAIN: &str = "text/plain;charset=utf-8";
@@ -340,7 +404,9 @@ fn json(status: u16, text: String) -> Response {
 
 /// Returns the page that links to all commands, as in Java.
 fn list(commands: &str) -> Response {
-    let line = |command: &AdminCommand| format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name());
+    let line = |command: &AdminCommand| {
+        format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name())
+    };
     let page: String = AdminCommand::ALL.iter().map(line).collect();
     // The guard knows these links by their `Referer`.
     Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
@@ -350,19 +416,27 @@ fn list(commands: &str) -> Response {
 fn health_of(attached: Option<&Attached>) -> Health {
     match attached {
         Some(attached) => attached.services.health.check(&attached.dispatcher),
-        None => Health::starting(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64),
+        None => Health::starting(
+            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+        ),
     }
 }
 
-/// Answers `/livez`, whether a restart is needless. It takes no lock, so it answers while the core is stuck, too.
+/// Answers `/livez`, whether a restart is needless. It takes no lock, so it answers while the core
+/// is stuck, too.
 fn liveness(attached: Option<&Attached>) -> Response {
     match attached.map_or(0, |attached| super::health::longest_turn_ms(&attached.dispatcher)) {
         ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
-        turn_ms => Response::text(503, PLAIN, format!("a reactor has taken no turn for {} s\n", turn_ms / 1000)),
+        turn_ms => Response::text(
+            503,
+            PLAIN,
+            format!("a reactor has taken no turn for {} s\n", turn_ms / 1000),
+        ),
     }
 }
 
-/// Answers `/readyz`, whether requests are answered, and `/quorumz`, whether a quorum carries out writes.
+/// Answers `/readyz`, whether requests are answered, and `/quorumz`, whether a quorum carries out
+/// writes.
 fn probe(health: &Health, needs_quorum: bool) -> Response {
     let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
     let verdict = match health.role {
@@ -385,7 +459,8 @@ fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
 
 /// Answers with one text, or with the error.
 fn one_field(key: &str, outcome: Result<&str, Refusal>) -> Response {
-    let (status, key, text) = outcome.map_or_else(|(status, error)| (status, "error", error), |text| (200, key, text));
+    let (status, key, text) =
+        outcome.map_or_else(|(status, error)| (status, "error", error), |text| (200, key, text));
     let mut out = Json::default();
     out.object(|json| json.key(key).text(text));
     json(status, out.into_text())
@@ -399,19 +474,36 @@ impl AdminServer {
             if !self.config.log_level_enabled {
                 return Err((403, "this is off: oxkeeper.admin.logLevel.enabled=false"));
             }
-            let level = request.parameter("level").filter(|word| !word.is_empty()).map(str::parse).transpose();
-            let level = level.map_err(|_| (400, "level is off, error, warn, info, debug or trace, or empty for that of the start"))?;
+            let level = request
+                .parameter("level")
+                .filter(|word| !word.is_empty())
+                .map(str::parse)
+                .transpose();
+            let level = level.map_err(|_| {
+                (
+                    400,
+                    "level is off, error, warn, info, debug or trace, or empty for that of the \
+                     start",
+                )
+            })?;
             if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
                 return Err((429, "the level has been changed too often: try again in 10 s"));
             }
             oxkeeper_monitor::logging::set_level(level);
-            let text = format!("The level of the log is {} now, as {} asked", log::max_level(), request.peer);
+            let text = format!(
+                "The level of the log is {} now, as {} asked",
+                log::max_level(),
+                request.peer
+            );
             oxkeeper_monitor::logging::always(log::Level::Info, module_path!(), &text);
             Ok(())
         };
         let outcome = match request.method.as_str() {
             "POST" => operate(attached, request, "setLogLevel", change),
-            _ => attached.ok_or((503, NOT_SERVING)).and_then(|attached| guard::caller(attached, request)).map(drop),
+            _ => attached
+                .ok_or((503, NOT_SERVING))
+                .and_then(|attached| guard::caller(attached, request))
+                .map(drop),
         };
         let level = log::max_level().to_string().to_ascii_lowercase();
         one_field("level", outcome.map(|()| level.as_str()))
@@ -420,7 +512,8 @@ impl AdminServer {
     /// Lets another server lead if this one does, and this one otherwise.
     fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
         if request.method != "POST" {
-            return one_field("leader", Err((405, "the leader is moved with POST"))).with("Allow", "POST");
+            return one_field("leader", Err((405, "the leader is moved with POST")))
+                .with("Allow", "POST");
         }
         let change = |attached: &Attached| {
             if !self.config.move_leader_enabled {
@@ -434,7 +527,11 @@ impl AdminServer {
             info!("The leader is to move, as {} asked", request.peer);
             if !hand_over::ask(&attached.dispatcher, wish) {
                 moves.allowed.pop_back();
-                return Err((409, "there is no leader, or a member does not understand this: it runs ZooKeeper or release 1"));
+                return Err((
+                    409,
+                    "there is no leader, or a member does not understand this: it runs ZooKeeper \
+                     or release 1",
+                ));
             }
             Ok(if wish == Wish::Lead { "this server" } else { "another server" })
         };
@@ -451,7 +548,8 @@ fn operate<T>(
 ) -> Result<T, Refusal> {
     let attached = attached.ok_or((503, NOT_SERVING))?;
     let mut ids = Vec::new();
-    let outcome = guard::admit_operator(attached, request, &mut ids).and_then(|()| change(attached));
+    let outcome =
+        guard::admit_operator(attached, request, &mut ids).and_then(|()| change(attached));
     if let Some(audit) = &attached.services.audit {
         audit.operation(&ids, request.peer.ip(), operation, outcome.is_ok());
     }
@@ -461,8 +559,12 @@ fn operate<T>(
 fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
     let name = AdminCommand::SetTraceMask.name();
     let refuse = |error: String| json(200, commands::answer(name, Some(&error), None, |_| {}));
-    let Some(text) = request.parameter("traceMask") else { return refuse("setTraceMask requires long traceMask argument".to_owned()) };
-    let Ok(mask) = text.parse::<i64>() else { return refuse(format!("setTraceMask requires long traceMask argument, got {text}")) };
+    let Some(text) = request.parameter("traceMask") else {
+        return refuse("setTraceMask requires long traceMask argument".to_owned());
+    };
+    let Ok(mask) = text.parse::<i64>() else {
+        return refuse(format!("setTraceMask requires long traceMask argument, got {text}"));
+    };
     if let Some(attached) = attached {
         attached.services.trace_mask.store(mask, Ordering::Relaxed);
     }
@@ -492,19 +594,36 @@ fn without_server(command: AdminCommand) -> String {
 }
 
 impl Attached {
-    pub fn new(dispatcher: Arc<Dispatcher>, snapshots: SnapshotRequests, restore: Arc<RestoreRequest>) -> Self {
+    pub fn new(
+        dispatcher: Arc<Dispatcher>,
+        snapshots: SnapshotRequests,
+        restore: Arc<RestoreRequest>,
+    ) -> Self {
         let (services, words) = (dispatcher.services.clone(), Words::new(dispatcher.clone()));
         let history = console::History::start(&dispatcher);
-        Self { dispatcher, services, words, history, largest: Default::default(), snapshots, restore }
+        Self {
+            dispatcher,
+            services,
+            words,
+            history,
+            largest: Default::default(),
+            snapshots,
+            restore,
+        }
     }
 
     /// Returns the answer to a command.
     pub fn print(&self, command: AdminCommand) -> String {
         let services = &self.services;
         let quorum = self.quorum();
-        let properties = if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
+        let properties =
+            if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
         // Its secrets are masked already. Java shows them.
-        let initial = services.config.initial_config.as_ref().filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
+        let initial = services
+            .config
+            .initial_config
+            .as_ref()
+            .filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
         let now = services.now();
         self.words.gather(command.needs(), |server| {
             if command.needs_service() && !server.serving {
@@ -516,11 +635,17 @@ impl Attached {
                 quorum: quorum.as_ref().filter(|_| server.serving && server.mode != Mode::ReadOnly),
                 initial_configuration: initial.map(|text| text.reveal()),
                 properties: &properties,
-                last_snapshot: if command == AdminCommand::LastSnapshot { last_snapshot(&services.config) } else { None },
+                last_snapshot: if command == AdminCommand::LastSnapshot {
+                    last_snapshot(&services.config)
+                } else {
+                    None
+                },
                 uptime_ms: services.uptime_ms(),
                 monotonic_less_wall_ms: now.mono_ms as i64 - now.wall_ms,
             };
-            commands::answer(command.name(), commands::own_error(command, &view), None, |json| commands::data(command, &view, json))
+            commands::answer(command.name(), commands::own_error(command, &view), None, |json| {
+                commands::data(command, &view, json)
+            })
         })
     }
 
@@ -532,7 +657,10 @@ impl Attached {
         let config = peer.config();
         let own = config.members.get(&peer.me());
         let addresses = |port: fn(&MemberAddress) -> u16| {
-            own.iter().flat_map(|member| &member.addresses).map(|address| (address.host.clone(), port(address))).collect()
+            own.iter()
+                .flat_map(|member| &member.addresses)
+                .map(|address| (address.host.clone(), port(address)))
+                .collect()
         };
         let client = |member: Option<&Member>| {
             let client = member.and_then(|member| member.client.as_ref());
@@ -542,7 +670,11 @@ impl Attached {
         let voters = config.voters().map(|sid| {
             let member = config.members.get(&sid);
             let texts = |port: fn(&MemberAddress) -> u16| {
-                member.iter().flat_map(|member| &member.addresses).map(|address| format!("{}:{}", address.host, port(address))).collect()
+                member
+                    .iter()
+                    .flat_map(|member| &member.addresses)
+                    .map(|address| format!("{}:{}", address.host, port(address)))
+                    .collect()
             };
             MemberView {
                 sid: sid.0,
@@ -552,16 +684,23 @@ impl Attached {
                 is_observer: false,
             }
         });
-        let observers = peer.learners().into_iter().filter(|learner| learner.is_observer && learner.is_synced);
+        let observers =
+            peer.learners().into_iter().filter(|learner| learner.is_observer && learner.is_synced);
         let observers = observers.filter_map(|learner| {
             let link = self.dispatcher.links.as_ref()?.get(learner.link)?;
-            Some(ObserverView { remote_address: JavaAddress(link.peer).to_string(), sid: learner.sid.0, traffic: link.traffic() })
+            Some(ObserverView {
+                remote_address: JavaAddress(link.peer).to_string(),
+                sid: learner.sid.0,
+                traffic: link.traffic(),
+            })
         });
         Some(QuorumView {
             my_id: peer.me().0,
             is_leader: peer.role() == Role::Leading,
             leader_id: peer.upstream().map_or(-1, |leader| leader.0),
-            leader_host: leader.and_then(|leader| leader.addresses.first()).map_or_else(String::new, |address| address.host.clone()),
+            leader_host: leader
+                .and_then(|leader| leader.addresses.first())
+                .map_or_else(String::new, |address| address.host.clone()),
             zab_state: match peer.role() {
                 Role::Looking => "election",
                 _ if peer.is_serving() => "broadcast",
@@ -588,17 +727,23 @@ impl Attached {
             .for_each(|link| link.reset_traffic());
     }
 
-    /// Returns the properties that Java lists: those that were set, and those of the system that have a meaning here.
+    /// Returns the properties that Java lists: those that were set, and those of the system that
+    /// have a meaning here.
     fn properties(&self) -> Vec<(String, String)> {
         let environment = environment::gather(&oxkeeper_monitor::version::full());
-        let of_system =
-            environment.into_iter().filter(|(key, _)| key.starts_with("os.") || key.starts_with("user.") || key.starts_with("java.io."));
-        let mut properties: std::collections::BTreeMap<String, String> =
-            of_system.filter(|(key, _)| !key.starts_with("os.memory")).map(|(key, value)| (key.to_owned(), value)).collect();
+        let of_system = environment.into_iter().filter(|(key, _)| {
+            key.starts_with("os.") || key.starts_with("user.") || key.starts_with("java.io.")
+        });
+        let mut properties: std::collections::BTreeMap<String, String> = of_system
+            .filter(|(key, _)| !key.starts_with("os.memory"))
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect();
         properties.insert("file.separator".to_owned(), "/".to_owned());
         properties.insert("line.separator".to_owned(), "\n".to_owned());
         properties.insert("path.separator".to_owned(), ":".to_owned());
-        properties.extend(self.services.config.raw.shown().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        properties.extend(
+            self.services.config.raw.shown().map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
         properties.into_iter().collect()
     }
 }
@@ -607,7 +752,9 @@ impl Attached {
 fn last_snapshot(config: &ServerConfig) -> Option<(Zxid, i64)> {
     let files = std::fs::read_dir(config.snap_dir()).ok()?.flatten();
     let newest: Option<(Zxid, PathBuf)> = files
-        .filter_map(|file| Some((oxkeeper_store::names::snapshot_zxid(file.file_name().to_str()?)?, file.path())))
+        .filter_map(|file| {
+            Some((oxkeeper_store::names::snapshot_zxid(file.file_name().to_str()?)?, file.path()))
+        })
         .max_by_key(|(zxid, _)| *zxid);
     let (zxid, path) = newest?;
     let written = std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;

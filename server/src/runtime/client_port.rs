@@ -1,4 +1,5 @@
-//! The port for clients: accepts connections within the limits, and moves when a reconfiguration says so.
+//! The port for clients: accepts connections within the limits, and moves when a reconfiguration
+//! says so.
 
 use super::connection::Accepted;
 use super::deadlines::earlier;
@@ -14,7 +15,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new event.
+/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
+/// event.
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// Pause between attempts to bind a new address.
 const MOVE_PAUSE_MS: u64 = 1000;
@@ -47,8 +49,12 @@ struct Move {
 /// Notes that a connection is closed because of a limit.
 pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     match refusal {
-        Refusal::PerAddress(count) => warn!("Too many connections from /{} - max is {count}", peer.ip()),
-        Refusal::Total(count) => warn!("Too many connections: {count}; the one from /{} is closed", peer.ip()),
+        Refusal::PerAddress(count) => {
+            warn!("Too many connections from /{} - max is {count}", peer.ip())
+        }
+        Refusal::Total(count) => {
+            warn!("Too many connections: {count}; the one from /{} is closed", peer.ip())
+        }
     }
     recorder.add(Counter::ConnectionRejected, 1);
 }
@@ -56,20 +62,27 @@ pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
 impl ClientPort {
     pub fn new(listener: Option<Listener>, config: &ServerConfig) -> Self {
         let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
-        let limits = ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize));
+        let limits =
+            ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize));
         Self { listener, limits, handshake_limits: None, accept_at_ms: None, pending_move: None }
     }
 
-    /// Creates a port for TLS. The limits of the configuration count there once a handshake is done, as in Java, so clients that connect
-    /// and stay silent do not lock out the others behind their address. At most `handshakes` of one address are under way at a time.
+    /// Creates a port for TLS. The limits of the configuration count there once a handshake is
+    /// done, as in Java, so clients that connect and stay silent do not lock out the others behind
+    /// their address. At most `handshakes` of one address are under way at a time.
     pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
-        Self { handshake_limits: Some(ConnectionLimits::new(handshakes, 0)), ..Self::new(Some(listener), config) }
+        Self {
+            handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
+            ..Self::new(Some(listener), config)
+        }
     }
 
     /// Registers the listener with the poll of its reactor.
     pub fn register(&mut self, registry: &Registry, token: Token) {
         if let Some(listener) = &mut self.listener {
-            listener.register(registry, token, Interest::READABLE).expect("a listener can be polled");
+            listener
+                .register(registry, token, Interest::READABLE)
+                .expect("a listener can be polled");
         }
     }
 
@@ -115,7 +128,14 @@ impl ClientPort {
         let is_by_secure_port = self.handshake_limits.is_some();
         let limits_later = is_by_secure_port.then(|| self.limits.clone());
         match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
-            Ok(()) => Next::Connection(Accepted { stream, peer, admission, limits_later, is_by_secure_port, identities: Vec::new() }),
+            Ok(()) => Next::Connection(Accepted {
+                stream,
+                peer,
+                admission,
+                limits_later,
+                is_by_secure_port,
+                identities: Vec::new(),
+            }),
             Err(error) => {
                 debug!("Closing the connection from {}: {error}", JavaAddress(peer));
                 Next::Refused
@@ -128,26 +148,41 @@ impl ClientPort {
         self.pending_move = Some(Move { address, at_ms: now_ms });
     }
 
-    /// Binds a new address. Unlike Java's, the old port stays open until then if the numbers differ.
-    pub fn move_if_due(&mut self, registry: &Registry, token: Token, services: &Services, now_ms: u64) {
-        let Some(Move { address, .. }) = self.pending_move.take_if(|pending| pending.at_ms <= now_ms) else { return };
+    /// Binds a new address. Unlike Java's, the old port stays open until then if the numbers
+    /// differ.
+    pub fn move_if_due(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        services: &Services,
+        now_ms: u64,
+    ) {
+        let Some(Move { address, .. }) =
+            self.pending_move.take_if(|pending| pending.at_ms <= now_ms)
+        else {
+            return;
+        };
         let before = self.listener.as_ref().and_then(|listener| listener.local_address().ok());
         let is_wildcard = |address: &SocketAddr| address.ip().is_unspecified();
         let is_same_port = before.is_some_and(|before| before.port() == address.port());
-        if before.is_some_and(|before| before == address || is_same_port && is_wildcard(&before) && is_wildcard(&address)) {
+        if before.is_some_and(|before| {
+            before == address || is_same_port && is_wildcard(&before) && is_wildcard(&address)
+        }) {
             return;
         }
         info!("binding to port {address}");
         if is_same_port {
             self.listener = None;
         }
-        let bound = Listener::bind(address, services.config.clients.client_port_listen_backlog).and_then(|mut listener| {
-            listener.register(registry, token, Interest::READABLE)?;
-            Ok(listener)
-        });
+        let bound = Listener::bind(address, services.config.clients.client_port_listen_backlog)
+            .and_then(|mut listener| {
+                listener.register(registry, token, Interest::READABLE)?;
+                Ok(listener)
+            });
         match bound {
             Ok(listener) => {
-                let port = listener.local_address().map_or(address.port(), |address| address.port());
+                let port =
+                    listener.local_address().map_or(address.port(), |address| address.port());
                 services.client_port.store(port, Ordering::Relaxed);
                 self.listener = Some(listener);
                 self.accept_at_ms = Some(now_ms);

@@ -22,8 +22,8 @@ pub enum Phase {
     Answer,
     /// The connection is closed when everything has been sent.
     Closing,
-    /// The answer has been sent, and our side is closed. What the peer sends is discarded: closing with unread bytes would cause a
-    /// reset, which destroys the answer.
+    /// The answer has been sent, and our side is closed. What the peer sends is discarded: closing
+    /// with unread bytes would cause a reset, which destroys the answer.
     Lingering,
 }
 
@@ -83,7 +83,11 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(Accepted { stream, peer, admission, .. }: Accepted, serial: u64, now_ms: u64) -> Self {
+    pub fn new(
+        Accepted { stream, peer, admission, .. }: Accepted,
+        serial: u64,
+        now_ms: u64,
+    ) -> Self {
         Self {
             stream,
             input: ReadBuffer::default(),
@@ -114,14 +118,16 @@ pub struct Accepted {
     pub stream: Stream,
     pub peer: SocketAddr,
     pub admission: Admission,
-    /// The limits that count the connection from the end of its handshake on, in place of those of `admission`.
+    /// The limits that count the connection from the end of its handshake on, in place of those of
+    /// `admission`.
     pub limits_later: Option<Arc<ConnectionLimits>>,
     pub is_by_secure_port: bool,
     /// What the client has proven in a TLS handshake.
     pub identities: Vec<Identity>,
 }
 
-/// Counts the bytes of an answer to a four-letter word in the sum of all that have not been sent, until it is dropped.
+/// Counts the bytes of an answer to a four-letter word in the sum of all that have not been sent,
+/// until it is dropped.
 pub struct UnsentAnswer {
     sum: Arc<AtomicUsize>,
     bytes: usize,

@@ -47,9 +47,15 @@ pub fn handle(
 ) -> Response {
     let path = request.path.as_str();
     if path == "/" || path == "/index.html" {
-        return if request.method == "POST" { Response::empty(405).with("Allow", "GET, HEAD") } else { page.response() };
+        return if request.method == "POST" {
+            Response::empty(405).with("Allow", "GET, HEAD")
+        } else {
+            page.response()
+        };
     }
-    let Some(name) = path.strip_prefix("/api/") else { return Response::failure(404, "There is nothing here.") };
+    let Some(name) = path.strip_prefix("/api/") else {
+        return Response::failure(404, "There is nothing here.");
+    };
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return refuse(503, "The server is not serving.");
     };
@@ -59,7 +65,9 @@ pub fn handle(
     };
     match (request.method.as_str(), name) {
         ("POST", "node") if config.console_edit => znode::edit(attached, ids, request, body),
-        ("POST", "node") => refuse(403, "Changes are off: oxkeeper.console.edit=true in zoo.cfg allows them."),
+        ("POST", "node") => {
+            refuse(403, "Changes are off: oxkeeper.console.edit=true in zoo.cfg allows them.")
+        }
         ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
         (_, "overview") => {
             let _turn = unpoisoned(turn.lock());
@@ -70,7 +78,8 @@ pub fn handle(
             watches(attached, &ids)
         }
         (_, "history") => {
-            let since_ms = request.parameter("since").and_then(|since| since.parse().ok()).unwrap_or(0);
+            let since_ms =
+                request.parameter("since").and_then(|since| since.parse().ok()).unwrap_or(0);
             answer(200, |json| attached.history.write(since_ms, json))
         }
         (_, "largest") => largest::answer(attached, &ids),
@@ -91,7 +100,13 @@ fn refuse(status: u16, error: &str) -> Response {
 
 fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Response {
     let (dispatcher, services) = (&attached.dispatcher, &attached.services);
-    let needs = Needs { connections: true, statistics: true, watch_summary: true, directory_sizes: true, ..Needs::default() };
+    let needs = Needs {
+        connections: true,
+        statistics: true,
+        watch_summary: true,
+        directory_sizes: true,
+        ..Needs::default()
+    };
     let (ephemerals, data_bytes) = {
         let tree = dispatcher.tree();
         (tree.ephemeral_count(), tree.approximate_data_size())
@@ -121,7 +136,9 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
             json.key("data_bytes").integer(data_bytes);
             // Both sizes are those of the same directory if there is only one.
             let has_two = services.config.data_dir != services.config.data_log_dir;
-            json.key("disk_bytes").integer(view.data_dir_size_bytes + if has_two { view.log_dir_size_bytes } else { 0 });
+            json.key("disk_bytes").integer(
+                view.data_dir_size_bytes + if has_two { view.log_dir_size_bytes } else { 0 },
+            );
             json.key("snapshot_dir_bytes").integer(view.data_dir_size_bytes);
             json.key("log_dir_bytes").integer(view.log_dir_size_bytes);
             json.key("sessions").integer(sessions as u64);
@@ -130,7 +147,11 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
             json.key("sent").integer(statistics.packets_sent);
             json.key("watches").integer(view.watch_summary.watches as u64);
             json.key("watched_paths").integer(view.watch_summary.paths as u64);
-            for (key, summary) in [("reads", Summary::ReadLatency), ("updates", Summary::UpdateLatency), ("fsyncs", Summary::FsyncTime)] {
+            for (key, summary) in [
+                ("reads", Summary::ReadLatency),
+                ("updates", Summary::UpdateLatency),
+                ("fsyncs", Summary::FsyncTime),
+            ] {
                 distribution(json, key, reading.summary(summary));
             }
             connections(json, view);
@@ -138,7 +159,9 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
                 for (path, row) in &namespaces {
                     json.object(|json| {
                         json.key("path").text(path);
-                        for (key, value) in ["reads", "read_bytes", "writes", "write_bytes"].iter().zip(row) {
+                        for (key, value) in
+                            ["reads", "read_bytes", "writes", "write_bytes"].iter().zip(row)
+                        {
                             json.key(key).integer(*value);
                         }
                     });
@@ -146,7 +169,8 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
             });
             json.key("busy_paths_on").boolean(services.busy_paths.is_on());
             json.key("busy_paths").array(|json| {
-                let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
+                let least =
+                    busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
                 for busy in busy_paths.iter().filter(|busy| busy.reads + busy.writes >= least) {
                     json.object(|json| {
                         json.key("path").text(&busy.path);
@@ -187,9 +211,14 @@ fn members(json: &mut Json, quorum: Option<&QuorumView>) {
         for member in &quorum.voters {
             json.object(|json| {
                 json.key("sid").integer(member.sid);
-                json.key("address").text(member.server_addresses.first().map_or("", String::as_str));
+                json.key("address")
+                    .text(member.server_addresses.first().map_or("", String::as_str));
                 json.key("client").text(&member.client_address);
-                json.key("role").text(if member.sid == quorum.leader_id { "leader" } else { "follower" });
+                json.key("role").text(if member.sid == quorum.leader_id {
+                    "leader"
+                } else {
+                    "follower"
+                });
                 json.key("self").boolean(member.sid == quorum.my_id);
             });
         }
@@ -212,10 +241,13 @@ fn connections(json: &mut Json, view: &ServerView<'_>) {
                 json.key("received").integer(connection.received);
                 json.key("sent").integer(connection.sent);
                 let session = connection.session.as_ref();
-                json.key("session").text(&session.map_or("none".to_owned(), |session| session.id.to_string()));
-                json.key("last_operation").text(session.map_or("NA", |session| session.last_operation));
+                json.key("session")
+                    .text(&session.map_or("none".to_owned(), |session| session.id.to_string()));
+                json.key("last_operation")
+                    .text(session.map_or("NA", |session| session.last_operation));
                 json.key("timeout_ms").integer(session.map_or(0, |session| session.timeout_ms));
-                json.key("average_ms").integer(session.map_or(0, |session| session.average_latency_ms));
+                json.key("average_ms")
+                    .integer(session.map_or(0, |session| session.average_latency_ms));
                 json.key("max_ms").integer(session.map_or(0, |session| session.max_latency_ms));
             });
         }
@@ -228,14 +260,17 @@ fn distribution(json: &mut Json, key: &str, summary: &SummaryReading) {
         json.key("sum_ms").integer(summary.sum);
         json.key("max_ms").integer(summary.max);
         if let Some([p50, p95, p99, p999]) = summary.percentiles {
-            for (key, value) in [("p50_ms", p50), ("p95_ms", p95), ("p99_ms", p99), ("p999_ms", p999)] {
+            for (key, value) in
+                [("p50_ms", p50), ("p95_ms", p95), ("p99_ms", p99), ("p999_ms", p999)]
+            {
                 json.key(key).integer(value);
             }
         }
     });
 }
 
-/// Returns the first components of paths by the number of their requests, each with its reads, their bytes, its writes and their bytes.
+/// Returns the first components of paths by the number of their requests, each with its reads,
+/// their bytes, its writes and their bytes.
 fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<(String, [i128; 4])> {
     let mut names: std::collections::BTreeMap<&str, [i128; 4]> = Default::default();
     for (set, at) in [(SummarySet::ReadPerNamespace, 0), (SummarySet::WritePerNamespace, 2)] {
@@ -247,7 +282,12 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<(String, [i
     }
     let mut sorted: Vec<_> = names.into_iter().collect();
     sorted.sort_by_key(|(_, row)| Reverse(row[0] + row[2]));
-    sorted.into_iter().map(|(name, row)| (format!("/{name}"), row)).filter(|(path, _)| may_see(path)).take(MOST_NAMESPACES).collect()
+    sorted
+        .into_iter()
+        .map(|(name, row)| (format!("/{name}"), row))
+        .filter(|(path, _)| may_see(path))
+        .take(MOST_NAMESPACES)
+        .collect()
 }
 
 fn watches(attached: &Attached, ids: &[Identity]) -> Response {
@@ -268,7 +308,11 @@ fn watches(attached: &Attached, ids: &[Identity]) -> Response {
     answer(200, |json| {
         json.key("paths").integer(counts.len() as u64);
         json.key("watches").array(|json| {
-            for (path, watchers) in counts.iter().filter(|(path, _)| guard::may_see(attached, ids, path)).take(MOST_WATCHED_PATHS) {
+            for (path, watchers) in counts
+                .iter()
+                .filter(|(path, _)| guard::may_see(attached, ids, path))
+                .take(MOST_WATCHED_PATHS)
+            {
                 json.object(|json| {
                     json.key("path").text(path);
                     json.key("watchers").integer(*watchers);

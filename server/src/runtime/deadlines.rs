@@ -1,7 +1,7 @@
 //! The times at which a reactor checks whether the clients of its connections are alive.
 //!
-//! An active connection is checked once in its timeout, however busy it is. Times are rounded up, so that thousands of idle
-//! connections do not wake the reactor one by one.
+//! An active connection is checked once in its timeout, however busy it is. Times are rounded up,
+//! so that thousands of idle connections do not wake the reactor one by one.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! The core and the tree behind their locks, and the routes from them to the threads.
 //!
-//! [`Dispatcher::handle`] passes inputs to the core and carries out its outputs: transactions go to the log, packets to the
-//! links, replies to the fronts. [`Dispatcher::apply`] applies committed transactions to the tree. `locks` has the lock order.
+//! [`Dispatcher::handle`] passes inputs to the core and carries out its outputs: transactions go to
+//! the log, packets to the links, replies to the fronts. [`Dispatcher::apply`] applies committed
+//! transactions to the tree. `locks` has the lock order.
 
 use super::clock;
 use super::effects::{AfterUnlock, CoreEffects, LogWork};
@@ -29,7 +30,9 @@ use oxkeeper_zab::{Config, PacketKind, Role, Sid};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
+};
 
 /// A set of reactors is a word with one bit each.
 pub const MOST_REACTORS: usize = 64;
@@ -49,7 +52,8 @@ pub struct Dispatcher {
     pub links: Option<Arc<Links>>,
     /// Bytes of transactions that a member's log has not written yet.
     pub unwritten_bytes: AtomicUsize,
-    /// Whether a member serves as an observer. A reconfiguration may have changed the role that it was started with.
+    /// Whether a member serves as an observer. A reconfiguration may have changed the role that it
+    /// was started with.
     pub is_observing: AtomicBool,
     /// Has the committed zxid recorded at once; `None` when the server stops.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
@@ -88,8 +92,8 @@ impl DerefMut for RecordedCore {
     }
 }
 
-/// The tree as a turn of a reactor reads it. All reactors write to the cache line of its lock, so a turn takes it only once, unless a
-/// writer waits.
+/// The tree as a turn of a reactor reads it. All reactors write to the cache line of its lock, so a
+/// turn takes it only once, unless a writer waits.
 pub struct TreeOfTurn<'a> {
     dispatcher: &'a Dispatcher,
     guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
@@ -132,11 +136,18 @@ impl Dispatcher {
         core: Core,
         tree: Tree,
     ) -> Arc<Self> {
-        let one_of = services.config.ensemble.as_ref().map_or(0, |ensemble| ensemble.options.timed_acks_one_of);
+        let one_of = services
+            .config
+            .ensemble
+            .as_ref()
+            .map_or(0, |ensemble| ensemble.options.timed_acks_one_of);
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
             acks: AckClock::new(one_of),
-            core: Mutex::new(RecordedCore { core, preparation: PreparationRecorder::new(services.metrics.recorder()) }),
+            core: Mutex::new(RecordedCore {
+                core,
+                preparation: PreparationRecorder::new(services.metrics.recorder()),
+            }),
             application: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
             services,
             fronts: reactors.iter().map(|reactor| reactor.shared.clone()).collect(),
@@ -208,8 +219,8 @@ impl Dispatcher {
     pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
         let mut after = AfterUnlock::default();
         self.handle_locked(now, inputs, &mut after);
-        // Proposals and acknowledgements go first: a quorum waits for them, and they take longer than our own log. Commits for
-        // learners go after the replies to our own clients.
+        // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
+        // than our own log. Commits for learners go after the replies to our own clients.
         let links_first = after.is_urgent || !after.answers;
         if links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
@@ -231,7 +242,12 @@ impl Dispatcher {
     }
 
     /// Does the part of [`Self::handle`] that needs the core's lock.
-    fn handle_locked(&self, read: Now, inputs: impl IntoIterator<Item = Input>, after: &mut AfterUnlock) {
+    fn handle_locked(
+        &self,
+        read: Now,
+        inputs: impl IntoIterator<Item = Input>,
+        after: &mut AfterUnlock,
+    ) {
         let (mut locked, begun_ms) = self.core_since(read);
         let RecordedCore { core, preparation } = &mut *locked;
         let (mut requests, mut count) = (0, 0);
@@ -244,9 +260,15 @@ impl Dispatcher {
             }
         }
         let handled_ms = if count > TIMED_INPUTS { clock::now_ms() } else { begun_ms };
-        CoreEffects::new(self, core, clock::at(read, handled_ms), &mut preparation.log_work, after).carry_out();
+        CoreEffects::new(self, core, clock::at(read, handled_ms), &mut preparation.log_work, after)
+            .carry_out();
         if after.applies && self.links.is_some() {
-            let _ = self.committed_ms.compare_exchange(0, handled_ms, Ordering::Relaxed, Ordering::Relaxed);
+            let _ = self.committed_ms.compare_exchange(
+                0,
+                handled_ms,
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+            );
         }
         let times = BatchTimes { read_ms: read.mono_ms, begun_ms, handled_ms };
         preparation.record(&self.services, core, requests, &times);
@@ -255,12 +277,14 @@ impl Dispatcher {
         }
         after.wakes_log = !preparation.log_work.is_empty();
         if after.wakes_log {
-            self.log.put_all(&mut preparation.log_work).unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
+            self.log
+                .put_all(&mut preparation.log_work)
+                .unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
         }
     }
 
-    /// Commits what the log of a standalone server has made durable, unless another thread has begun to. With `reports_applied` the core
-    /// first forgets the changes that the tree contains.
+    /// Commits what the log of a standalone server has made durable, unless another thread has
+    /// begun to. With `reports_applied` the core first forgets the changes that the tree contains.
     pub fn commit_synced(&self, now: Now, reports_applied: bool) {
         let mut applied = reports_applied.then(|| self.tree().last_zxid());
         // Lazy, so that the announcement is taken under the core's lock.
@@ -297,7 +321,9 @@ impl Dispatcher {
         paths.note_one_of(services.busy_paths.one_of());
         let status = services.status.get();
         let since_ms = || self.committed_ms.swap(0, Ordering::Relaxed);
-        let round = self.links.is_some().then(|| CommitRound::begin(recorder, commits, status.leads_ensemble(), since_ms(), now));
+        let round = self.links.is_some().then(|| {
+            CommitRound::begin(recorder, commits, status.leads_ensemble(), since_ms(), now)
+        });
         let mut meter = ApplyMeter {
             recorder,
             paths,
@@ -312,9 +338,18 @@ impl Dispatcher {
             shortest_way_ms: None,
             deleted_ephemerals: services.audit.is_some().then(Vec::new),
         };
-        let effects = apply(&mut tree, &self.fronts, commits, &services.schemes, services.config.max_length(), &mut meter);
+        let effects = apply(
+            &mut tree,
+            &self.fronts,
+            commits,
+            &services.schemes,
+            services.config.max_length(),
+            &mut meter,
+        );
         meter.finish();
-        let way_ms = meter.shortest_way_ms.filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
+        let way_ms = meter
+            .shortest_way_ms
+            .filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
         if let Some(round) = round {
             round.end(recorder, clock::now_ms());
         }
@@ -333,11 +368,17 @@ impl Dispatcher {
             deleted.iter().for_each(|(session, path)| audit.ephemeral_gone(*session, path));
         }
         for mismatch in &effects.digest_mismatches {
-            error!("The digest of transaction {} is {:#x}, its writer announced {:#x}", mismatch.zxid, mismatch.actual, mismatch.announced);
+            error!(
+                "The digest of transaction {} is {:#x}, its writer announced {:#x}",
+                mismatch.zxid, mismatch.actual, mismatch.announced
+            );
         }
         self.wake(now, effects.fronts);
         if !effects.digest_mismatches.is_empty() && self.links.is_some() {
-            let diverged = |wrong: &DigestMismatch| Input::Diverged { zxid: wrong.zxid, by: wrong.actual.wrapping_sub(wrong.announced) };
+            let diverged = |wrong: &DigestMismatch| Input::Diverged {
+                zxid: wrong.zxid,
+                by: wrong.actual.wrapping_sub(wrong.announced),
+            };
             self.handle(services.now(), effects.digest_mismatches.iter().map(diverged));
         }
     }
@@ -349,13 +390,15 @@ impl Dispatcher {
                 && packet.kind == PacketKind::ACK
                 && let Some(voter) = self.links().get(*link).and_then(|link| link.learner())
             {
-                self.services.metrics.record(|recorder| self.acks.acknowledged(recorder, voter, packet.zxid, now.wall_ms));
+                self.services.metrics.record(|recorder| {
+                    self.acks.acknowledged(recorder, voter, packet.zxid, now.wall_ms)
+                });
             }
         }
     }
 
-    /// Takes back all queued transactions from this zxid on, for which the log has no room. The core's lock keeps out new ones
-    /// meanwhile.
+    /// Takes back all queued transactions from this zxid on, for which the log has no room. The
+    /// core's lock keeps out new ones meanwhile.
     pub fn refuse_log(&self, from: Zxid) {
         // The core checks later writes against the tree alone.
         self.apply_synced();
@@ -378,14 +421,17 @@ impl Dispatcher {
         }
     }
 
-    /// Adopts what the core serves from now on. Returns what the fronts serve: a leader may leave its clients to the others.
+    /// Adopts what the core serves from now on. Returns what the fronts serve: a leader may leave
+    /// its clients to the others.
     pub fn change_service(&self, service: Service, role: Role, now_ms: u64) -> Service {
         if matches!(service, Service::Full | Service::ReadOnly) {
             self.services.begin_service(now_ms);
         }
         let leads = self.links.is_some() && role == Role::Leading;
         self.is_observing.store(role == Role::Observing, Ordering::Relaxed);
-        if let Some(unavailable_ms) = self.services.health.service_changed(service == Service::Full, now_ms) {
+        if let Some(unavailable_ms) =
+            self.services.health.service_changed(service == Service::Full, now_ms)
+        {
             self.services.metrics.record(|recorder| {
                 recorder.observe(Summary::UnavailableTime, unavailable_ms as i64);
                 if leads {
@@ -393,7 +439,8 @@ impl Dispatcher {
                 }
             });
         }
-        let leaves_clients = leads && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
+        let leaves_clients = leads
+            && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
         self.services.status.set(match service {
             Service::Full if leaves_clients => Status::LeadingWithoutClients,
             Service::Full if leads => Status::Leading,
@@ -424,7 +471,9 @@ impl Dispatcher {
         if self.links.is_some() {
             let bytes = path::CONFIG.len() + self.core().peer().config().to_text().len();
             let name = namespace(path::CONFIG).expect("the path is not the root");
-            self.services.metrics.record(|recorder| recorder.observe_for(SummarySet::WritePerNamespace, name, bytes as i64));
+            self.services.metrics.record(|recorder| {
+                recorder.observe_for(SummarySet::WritePerNamespace, name, bytes as i64)
+            });
         }
     }
 
@@ -432,10 +481,14 @@ impl Dispatcher {
     pub fn log_slow_request(&self, op: OpCode, latency_ms: u64) {
         let cause = match self.services.slow_sync.delayed(clock::now_ms(), latency_ms) {
             Some(sync_ms) => {
-                let waited = if op.is_read() { ", and it waited behind a write of its session" } else { "" };
+                let waited =
+                    if op.is_read() { ", and it waited behind a write of its session" } else { "" };
                 format!("a sync of the log took {sync_ms} ms{waited}")
             }
-            None => format!("no sync of the log took long; {} requests are in work", self.core().in_flight()),
+            None => format!(
+                "no sync of the log took long; {} requests are in work",
+                self.core().in_flight()
+            ),
         };
         warn!("Slow request: {} took {latency_ms} ms: {cause}", op.short_name());
     }
@@ -485,12 +538,20 @@ impl Host for Dispatcher {
     }
 }
 
-/// Adds the members to a tree from files. Without reconfigurations, `/zookeeper/config` shows what this server's own file says.
-pub fn prepare_tree(members: Option<(Sid, &Config)>, reconfig_enabled: bool, tree: &mut Tree, now: Now) {
+/// Adds the members to a tree from files. Without reconfigurations, `/zookeeper/config` shows what
+/// this server's own file says.
+pub fn prepare_tree(
+    members: Option<(Sid, &Config)>,
+    reconfig_enabled: bool,
+    tree: &mut Tree,
+    now: Now,
+) {
     let Some((me, members)) = members else { return };
     match reconfig_enabled {
         true => oxkeeper_ledger::show_members(me, members, tree, now.wall_ms),
-        false => tree.show_config(&members.to_text(), Zxid(members.version.cast_signed()), now.wall_ms),
+        false => {
+            tree.show_config(&members.to_text(), Zxid(members.version.cast_signed()), now.wall_ms)
+        }
     }
 }
 
@@ -509,23 +570,37 @@ mod tests {
     /// Returns the dispatcher of a standalone server without threads.
     fn standalone(directory: &Path) -> Arc<Dispatcher> {
         let arguments = ["0".to_owned(), directory.display().to_string()];
-        let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!("a port and a directory start a server") };
+        let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else {
+            panic!("a port and a directory start a server")
+        };
         let config = oxkeeper_config::load(&request).expect("valid").config;
         let (metrics, now) = (Metrics::new(), clock::now());
-        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else { panic!("an empty directory opens") };
+        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else {
+            panic!("an empty directory opens")
+        };
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the usual ones"));
-        let (core, front) = (Core::standalone(config.core_options(), schemes.clone(), &tree, now), config.front_options(now));
-        let services = Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
-        let reactor = ReactorHandle::new(0, Poll::new().expect("a poll"), &services, front, &Arc::default()).expect("a waker");
+        let (core, front) = (
+            Core::standalone(config.core_options(), schemes.clone(), &tree, now),
+            config.front_options(now),
+        );
+        let services =
+            Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+        let reactor =
+            ReactorHandle::new(0, Poll::new().expect("a poll"), &services, front, &Arc::default())
+                .expect("a waker");
         let log = Queue::new(usize::MAX, Wakeup::of_thread(std::thread::current()));
         Dispatcher::new(services, vec![reactor], log, None, core, tree)
     }
 
     #[test]
     fn a_full_disk_takes_back_nothing_that_waits_for_its_commit() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-dispatcher-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("oxkeeper-dispatcher-{}", std::process::id()));
         let dispatcher = standalone(&directory);
-        let open = |slot| Input::OpenSession { connection: ConnId { front: 0, slot, generation: 0 }, timeout_ms: 30_000 };
+        let open = |slot| Input::OpenSession {
+            connection: ConnId { front: 0, slot, generation: 0 },
+            timeout_ms: 30_000,
+        };
         dispatcher.handle(clock::now(), (0..3).map(open));
         dispatcher.synced.announce(Zxid(2));
         dispatcher.refuse_log(Zxid(3));

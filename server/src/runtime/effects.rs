@@ -1,7 +1,8 @@
-//! Carries out the core's outputs: hands them to the queues of the threads, the links and the inboxes of the fronts.
+//! Carries out the core's outputs: hands them to the queues of the threads, the links and the
+//! inboxes of the fronts.
 //!
-//! This happens under the core's lock, so that each of them keeps the core's order. Whatever may take longer is left for
-//! [`AfterUnlock`].
+//! This happens under the core's lock, so that each of them keeps the core's order. Whatever may
+//! take longer is left for [`AfterUnlock`].
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -110,14 +111,21 @@ impl Effects for CoreEffects<'_> {
         let links = self.dispatcher.links();
         match step {
             PeerStep::Send { link, packet } => {
-                self.after.is_urgent |= !matches!(packet.kind, PacketKind::COMMIT | PacketKind::INFORM);
+                self.after.is_urgent |=
+                    !matches!(packet.kind, PacketKind::COMMIT | PacketKind::INFORM);
                 links.send(link, &packet, &mut self.after.links);
             }
             PeerStep::Synchronise { link, job } => {
                 let services = &self.dispatcher.services;
                 let running = being_synchronised(self.core.peer());
-                services.metrics.record(|recorder| recorder.observe(Summary::InflightSnapCount, running));
-                let log_share = services.config.ensemble.as_ref().and_then(|own| own.options.snapshot_size_factor);
+                services
+                    .metrics
+                    .record(|recorder| recorder.observe(Summary::InflightSnapCount, running));
+                let log_share = services
+                    .config
+                    .ensemble
+                    .as_ref()
+                    .and_then(|own| own.options.snapshot_size_factor);
                 links.synchronise(link, job, &services.store, log_share);
             }
             PeerStep::Close { link } => links.close(link),
@@ -143,11 +151,14 @@ impl Effects for CoreEffects<'_> {
 
     fn tell_front(&mut self, front: u16, item: Item) {
         self.after.fronts |= 1 << front;
-        unpoisoned(self.dispatcher.reactors[usize::from(front)].shared.inbox.lock()).items.push(item);
+        unpoisoned(self.dispatcher.reactors[usize::from(front)].shared.inbox.lock())
+            .items
+            .push(item);
     }
 
     fn serve(&mut self, service: Service) {
-        let service = self.dispatcher.change_service(service, self.core.peer().role(), self.handled.mono_ms);
+        let service =
+            self.dispatcher.change_service(service, self.core.peer().role(), self.handled.mono_ms);
         for front in 0..self.dispatcher.reactors.len() {
             self.tell_front(front as u16, Item::Serve(service));
         }

@@ -1,4 +1,5 @@
-//! Metrics that only members of an ensemble have: Java's commit processor, the way of a proposal, and its acknowledgements.
+//! Metrics that only members of an ensemble have: Java's commit processor, the way of a proposal,
+//! and its acknowledgements.
 
 use super::effects::LogEntry;
 use super::locks::unpoisoned;
@@ -48,25 +49,41 @@ pub struct CommitRound {
 }
 
 impl CommitRound {
-    /// Records what waited. `since_ms` is when the first of the commits was ready. As in Java, a leader counts all writes as its own.
-    pub fn begin(recorder: &Recorder, commits: &[Commit], is_leading: bool, since_ms: u64, now: Now) -> Self {
+    /// Records what waited. `since_ms` is when the first of the commits was ready. As in Java, a
+    /// leader counts all writes as its own.
+    pub fn begin(
+        recorder: &Recorder,
+        commits: &[Commit],
+        is_leading: bool,
+        since_ms: u64,
+        now: Now,
+    ) -> Self {
         let waited_ms = now.mono_ms.saturating_sub(since_ms) as i64;
         let mut round = Self { begun_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
         let mut last = SessionId::NONE;
-        for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. })) {
+        for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. }))
+        {
             round.txns += 1;
             let Some(origin) = &commit.origin else {
-                let time = if is_leading { Summary::LocalWriteCommittedTime } else { Summary::ServerWriteCommittedTime };
+                let time = if is_leading {
+                    Summary::LocalWriteCommittedTime
+                } else {
+                    Summary::ServerWriteCommittedTime
+                };
                 recorder.observe(time, waited_ms);
                 continue;
             };
             let reads = origin.before.len() as u64;
             recorder.observe(Summary::LocalWriteCommittedTime, waited_ms);
-            recorder.observe(Summary::WriteCommitProcTime, now.mono_ms.saturating_sub(origin.received_ms) as i64);
+            recorder.observe(
+                Summary::WriteCommitProcTime,
+                now.mono_ms.saturating_sub(origin.received_ms) as i64,
+            );
             recorder.observe(Summary::RequestsInSessionQueue, reads as i64 + 1);
             recorder.observe(Summary::ReadsAfterWriteInSessionQueue, reads as i64);
             round.reads += reads;
-            round.sessions += u64::from(std::mem::replace(&mut last, origin.session) != origin.session);
+            round.sessions +=
+                u64::from(std::mem::replace(&mut last, origin.session) != origin.session);
         }
         if round.txns > 0 {
             recorder.add(Counter::RequestCommitQueued, round.txns);
@@ -95,7 +112,8 @@ impl CommitRound {
 const MOST_TIMED: usize = 8;
 const LONGEST_MS: i64 = 60_000;
 
-/// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in `leader.ackLoggingFrequency`.
+/// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
+/// `leader.ackLoggingFrequency`.
 pub struct AckClock {
     /// 0: none.
     one_of: i64,
@@ -137,10 +155,16 @@ impl AckClock {
     /// Records that a voter has acknowledged everything through this zxid.
     pub fn acknowledged(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
         let mut timed = unpoisoned(self.timed.lock());
-        for one in timed.iter_mut().filter(|one| one.zxid <= through && !one.acknowledged.contains(&voter)) {
+        for one in
+            timed.iter_mut().filter(|one| one.zxid <= through && !one.acknowledged.contains(&voter))
+        {
             one.acknowledged.push(voter);
             if now_ms >= one.made_ms {
-                recorder.observe_for(SummarySet::AckLatency, &voter.0.to_string(), now_ms - one.made_ms);
+                recorder.observe_for(
+                    SummarySet::AckLatency,
+                    &voter.0.to_string(),
+                    now_ms - one.made_ms,
+                );
             }
         }
         timed.retain(|one| now_ms - one.made_ms < LONGEST_MS);
@@ -168,7 +192,9 @@ mod tests {
         assert!(!acks.is_running());
         acks.proposed(Zxid(20), &payload(1_000));
         assert!(acks.is_running());
-        for (voter, through, now_ms) in [(1, 19, 1_001), (1, 21, 1_005), (1, 22, 1_090), (2, 20, 1_007), (3, 20, 999)] {
+        for (voter, through, now_ms) in
+            [(1, 19, 1_001), (1, 21, 1_005), (1, 22, 1_090), (2, 20, 1_007), (3, 20, 999)]
+        {
             acks.acknowledged(&recorder, Sid(voter), Zxid(through), now_ms);
         }
         let seen: Vec<(String, u64, i64)> = metrics
@@ -186,9 +212,18 @@ mod tests {
     fn latencies_between_two_clocks_are_not_negative() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        let entry = |made_ms, mono_ms| LogEntry { zxid: Zxid(1), payload: payload(made_ms).into(), queued: Now { mono_ms, wall_ms: 0 } };
+        let entry = |made_ms, mono_ms| LogEntry {
+            zxid: Zxid(1),
+            payload: payload(made_ms).into(),
+            queued: Now { mono_ms, wall_ms: 0 },
+        };
         let now = Now { mono_ms: 500, wall_ms: 10_000 };
-        record_proposals(&recorder, &[entry(9_990, 495), entry(9_998, 495), entry(10_001, 495)], true, now);
+        record_proposals(
+            &recorder,
+            &[entry(9_990, 495), entry(9_998, 495), entry(10_001, 495)],
+            true,
+            now,
+        );
         let reading = metrics.read();
         let seen = |summary| (reading.summary(summary).count, reading.summary(summary).sum);
         assert_eq!(seen(Summary::ProposalLatency), (1, 6));

@@ -27,7 +27,9 @@ impl Failure {
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Self {
         let exit_code = match error {
-            OpenError::Directory(_) | OpenError::InUse(_) | OpenError::Misplaced(_) => EXIT_UNABLE_TO_ACCESS_DATADIR,
+            OpenError::Directory(_) | OpenError::InUse(_) | OpenError::Misplaced(_) => {
+                EXIT_UNABLE_TO_ACCESS_DATADIR
+            }
             OpenError::Damaged(_) | OpenError::Io(..) => EXIT_UNEXPECTED_ERROR,
         };
         Self { exit_code, message: error.to_string() }

@@ -1,5 +1,5 @@
-//! Planned departures: before a server stops, its clients are sent away, and a follower takes over from a leader. An operator may
-//! also move the leader.
+//! Planned departures: before a server stops, its clients are sent away, and a follower takes over
+//! from a leader. An operator may also move the leader.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -24,7 +24,8 @@ pub enum Wish {
     Follow,
 }
 
-/// Asks the leader to hand over if that is what the wish needs. Returns false if it cannot, as among members on Java's server.
+/// Asks the leader to hand over if that is what the wish needs. Returns false if it cannot, as
+/// among members on Java's server.
 pub fn ask(dispatcher: &Dispatcher, wish: Wish) -> bool {
     let to = {
         let core = dispatcher.core();
@@ -42,21 +43,31 @@ pub fn ask(dispatcher: &Dispatcher, wish: Wish) -> bool {
         to
     };
     info!("An operator wants this server to {wish:?}");
-    dispatcher.handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);
+    dispatcher
+        .handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);
     true
 }
 
-/// Sends the clients of this server away, and then lets a follower take over if this server leads an ensemble.
+/// Sends the clients of this server away, and then lets a follower take over if this server leads
+/// an ensemble.
 pub fn before_stop(dispatcher: &Dispatcher) {
     dispatcher.services.leave();
     dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
-    let has_clients = || dispatcher.reactors.iter().any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0));
+    let has_clients = || {
+        dispatcher
+            .reactors
+            .iter()
+            .any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0))
+    };
     if !waits_for(CLIENTS_LIMIT, || !has_clients()) {
         info!("Some clients have requests that take long: their connections end without an answer");
     }
     let leads = || dispatcher.services.status.get().leads_ensemble();
     if leads() {
-        dispatcher.handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Stop, to: None }]);
+        dispatcher.handle(
+            dispatcher.services.now(),
+            [Input::HandOver { departure: Departure::Stop, to: None }],
+        );
         if !waits_for(LEADER_LIMIT, || !leads()) {
             warn!("Stopping as the leader, since nobody has taken over");
         }

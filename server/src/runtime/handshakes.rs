@@ -1,8 +1,9 @@
 //! TLS handshakes of clients.
 //!
-//! A signature costs as much as a thousand reads, and after a restart all clients come at once. So handshakes have threads of their own,
-//! with a lower priority than the reactors. Each thread polls its connections: a silent or slow one costs memory and no time. An open
-//! connection goes to a reactor.
+//! A signature costs as much as a thousand reads, and after a restart all clients come at once. So
+//! handshakes have threads of their own, with a lower priority than the reactors. Each thread polls
+//! its connections: a silent or slow one costs memory and no time. An open connection goes to a
+//! reactor.
 
 use super::client_port::{Next, note_refusal};
 use super::connection::Accepted;
@@ -71,18 +72,43 @@ impl Handshakes {
     ///
     /// # Errors
     /// The system has no thread or no poll for us.
-    pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>, context: &Arc<Context>) -> Result<Arc<Self>, Failure> {
+    pub fn start(
+        threads: &mut ThreadGroup,
+        dispatcher: &Arc<Dispatcher>,
+        context: &Arc<Context>,
+    ) -> Result<Arc<Self>, Failure> {
         let mut queues = Vec::new();
         for index in 1..=dispatcher.reactors.len() {
             let poll = Poll::new().map_err(Failure::of("epoll"))?;
             let wakeup = Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::of("epoll"))?;
             let queue = Queue::new(MOST_HANDSHAKES, wakeup.clone());
-            let thread = Handshaker::new(dispatcher.clone(), context.clone(), poll, queue.clone(), wakeup.clone());
-            threads.spawn_until(Place::Reactors, &format!("TlsHandshake-{index}"), move || wakeup.wake(), move || thread.run())?;
+            let thread = Handshaker::new(
+                dispatcher.clone(),
+                context.clone(),
+                poll,
+                queue.clone(),
+                wakeup.clone(),
+            );
+            threads.spawn_until(
+                Place::Reactors,
+                &format!("TlsHandshake-{index}"),
+                move || wakeup.wake(),
+                move || thread.run(),
+            )?;
             queues.push(queue);
         }
-        let most = dispatcher.services.config.security.most_handshakes.map_or(MOST_HANDSHAKES, |most| most as usize);
-        Ok(Arc::new(Self { threads: queues, next: AtomicUsize::new(0), under_way: dispatcher.services.tls_handshakes.clone(), most }))
+        let most = dispatcher
+            .services
+            .config
+            .security
+            .most_handshakes
+            .map_or(MOST_HANDSHAKES, |most| most as usize);
+        Ok(Arc::new(Self {
+            threads: queues,
+            next: AtomicUsize::new(0),
+            under_way: dispatcher.services.tls_handshakes.clone(),
+            most,
+        }))
     }
 
     /// Returns how many of one address may be under way, so that others have room.
@@ -90,14 +116,19 @@ impl Handshakes {
         (self.most / 2).max(1)
     }
 
-    /// Begins a handshake, unless there are too many. `received` are bytes that have been read already.
+    /// Begins a handshake, unless there are too many. `received` are bytes that have been read
+    /// already.
     pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
         let place = PlaceInCrowd(self.under_way.clone());
         let before = self.under_way.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
         let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
-        if before >= self.most || thread.push(Guest { accepted, received, _place: place }).is_err() {
-            warn!("Too many TLS handshakes at once: {before}; the connection from {} is closed", JavaAddress(peer));
+        if before >= self.most || thread.push(Guest { accepted, received, _place: place }).is_err()
+        {
+            warn!(
+                "Too many TLS handshakes at once: {before}; the connection from {} is closed",
+                JavaAddress(peer)
+            );
             recorder.add(Counter::TlsHandshakeExceeded, 1);
         }
     }
@@ -123,7 +154,8 @@ struct Handshaker {
     queue: Arc<Queue<Guest>>,
     wakeup: Arc<Wakeup>,
     clients: Vec<Option<Client>>,
-    /// Clients whose handshakes have not begun. Those under way go first: they are done one after another and not all at the end.
+    /// Clients whose handshakes have not begun. Those under way go first: they are done one after
+    /// another and not all at the end.
     newcomers: VecDeque<u32>,
     free: Vec<u32>,
     next_serial: u64,
@@ -144,8 +176,8 @@ struct Client {
     unsent: WriteBuffer,
     serial: u64,
     is_newcomer: bool,
-    /// The alert that says why is on its way. What the client sends is discarded: closing with unread bytes would cause a reset, which
-    /// destroys the alert.
+    /// The alert that says why is on its way. What the client sends is discarded: closing with
+    /// unread bytes would cause a reset, which destroys the alert.
     is_refused: bool,
 }
 
@@ -158,7 +190,13 @@ enum Progress {
 }
 
 impl Handshaker {
-    fn new(dispatcher: Arc<Dispatcher>, context: Arc<Context>, poll: Poll, queue: Arc<Queue<Guest>>, wakeup: Arc<Wakeup>) -> Self {
+    fn new(
+        dispatcher: Arc<Dispatcher>,
+        context: Arc<Context>,
+        poll: Poll,
+        queue: Arc<Queue<Guest>>,
+        wakeup: Arc<Wakeup>,
+    ) -> Self {
         Self {
             x509: crate::sasl::x509_scheme(&dispatcher.services.config),
             recorder: dispatcher.services.metrics.recorder(),
@@ -195,10 +233,14 @@ impl Handshaker {
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         let mut guests = Vec::new();
         while !self.services().is_stopping() {
-            let timeout = self.deadlines.next_ms().map(|at_ms| Duration::from_millis(at_ms.saturating_sub(self.patience_ms()).max(1)));
-            let may_sleep = self.wakeup.fall_asleep(|| !self.queue.is_empty() || self.services().is_stopping());
+            let timeout = self.deadlines.next_ms().map(|at_ms| {
+                Duration::from_millis(at_ms.saturating_sub(self.patience_ms()).max(1))
+            });
+            let may_sleep =
+                self.wakeup.fall_asleep(|| !self.queue.is_empty() || self.services().is_stopping());
             let has_time = may_sleep && self.newcomers.is_empty();
-            let polled = self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
+            let polled =
+                self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
             self.wakeup.awake();
             if let Err(error) = polled
                 && error.kind() != io::ErrorKind::Interrupted
@@ -217,7 +259,8 @@ impl Handshaker {
             }
             self.begin_some();
             self.worked += begun.elapsed();
-            // After a full batch of events, a client that has sent something may still be waiting for its event.
+            // After a full batch of events, a client that has sent something may still be waiting
+            // for its event.
             if count < EVENTS_PER_TURN {
                 self.close_silent();
             }
@@ -230,8 +273,13 @@ impl Handshaker {
             self.clients.len() as u32 - 1
         });
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = guest.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest) {
-            warn!("The connection from {} cannot be polled: {error}", JavaAddress(guest.accepted.peer));
+        if let Err(error) =
+            guest.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest)
+        {
+            warn!(
+                "The connection from {} cannot be polled: {error}",
+                JavaAddress(guest.accepted.peer)
+            );
             self.free.push(slot);
             return;
         }
@@ -265,15 +313,25 @@ impl Handshaker {
 
     /// Goes on with a handshake as far as the client's bytes allow.
     fn advance(&mut self, slot: u32) {
-        let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer) else { return };
-        // The kernel may let this thread work until its next tick, which can be 4 ms, before it lets a reactor run.
+        let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer)
+        else {
+            return;
+        };
+        // The kernel may let this thread work until its next tick, which can be 4 ms, before it
+        // lets a reactor run.
         std::thread::yield_now();
         let peer = client.guest.accepted.peer;
         self.waiting_bytes -= client.session.waiting_bytes();
-        let progress = if client.is_refused { client.discard_input(&mut self.scratch) } else { client.advance(&mut self.scratch) };
+        let progress = if client.is_refused {
+            client.discard_input(&mut self.scratch)
+        } else {
+            client.advance(&mut self.scratch)
+        };
         let held = client.session.waiting_bytes();
         let reason = match progress {
-            Ok(Progress::Waits) if self.waiting_bytes + held <= MOST_WAITING_BYTES || held < SCRATCH_BYTES => {
+            Ok(Progress::Waits)
+                if self.waiting_bytes + held <= MOST_WAITING_BYTES || held < SCRATCH_BYTES =>
+            {
                 self.waiting_bytes += held;
                 self.clients[slot as usize] = Some(client);
                 return;
@@ -299,7 +357,10 @@ impl Handshaker {
     /// Gives an open connection to a reactor.
     fn admit(&mut self, client: Client) -> Result<(), String> {
         let Client { guest, session, plain, .. } = client;
-        let Guest { accepted: Accepted { mut stream, peer, admission, limits_later, is_by_secure_port, .. }, .. } = guest;
+        let Guest {
+            accepted: Accepted { mut stream, peer, admission, limits_later, is_by_secure_port, .. },
+            ..
+        } = guest;
         let admission = match limits_later.map(|limits| limits.admit(peer.ip())) {
             None => admission,
             Some(Ok(counted)) => counted,
@@ -318,10 +379,16 @@ impl Handshaker {
             None => Vec::new(),
         };
         let established = session.into_records().map_err(|error| error.to_string())?;
-        let stream = stream.protect(Box::new(established.records.by_frames()), plain, established.incomplete);
+        let stream = stream.protect(
+            Box::new(established.records.by_frames()),
+            plain,
+            established.incomplete,
+        );
         self.next_reactor = (self.next_reactor + 1) % self.dispatcher.reactors.len();
-        let accepted = Accepted { stream, peer, admission, limits_later: None, is_by_secure_port, identities };
-        let given = self.dispatcher.reactors[self.next_reactor].tasks.push(ReactorTask::Serve(accepted));
+        let accepted =
+            Accepted { stream, peer, admission, limits_later: None, is_by_secure_port, identities };
+        let given =
+            self.dispatcher.reactors[self.next_reactor].tasks.push(ReactorTask::Serve(accepted));
         given.map_err(|_| "too many connections at once".to_owned())
     }
 
@@ -335,7 +402,9 @@ impl Handshaker {
     /// Closes connections whose clients have not finished their handshakes in time.
     fn close_silent(&mut self) {
         for ConnectionId { slot, serial } in self.deadlines.take_due(self.patience_ms()) {
-            if let Some(client) = self.clients[slot as usize].take_if(|client| client.serial == serial) {
+            if let Some(client) =
+                self.clients[slot as usize].take_if(|client| client.serial == serial)
+            {
                 self.waiting_bytes -= client.session.waiting_bytes();
                 self.free.push(slot);
                 if !client.is_refused {
@@ -367,7 +436,9 @@ impl Client {
                 Ok(_) => {}
                 Err(refusal) => {
                     let is_told = self.unsent.flush(stream).and_then(|_| stream.shutdown_write());
-                    return is_told.map(|()| Progress::Refused(refusal.to_string())).map_err(|_| refusal.to_string());
+                    return is_told
+                        .map(|()| Progress::Refused(refusal.to_string()))
+                        .map_err(|_| refusal.to_string());
                 }
             }
             received.clear();

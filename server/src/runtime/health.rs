@@ -1,4 +1,5 @@
-//! Gathers the facts from which [`oxkeeper_monitor::health`] judges the server, and reports changes to the log and to the service manager.
+//! Gathers the facts from which [`oxkeeper_monitor::health`] judges the server, and reports changes
+//! to the log and to the service manager.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -9,8 +10,8 @@ use crate::tls;
 use log::{info, warn};
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    Certificate, ClockFacts, Contact, EnsembleFacts, Facts, Finding, Health, Kind, Past, ServiceFacts, Severity, SyncFacts, assess,
-    shown_time,
+    Certificate, ClockFacts, Contact, EnsembleFacts, Facts, Finding, Health, Kind, Past,
+    ServiceFacts, Severity, SyncFacts, assess, shown_time,
 };
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
@@ -97,7 +98,8 @@ impl HealthMonitor {
                 role: peer.role(),
                 leader: peer.upstream(),
                 config: self.with_known_hosts(at_start, peer.config()),
-                leader_heard_ms: noted(&self.leader_heard_ms).filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
+                leader_heard_ms: noted(&self.leader_heard_ms)
+                    .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
                 contacts: unpoisoned(self.contacts.lock()).clone(),
                 learners: peer.learners(),
                 last_proposed: peer.last_proposed(),
@@ -122,7 +124,11 @@ impl HealthMonitor {
             ensemble,
             longest_turn_ms: longest_turn_ms(dispatcher),
             disk_full_since_ms: noted(&self.disk_full_since_ms),
-            syncs: SyncFacts { threshold_ms, running_since_ms: noted(&self.sync_began_ms), ..*unpoisoned(self.syncs.lock()) },
+            syncs: SyncFacts {
+                threshold_ms,
+                running_since_ms: noted(&self.sync_began_ms),
+                ..*unpoisoned(self.syncs.lock())
+            },
             clock: unpoisoned(self.clock.lock()).facts(now),
             certificates: certificates(),
             dropped: services.config.security.dropped.clone(),
@@ -132,11 +138,15 @@ impl HealthMonitor {
 
     fn with_known_hosts(&self, at_start: &EnsembleConfig, config: &Config) -> Config {
         let mut reached = unpoisoned(self.reached.lock());
-        let now = reached.as_ref().map_or_else(|| at_start.copy.with_known_hosts(config), |before| config.with_hosts_from(&[before]));
+        let now = reached.as_ref().map_or_else(
+            || at_start.copy.with_known_hosts(config),
+            |before| config.with_hosts_from(&[before]),
+        );
         reached.insert(now).clone()
     }
 
-    /// Notes that the server serves from now on, or no longer. Returns how long it had not served before.
+    /// Notes that the server serves from now on, or no longer. Returns how long it had not served
+    /// before.
     pub fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
         let mut service = unpoisoned(self.service.lock());
         if is_serving == service.is_serving {
@@ -158,7 +168,9 @@ impl HealthMonitor {
     pub fn hear(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
-                Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => self.leader_heard_ms.store(now_ms, Ordering::Relaxed),
+                Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => {
+                    self.leader_heard_ms.store(now_ms, Ordering::Relaxed)
+                }
                 Input::ElectionLink { peer, is_up } => {
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*peer).or_default();
@@ -166,7 +178,9 @@ impl HealthMonitor {
                     contact.heard_ms = if *is_up { Some(now_ms) } else { contact.heard_ms };
                 }
                 Input::Notification { from, message } => {
-                    let said = Notification::decode(message).ok().and_then(|notification| notification.config?.ok());
+                    let said = Notification::decode(message)
+                        .ok()
+                        .and_then(|notification| notification.config?.ok());
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*from).or_default();
                     contact.heard_ms = Some(now_ms);
@@ -195,14 +209,17 @@ impl HealthMonitor {
         if syncs.slow == 0 || now_ms.saturating_sub(syncs.last_ms) > SYNCS_APART_MS {
             *syncs = SyncFacts { first_ms: now_ms, ..SyncFacts::default() };
         }
-        (syncs.slow, syncs.last_ms, syncs.longest_ms) = (syncs.slow + 1, now_ms, syncs.longest_ms.max(slow_ms));
+        (syncs.slow, syncs.last_ms, syncs.longest_ms) =
+            (syncs.slow + 1, now_ms, syncs.longest_ms.max(slow_ms));
     }
 
-    /// Notes how long a transaction has taken from the leader's clock to ours, the shortest of a batch.
+    /// Notes how long a transaction has taken from the leader's clock to ours, the shortest of a
+    /// batch.
     pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
         let mut clock = unpoisoned(self.clock.lock());
         clock.turn(now_ms);
-        clock.present_ms = Some(clock.present_ms.map_or(way_ms, |present_ms| present_ms.min(way_ms)));
+        clock.present_ms =
+            Some(clock.present_ms.map_or(way_ms, |present_ms| present_ms.min(way_ms)));
     }
 }
 
@@ -218,20 +235,32 @@ impl ClockLog {
     fn facts(&mut self, now: Now) -> ClockFacts {
         self.turn(now.mono_ms);
         let difference_ms = now.wall_ms - now.mono_ms as i64;
-        let jump_ms = self.difference_ms.replace(difference_ms).map_or(0, |before_ms| difference_ms - before_ms);
+        let jump_ms = self
+            .difference_ms
+            .replace(difference_ms)
+            .map_or(0, |before_ms| difference_ms - before_ms);
         if jump_ms.abs() >= LEAST_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
             // Ways that were measured with the old clock.
             (self.present_ms, self.before_ms) = (None, None);
         }
-        ClockFacts { jump: self.jump, ahead_ms: self.present_ms.into_iter().chain(self.before_ms).min() }
+        ClockFacts {
+            jump: self.jump,
+            ahead_ms: self.present_ms.into_iter().chain(self.before_ms).min(),
+        }
     }
 }
 
-/// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait for events. Takes no lock.
+/// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait
+/// for events. Takes no lock.
 pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
     let now_ms = clock::now_ms();
-    dispatcher.reactors.iter().filter_map(ReactorHandle::turn_began_ms).min().map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
+    dispatcher
+        .reactors
+        .iter()
+        .filter_map(ReactorHandle::turn_began_ms)
+        .min()
+        .map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
 }
 
 fn noted(at_ms: &AtomicU64) -> Option<u64> {
@@ -260,7 +289,10 @@ pub fn story_of_election(leader: Sid, counts: &PeerCounts) -> String {
         ElectionCause::HandOver => "the leader had handed over",
         ElectionCause::Other => "the ensemble had changed",
     };
-    format!("server {leader} leads now, after {} ms without a leader: {cause}", counts.last_leaderless_ms)
+    format!(
+        "server {leader} leads now, after {} ms without a leader: {cause}",
+        counts.last_leaderless_ms
+    )
 }
 
 /// Reports each change once: to the log, and to the service manager.
@@ -299,16 +331,22 @@ impl HealthWatch {
             self.leaders = leaders;
             // It begins with Java's words.
             let role = if role == Role::Leading { "LEADING" } else { "FOLLOWING" };
-            info!("{role} - LEADER ELECTION TOOK - {} MS; {}", counts.last_election_ms, story_of_election(leader, &counts));
+            info!(
+                "{role} - LEADER ELECTION TOOK - {} MS; {}",
+                counts.last_election_ms,
+                story_of_election(leader, &counts)
+            );
         }
     }
 
     fn report(&mut self, health: &Health) {
         let key = |finding: &Finding| (finding.kind, finding.member);
-        let lasting: Vec<&Finding> = health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
+        let lasting: Vec<&Finding> =
+            health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
         self.reported.retain(|known, what| {
             // Without a quorum its finding names the missing ones.
-            let is_named = known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
+            let is_named =
+                known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
             let lasts = is_named || lasting.iter().any(|finding| key(finding) == *known);
             if !lasts {
                 info!("Health: over: {what}");
@@ -317,7 +355,12 @@ impl HealthWatch {
         });
         for finding in lasting {
             self.reported.entry(key(finding)).or_insert_with(|| {
-                warn!("Health: {} since {}: {}", finding.what, shown_time(finding.since_ms), finding.remedy);
+                warn!(
+                    "Health: {} since {}: {}",
+                    finding.what,
+                    shown_time(finding.since_ms),
+                    finding.remedy
+                );
                 finding.what.clone()
             });
         }
@@ -347,7 +390,10 @@ mod tests {
         for second in 0..100 {
             assert_eq!(clock.facts(later(second * 1000, second as i64 * 100)).jump, None);
         }
-        assert_eq!(clock.facts(later(100_000, 9_900 - 3_600_000)).jump, Some((-3_600_000, START.mono_ms + 100_000)));
+        assert_eq!(
+            clock.facts(later(100_000, 9_900 - 3_600_000)).jump,
+            Some((-3_600_000, START.mono_ms + 100_000))
+        );
     }
 
     #[test]
@@ -385,7 +431,10 @@ mod tests {
             monitor.sync_ended(at_ms, slow_ms);
         }
         let seen = *unpoisoned(monitor.syncs.lock());
-        assert_eq!((seen.slow, seen.first_ms, seen.last_ms, seen.longest_ms), (2, 1_000, 50_000, 3_000));
+        assert_eq!(
+            (seen.slow, seen.first_ms, seen.last_ms, seen.longest_ms),
+            (2, 1_000, 50_000, 3_000)
+        );
         monitor.sync_ended(200_000, Some(1_100));
         assert_eq!(unpoisoned(monitor.syncs.lock()).slow, 1);
     }

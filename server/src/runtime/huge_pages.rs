@@ -1,6 +1,6 @@
-//! Moves the memory of a large tree into huge pages, a block at a time. That saves TLB misses, and the kernel frees a killed
-//! process sooner. Its connections end only then, so the other members notice the death of a leader sooner: with 1.1 GB after
-//! 12 ms in place of 120 to 180.
+//! Moves the memory of a large tree into huge pages, a block at a time. That saves TLB misses, and
+//! the kernel frees a killed process sooner. Its connections end only then, so the other members
+//! notice the death of a leader sooner: with 1.1 GB after 12 ms in place of 120 to 180.
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
@@ -44,7 +44,12 @@ pub fn run(end: &Receiver<()>) {
         match worked {
             Ok(()) => interval = INTERVAL,
             // There may be no free huge page now, and searching for one is expensive.
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::OutOfMemory | ErrorKind::ResourceBusy) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::WouldBlock | ErrorKind::OutOfMemory | ErrorKind::ResourceBusy
+                ) =>
+            {
                 interval = (interval * 2).min(LONGEST_INTERVAL);
             }
             // The kernel is older than 6.1, or hides the page map.
@@ -130,7 +135,10 @@ mod tests {
             writable_memory("55d0c0000000-55d0c0200000 rw-p 00000000 00:00 0    [heap]"),
             Some((0x55d0_c000_0000, 0x55d0_c020_0000))
         );
-        assert_eq!(writable_memory("7f00a0000000-7f00a0021000 rw-p 00000000 00:00 0"), Some((0x7f00_a000_0000, 0x7f00_a002_1000)));
+        assert_eq!(
+            writable_memory("7f00a0000000-7f00a0021000 rw-p 00000000 00:00 0"),
+            Some((0x7f00_a000_0000, 0x7f00_a002_1000))
+        );
         for other in [
             "55d0c0000000-55d0c0200000 r--p 00000000 00:00 0",
             "7f00a0000000-7f00a0021000 rw-p 00000000 fe:01 1234   /usr/lib/libc.so.6",

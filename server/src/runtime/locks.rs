@@ -1,9 +1,11 @@
-//! The order of the locks: a reactor, a front, the core, the tree, a front's watches, a front's inbox. A reply on its way is
-//! locked after its reactor and its front. No thread waits for a disk or a socket while it holds the core or the tree.
+//! The order of the locks: a reactor, a front, the core, the tree, a front's watches, a front's
+//! inbox. A reply on its way is locked after its reactor and its front. No thread waits for a disk
+//! or a socket while it holds the core or the tree.
 //!
-//! Neither the compiler nor tests with little load find one kind of violation: a thread that holds the tree and takes the core,
-//! or the tree again. The core's holder waits for the tree, and a waiting writer keeps out new readers, so all three block for
-//! good. Builds with debug assertions check this rule.
+//! Neither the compiler nor tests with little load find one kind of violation: a thread that holds
+//! the tree and takes the core, or the tree again. The core's holder waits for the tree, and a
+//! waiting writer keeps out new readers, so all three block for good. Builds with debug assertions
+//! check this rule.
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -18,7 +20,10 @@ thread_local! {
 /// # Panics
 /// In builds with debug assertions, if this thread holds the tree.
 pub fn assert_without_tree() {
-    debug_assert!(!HOLDS_TREE.get(), "a thread that holds the tree takes neither the core nor the tree again");
+    debug_assert!(
+        !HOLDS_TREE.get(),
+        "a thread that holds the tree takes neither the core nor the tree again"
+    );
 }
 
 /// A guard of the tree.
@@ -55,8 +60,11 @@ impl<G: DerefMut> DerefMut for TreeGuard<G> {
     }
 }
 
-/// Returns the guard of a mutex. A panic ends the process (the release profile aborts), so poisoning protects nothing.
-pub fn unpoisoned<'a, T>(result: Result<MutexGuard<'a, T>, PoisonError<MutexGuard<'a, T>>>) -> MutexGuard<'a, T> {
+/// Returns the guard of a mutex. A panic ends the process (the release profile aborts), so
+/// poisoning protects nothing.
+pub fn unpoisoned<'a, T>(
+    result: Result<MutexGuard<'a, T>, PoisonError<MutexGuard<'a, T>>>,
+) -> MutexGuard<'a, T> {
     result.unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,5 +1,5 @@
-//! The thread of the transaction log: it appends all waiting transactions, syncs once for all of them and has them committed.
-//! No other thread writes the log.
+//! The thread of the transaction log: it appends all waiting transactions, syncs once for all of
+//! them and has them committed. No other thread writes the log.
 
 use super::clock;
 use super::dispatcher::Dispatcher;
@@ -26,18 +26,22 @@ use std::time::Duration;
 
 /// Interval at which a full disk is checked for free space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Free space, and additional free space, at which a full disk is written to again. With less it would soon be full again.
+/// Free space, and additional free space, at which a full disk is written to again. With less it
+/// would soon be full again.
 const LEAST_FREE_BYTES: u64 = 1 << 20;
 const LEAST_GAIN_BYTES: u64 = 64 << 10;
-/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in about 0.3 s.
+/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
+/// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
-/// A batch with fewer bytes behind its first transaction is applied in less time than a reactor takes to wake.
+/// A batch with fewer bytes behind its first transaction is applied in less time than a reactor
+/// takes to wake.
 const LARGE_BATCH_BYTES: usize = 10 << 10;
-/// Small batches tell the core of a standalone server once in so many transactions what is applied. It keeps their changes until then,
-/// which costs less than a report of each.
+/// Small batches tell the core of a standalone server once in so many transactions what is applied.
+/// It keeps their changes until then, which costs less than a report of each.
 const REPORTED_TXNS: i64 = 16;
 
-/// Decides when the next snapshot is due. Random limits keep the members of an ensemble from writing theirs at the same time.
+/// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
+/// writing theirs at the same time.
 struct SnapshotPace {
     txns: u64,
     /// Transactions since the snapshot that is being written became due.
@@ -58,7 +62,8 @@ impl SnapshotPace {
         });
     }
 
-    /// Returns the transactions until the next snapshot rolls the log. The number has no bound while a joining member postpones it.
+    /// Returns the transactions until the next snapshot rolls the log. The number has no bound
+    /// while a joining member postpones it.
     fn txns_left(&self) -> u64 {
         self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
     }
@@ -72,8 +77,9 @@ impl SnapshotPace {
     }
 }
 
-/// The transactions behind the snapshot that a start has loaded. They count towards the next snapshot: otherwise a member that
-/// restarts often would never write one, and would replay more each time.
+/// The transactions behind the snapshot that a start has loaded. They count towards the next
+/// snapshot: otherwise a member that restarts often would never write one, and would replay more
+/// each time.
 #[derive(Clone, Copy, Default)]
 pub struct Replayed {
     pub txns: u64,
@@ -159,7 +165,14 @@ impl Logger {
     fn begin_pace(&mut self) -> SnapshotPace {
         let Replayed { txns, bytes, .. } = self.replayed;
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
-        let mut pace = SnapshotPace { txns, skipped_txns: 0, bytes_at_last, txns_due: 0, bytes_due: None, random: self.seed | 1 };
+        let mut pace = SnapshotPace {
+            txns,
+            skipped_txns: 0,
+            bytes_at_last,
+            txns_due: 0,
+            bytes_due: None,
+            random: self.seed | 1,
+        };
         let config = &self.dispatcher.services.config;
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         pace
@@ -183,7 +196,8 @@ impl Logger {
             self.record_acknowledgement(entries, through, now);
             // On a member other threads apply, too, when a quorum has acknowledged.
             let applied = dispatcher.tree().last_zxid();
-            dispatcher.handle(now, [Input::Applied { through: applied }, Input::LogSynced { through }]);
+            dispatcher
+                .handle(now, [Input::Applied { through: applied }, Input::LogSynced { through }]);
         } else {
             self.commit(entries, through, now);
         }
@@ -196,8 +210,11 @@ impl Logger {
     fn commit(&self, entries: &[LogEntry], through: Zxid, now: Now) {
         let Dispatcher { synced, reactors, .. } = &*self.dispatcher;
         synced.announce(through);
-        if entries.iter().skip(1).map(|entry| entry.payload.len()).sum::<usize>() < LARGE_BATCH_BYTES {
-            self.dispatcher.commit_synced(now, through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64);
+        if entries.iter().skip(1).map(|entry| entry.payload.len()).sum::<usize>()
+            < LARGE_BATCH_BYTES
+        {
+            self.dispatcher
+                .commit_synced(now, through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64);
         } else {
             reactors[synced.offer()].wakeup.wake();
         }
@@ -205,7 +222,8 @@ impl Logger {
 
     /// Records when these transactions were taken from the queue, written and durable.
     fn record(&self, entries: &[LogEntry], [taken_us, written_us, synced_us]: [u64; 3]) {
-        let [taken_ms, written_ms, synced_ms] = [taken_us / 1000, written_us / 1000, synced_us / 1000];
+        let [taken_ms, written_ms, synced_ms] =
+            [taken_us / 1000, written_us / 1000, synced_us / 1000];
         let (recorder, count) = (self.recorder.batch(), entries.len());
         recorder.add(Counter::SyncProcessorRequestQueued, count as u64);
         recorder.observe(Summary::SyncProcessorQueueSize, count as i64);
@@ -216,7 +234,11 @@ impl Logger {
         let sync_us = synced_us.saturating_sub(written_us);
         recorder.observe_stage(Stage::LogSync, sync_us as i64);
         recorder.observe(Summary::FsyncTime, (sync_us / 1000) as i64);
-        recorder.observe_times(Summary::SyncProcessorQueueFlushTime, synced_ms.saturating_sub(written_ms) as i64, count as u64);
+        recorder.observe_times(
+            Summary::SyncProcessorQueueFlushTime,
+            synced_ms.saturating_sub(written_ms) as i64,
+            count as u64,
+        );
         observe_waits(&recorder, Summary::SyncProcessorQueueAndFlushTime, entries, synced_ms);
     }
 
@@ -225,7 +247,8 @@ impl Logger {
         let services = &self.dispatcher.services;
         let status = services.status.get();
         // Observers get transactions when they are committed, and acknowledge none.
-        let acknowledges = status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
+        let acknowledges =
+            status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
         let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
         let Some(ensemble) = ensemble else { return };
         ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
@@ -238,9 +261,13 @@ impl Logger {
         loop {
             match self.ledger.append(entries) {
                 Ok(()) => return Appended::Yes,
-                // A member cannot take back what was proposed. It waits, and acknowledges nothing meanwhile.
+                // A member cannot take back what was proposed. It waits, and acknowledges nothing
+                // meanwhile.
                 Err(AppendError::NoSpace) if self.dispatcher.links.is_some() => {
-                    warn!("No space left for the transaction log: nothing is acknowledged until there is room again");
+                    warn!(
+                        "No space left for the transaction log: nothing is acknowledged until \
+                         there is room again"
+                    );
                     self.tell_health(Space::None);
                     if self.wait_for_space(self.free_bytes()) == Space::None {
                         return Appended::No;
@@ -249,12 +276,14 @@ impl Logger {
                     info!("There is room for the transaction log again");
                 }
                 Err(AppendError::NoSpace) => {
-                    // A standalone server refuses writes from here on, and continues to serve reads.
+                    // A standalone server refuses writes from here on, and continues to serve
+                    // reads.
                     let free_bytes = self.free_bytes();
                     self.tell_health(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
                     if self.wait_for_space(free_bytes) == Space::Free {
-                        self.dispatcher.handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
+                        self.dispatcher
+                            .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
                         self.tell_health(Space::Free);
                     }
                     return Appended::No;
@@ -275,20 +304,30 @@ impl Logger {
         let ended_us = clock::now_us();
         let sync_us = ended_us.saturating_sub(begun_us);
         let sync_ms = sync_us / 1000;
-        let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX) > services.config.storage.fsync_warning_threshold_ms;
+        let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX)
+            > services.config.storage.fsync_warning_threshold_ms;
         services.health.sync_ended(ended_us / 1000, is_slow.then_some(sync_ms));
         let threshold_ms = services.config.storage.fsync_warning_threshold_ms;
-        if is_slow && let Some(warning) = synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms) {
+        if is_slow
+            && let Some(warning) =
+                synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms)
+        {
             warn!("{warning}");
             services.metrics.count_lasting(Lasting::FsyncThresholdExceeded);
         }
-        if services.config.operator.slow_request_ms.is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms)) {
+        if services
+            .config
+            .operator
+            .slow_request_ms
+            .is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms))
+        {
             services.slow_sync.record(ended_us / 1000, sync_ms);
         }
         (synced.through.expect("transactions were appended before"), ended_us)
     }
 
-    /// Stores a configuration. As in Java, a failure does not end the member: the others still have the configuration.
+    /// Stores a configuration. As in Java, a failure does not end the member: the others still have
+    /// the configuration.
     fn store_config(&mut self, step: &ConfigStep) {
         let Some(files) = &mut self.dynamic_files else { return };
         let stored = match step {
@@ -296,7 +335,10 @@ impl Logger {
             ConfigStep::Activate(config) => files.activate(config),
         };
         if let Err(error) = stored {
-            error!("The configuration cannot be written beside zoo.cfg, and a restart will begin with the old one: {error}");
+            error!(
+                "The configuration cannot be written beside zoo.cfg, and a restart will begin \
+                 with the old one: {error}"
+            );
         }
     }
 
@@ -307,9 +349,13 @@ impl Logger {
         if let DiskStep::Barrier(step) = step {
             return dispatcher.handle(now, [Input::Done { step }]);
         }
-        let links = dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
+        let links =
+            dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
         let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
-        if matches!(step, DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot) {
+        if matches!(
+            step,
+            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
+        ) {
             // These may replace the tree that a snapshot is being written from.
             self.snapshots.cancel();
         }
@@ -317,12 +363,17 @@ impl Logger {
         match self.ledger.step(step, received, applied) {
             Ok(Stepped::Unchanged) => {}
             Ok(Stepped::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(Stepped::Adopted(through)) => dispatcher.tree_for_writing().expect_digest_at(through, None),
-            Ok(Stepped::CutRefused) => dispatcher.handle(dispatcher.services.now(), [Input::CutRefused]),
+            Ok(Stepped::Adopted(through)) => {
+                dispatcher.tree_for_writing().expect_digest_at(through, None)
+            }
+            Ok(Stepped::CutRefused) => {
+                dispatcher.handle(dispatcher.services.now(), [Input::CutRefused])
+            }
             Ok(Stepped::SnapshotRefused(reason)) => {
                 error!("The leader is left, and the history stays what it was: {reason}");
                 let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
-                dispatcher.handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
+                dispatcher
+                    .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
             }
             Err(failure) => die(&failure.reason),
         }
@@ -384,7 +435,8 @@ impl Logger {
 
     /// Returns the free space for the log; 0 if the file system does not tell.
     fn free_bytes(&self) -> u64 {
-        rustix::fs::statvfs(self.dispatcher.services.config.log_dir()).map_or(0, |s| s.f_bavail * s.f_frsize)
+        rustix::fs::statvfs(self.dispatcher.services.config.log_dir())
+            .map_or(0, |s| s.f_bavail * s.f_frsize)
     }
 }
 
@@ -401,7 +453,8 @@ enum Space {
     None,
 }
 
-/// Fills space for the log with zeros, on a thread of its own, until the other end of the channel has been dropped.
+/// Fills space for the log with zeros, on a thread of its own, until the other end of the channel
+/// has been dropped.
 pub fn prepare_space(work: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
@@ -418,6 +471,9 @@ pub fn prepare_space(work: Receiver<ZeroAhead>) {
 
 /// Ends the process. After a failed write or sync nothing may be written or acknowledged any more.
 fn die(reason: &str) -> ! {
-    error!("Severe unrecoverable error, from the transaction log: {reason}. Exiting without writing anything more");
+    error!(
+        "Severe unrecoverable error, from the transaction log: {reason}. Exiting without writing \
+         anything more"
+    );
     std::process::exit(1);
 }

@@ -19,11 +19,15 @@ pub struct Step {
     pub step: LoginStep,
 }
 
-/// Starts the threads if the mechanism needs them. They end with the reactors, which have the sender.
+/// Starts the threads if the mechanism needs them. They end with the reactors, which have the
+/// sender.
 ///
 /// # Errors
 /// The system has no thread for us.
-pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<Option<Sender<Step>>, Failure> {
+pub fn start(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<Option<Sender<Step>>, Failure> {
     if !dispatcher.services.schemes.sasl().is_some_and(|sasl| sasl.logins.may_block()) {
         return Ok(None);
     }
@@ -31,7 +35,9 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
     let steps = Arc::new(Mutex::new(steps));
     for index in 1..=THREADS {
         let (dispatcher, steps) = (dispatcher.clone(), steps.clone());
-        threads.spawn(Place::FourLetterWords, &format!("SaslLogin-{index}"), move || run(&dispatcher, &steps))?;
+        threads.spawn(Place::FourLetterWords, &format!("SaslLogin-{index}"), move || {
+            run(&dispatcher, &steps)
+        })?;
     }
     Ok(Some(sender))
 }

@@ -1,7 +1,7 @@
 //! Carries out a change from the console as a client of this server.
 //!
-//! A reactor gets one end of a socket pair, with the address and the identities of the console's user. So the change is checked and audited
-//! like any other, and needs no port.
+//! A reactor gets one end of a socket pair, with the address and the identities of the console's
+//! user. So the change is checked and audited like any other, and needs no port.
 
 use super::connection::Accepted;
 use super::dispatcher::Dispatcher;
@@ -9,7 +9,10 @@ use super::reactor::ReactorTask;
 use oxkeeper_auth::Identity;
 use oxkeeper_net::{ConnectionLimits, mio};
 use oxkeeper_proto::acl::{self, AclList};
-use oxkeeper_proto::records::{ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader, SetDataRequest};
+use oxkeeper_proto::records::{
+    ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader,
+    SetDataRequest,
+};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -59,19 +62,31 @@ pub fn change(
     let (mut stream, served) = UnixStream::pair()?;
     served.set_nonblocking(true)?;
     let accepted = Accepted {
-        // A reactor only polls, reads, writes and closes it, which is the same for both kinds of socket.
+        // A reactor only polls, reads, writes and closes it, which is the same for both kinds of
+        // socket.
         stream: mio::net::TcpStream::from_std(OwnedFd::from(served).into()).into(),
         peer,
         // The AdminServer bounds the number of its requests.
-        admission: ConnectionLimits::new(0, 0).admit(peer.ip()).map_err(|_| io::Error::other("too many connections"))?,
+        admission: ConnectionLimits::new(0, 0)
+            .admit(peer.ip())
+            .map_err(|_| io::Error::other("too many connections"))?,
         limits_later: None,
         is_by_secure_port: false,
         identities,
     };
-    dispatcher.reactors[0].tasks.push(ReactorTask::Serve(accepted)).map_err(|_| io::Error::other("too many connections at once"))?;
+    dispatcher.reactors[0]
+        .tasks
+        .push(ReactorTask::Serve(accepted))
+        .map_err(|_| io::Error::other("too many connections at once"))?;
     stream.set_read_timeout(Some(STEP_LIMIT))?;
     stream.set_write_timeout(Some(STEP_LIMIT))?;
-    let hello = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out: 10_000, session_id: 0, passwd: Some(&[0; 16]) };
+    let hello = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        time_out: 10_000,
+        session_id: 0,
+        passwd: Some(&[0; 16]),
+    };
     send(&mut stream, |out| hello.write(out))?;
     let welcome = receive(&mut stream)?;
     let welcome = ConnectResponse::read(&mut Reader::new(&welcome)).map_err(io::Error::other)?;
@@ -81,7 +96,8 @@ pub fn change(
     let path = Some(path.into());
     let outcome = match change {
         Change::Create { data, acl } => {
-            let record = CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
+            let record =
+                CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
             request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
         }
         Change::Set { data, version } => {
@@ -100,7 +116,12 @@ pub fn change(
     outcome
 }
 
-fn request(stream: &mut UnixStream, xid: i32, op: OpCode, fill: impl FnOnce(&mut Vec<u8>)) -> Result<(), ChangeError> {
+fn request(
+    stream: &mut UnixStream,
+    xid: i32,
+    op: OpCode,
+    fill: impl FnOnce(&mut Vec<u8>),
+) -> Result<(), ChangeError> {
     send(stream, |out| {
         RequestHeader { xid, kind: op.0 }.write(out);
         fill(out);
@@ -109,7 +130,11 @@ fn request(stream: &mut UnixStream, xid: i32, op: OpCode, fill: impl FnOnce(&mut
         let answer = receive(stream)?;
         let header = ReplyHeader::read(&mut Reader::new(&answer)).map_err(io::Error::other)?;
         if header.xid == xid {
-            return if header.err == 0 { Ok(()) } else { Err(ChangeError::Refused(ErrorCode(header.err))) };
+            return if header.err == 0 {
+                Ok(())
+            } else {
+                Err(ChangeError::Refused(ErrorCode(header.err)))
+            };
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The thread for work that is due at certain times: it expires sessions, deletes empty containers and TTL nodes, purges old
-//! files, and looks at the server's health.
+//! The thread for work that is due at certain times: it expires sessions, deletes empty containers
+//! and TTL nodes, purges old files, and looks at the server's health.
 
 use super::dispatcher::Dispatcher;
 use super::health::HealthWatch;
@@ -22,7 +22,8 @@ pub struct Maintenance {
     dispatcher: Arc<Dispatcher>,
     reaper: Reaper,
     next_purge_ms: u64,
-    /// The last purge, on a thread of its own: it may read gigabytes, and sessions must expire in time.
+    /// The last purge, on a thread of its own: it may read gigabytes, and sessions must expire in
+    /// time.
     purge: Option<JoinHandle<()>>,
     was_serving: bool,
     trim_at_ms: Option<u64>,
@@ -45,7 +46,13 @@ impl Maintenance {
         let options = dispatcher.services.config.nodes.container_reaping.clone();
         let search_interval_ms = u64::from(options.check_interval_ms).max(1);
         let next_search_ms = begun_ms + search_interval_ms;
-        let reaper = Reaper { options, search_interval_ms, due: Vec::new(), next_search_ms, next_deletion_ms: 0.0 };
+        let reaper = Reaper {
+            options,
+            search_interval_ms,
+            due: Vec::new(),
+            next_search_ms,
+            next_deletion_ms: 0.0,
+        };
         Self {
             dispatcher,
             reaper,
@@ -62,14 +69,22 @@ impl Maintenance {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         let sleep = Duration::from_millis(LONGEST_SLEEP_MS.min(self.reaper.search_interval_ms));
-        let mut pulse = Pulse::new(services.now().mono_ms, LONGEST_SLEEP_MS, u64::from(services.config.tick_time_ms));
+        let mut pulse = Pulse::new(
+            services.now().mono_ms,
+            LONGEST_SLEEP_MS,
+            u64::from(services.config.tick_time_ms),
+        );
         while !services.is_stopping() {
             let now = services.now();
             self.trim_memory(now.mono_ms);
             if let Some(pause) = pulse.beat(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }
-            let is_expiring = dispatcher.core().sessions().next_expiry_ms().is_some_and(|at_ms| at_ms <= now.mono_ms);
+            let is_expiring = dispatcher
+                .core()
+                .sessions()
+                .next_expiry_ms()
+                .is_some_and(|at_ms| at_ms <= now.mono_ms);
             if is_expiring {
                 dispatcher.handle(now, [Input::Tick]);
             }
@@ -95,7 +110,10 @@ impl Maintenance {
     }
 
     fn purge_if_due(&mut self, now_ms: u64) {
-        let Some(interval_ms) = self.dispatcher.services.config.storage.autopurge_interval_ms else { return };
+        let Some(interval_ms) = self.dispatcher.services.config.storage.autopurge_interval_ms
+        else {
+            return;
+        };
         if now_ms < self.next_purge_ms {
             return;
         }
@@ -104,7 +122,10 @@ impl Maintenance {
             return;
         }
         let services = self.dispatcher.services.clone();
-        match std::thread::Builder::new().name("PurgeTask".to_owned()).spawn(move || purge(&services)) {
+        match std::thread::Builder::new()
+            .name("PurgeTask".to_owned())
+            .spawn(move || purge(&services))
+        {
             Ok(purge) => self.purge = Some(purge),
             Err(error) => warn!("No thread for the purge: {error}"),
         }

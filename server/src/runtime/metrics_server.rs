@@ -30,28 +30,43 @@ impl MetricsServer {
     /// # Errors
     /// A port cannot be bound, or its certificates cannot be used.
     pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
-        let MetricsProvider::Prometheus { address, port, process_info } = config.operator.metrics else { return Ok(None) };
+        let MetricsProvider::Prometheus { address, port, process_info } = config.operator.metrics
+        else {
+            return Ok(None);
+        };
         let server = Arc::new(Self { process_info, words: RwLock::default() });
         let secured = config.operator.metrics_tls.as_ref();
-        let is_shared = secured.is_some_and(|secured| !secured.is_only_port && secured.port == port);
+        let is_shared =
+            secured.is_some_and(|secured| !secured.is_only_port && secured.port == port);
         if secured.is_none_or(|secured| !secured.is_only_port) && !is_shared {
             server.listen(address, port, None)?;
         }
         if let Some(secured) = secured {
             let mode = if is_shared { PortMode::Either } else { PortMode::Tls };
-            server.listen(address, secured.port, Some(https::of_metrics(config, secured, mode)?))?;
+            server.listen(
+                address,
+                secured.port,
+                Some(https::of_metrics(config, secured, mode)?),
+            )?;
         }
         Ok(Some(server))
     }
 
-    fn listen(self: &Arc<Self>, address: Option<IpAddr>, port: u16, tls: Option<TlsPort>) -> Result<(), Failure> {
+    fn listen(
+        self: &Arc<Self>,
+        address: Option<IpAddr>,
+        port: u16,
+        tls: Option<TlsPort>,
+    ) -> Result<(), Failure> {
         let shown = address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
-        let (scheme, option) = if tls.is_some() { ("HTTPS", "httpsPort") } else { ("HTTP", "httpPort") };
+        let (scheme, option) =
+            if tls.is_some() { ("HTTPS", "httpsPort") } else { ("HTTP", "httpPort") };
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_METRICS,
             message: format!(
-                "Cannot boot MetricsProvider org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, port {port}: \
-                 {error} (metricsProvider.{option} sets another port)"
+                "Cannot boot MetricsProvider \
+                 org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, \
+                 port {port}: {error} (metricsProvider.{option} sets another port)"
             ),
         };
         let listener = http::bind(address, port).map_err(refuse)?;
@@ -61,13 +76,18 @@ impl MetricsServer {
             .name("metrics".to_owned())
             .spawn(move || http::serve(&listener, IDLE_TIME, &handler, tls.as_ref()))
             .map_err(refuse)?;
-        info!("Starting /metrics {scheme} endpoint at host: {shown}, port: {bound}, exportJvmInfo: {}", self.process_info);
+        info!(
+            "Starting /metrics {scheme} endpoint at host: {shown}, port: {bound}, exportJvmInfo: \
+             {}",
+            self.process_info
+        );
         Ok(())
     }
 
     /// Shows the metrics of this server from now on.
     pub fn attach(&self, dispatcher: &Arc<Dispatcher>) {
-        *self.words.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(Words::new(dispatcher.clone())));
+        *self.words.write().unwrap_or_else(PoisonError::into_inner) =
+            Some(Arc::new(Words::new(dispatcher.clone())));
     }
 
     /// Shows only metrics of the process from now on.

@@ -1,6 +1,6 @@
-//! Records the committed zxid beside the epochs (`held` in `docs/internals/consensus.md`): when the server begins to serve, every
-//! 10 s, and when it stops. A crash in between leaves an older record, which is safe. On the same occasions it checks whether the
-//! logs are still there.
+//! Records the committed zxid beside the epochs (`held` in `docs/internals/consensus.md`): when the
+//! server begins to serve, every 10 s, and when it stops. A crash in between leaves an older
+//! record, which is safe. On the same occasions it checks whether the logs are still there.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -17,7 +17,10 @@ pub fn run(dispatcher: &Dispatcher, snapshots: &SnapshotRequests, requests: &Rec
     let mut last = None;
     while requests.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
         if unpoisoned(dispatcher.services.store.lock()).lost_log().is_ok_and(|log| log.is_some()) {
-            warn!("Transaction logs were removed while this server runs. It writes a snapshot, so that the next start finds everything");
+            warn!(
+                "Transaction logs were removed while this server runs. It writes a snapshot, so \
+                 that the next start finds everything"
+            );
             if let Err(error) = snapshots.take(dispatcher) {
                 warn!("That snapshot could not be written: {error}");
             }
@@ -34,7 +37,9 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
         return None;
     }
     let to_remember = dispatcher.core().peer().to_remember();
-    let Some((held, begins)) = to_remember.filter(|(held, _)| Some(*held) != last) else { return last };
+    let Some((held, begins)) = to_remember.filter(|(held, _)| Some(*held) != last) else {
+        return last;
+    };
     let store = unpoisoned(services.store.lock());
     let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
     drop(store);

@@ -1,7 +1,7 @@
 //! Notifies systemd (`Type=notify`) that the server is ready, alive, and stopping.
 //!
-//! The protocol is datagrams of `KEY=value` lines to the socket that `NOTIFY_SOCKET` names. Without that variable there is
-//! nothing to do.
+//! The protocol is datagrams of `KEY=value` lines to the socket that `NOTIFY_SOCKET` names. Without
+//! that variable there is nothing to do.
 
 use log::warn;
 use std::env;
@@ -60,8 +60,9 @@ pub fn show_status(text: &str) {
     }
 }
 
-/// Notifies the service manager that the server is ready, and, if it runs a watchdog, that the server is alive: each time `check`
-/// returns. If `check` blocks for good, the watchdog ends the server.
+/// Notifies the service manager that the server is ready, and, if it runs a watchdog, that the
+/// server is alive: each time `check` returns. If `check` blocks for good, the watchdog ends the
+/// server.
 pub fn serving(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
     let ended = Arc::new(AtomicBool::new(false));
     let Some(manager) = Manager::open() else { return Notifier { manager: None, ended } };
@@ -97,8 +98,10 @@ impl Notifier {
 
 /// Returns the interval in which the service manager expects a notification from this process.
 fn watchdog_interval() -> Option<Duration> {
-    let microseconds: u64 = env::var("WATCHDOG_USEC").ok()?.parse().ok().filter(|interval| *interval > 0)?;
-    let is_for_us = env::var("WATCHDOG_PID").ok().is_none_or(|id| id == std::process::id().to_string());
+    let microseconds: u64 =
+        env::var("WATCHDOG_USEC").ok()?.parse().ok().filter(|interval| *interval > 0)?;
+    let is_for_us =
+        env::var("WATCHDOG_PID").ok().is_none_or(|id| id == std::process::id().to_string());
     is_for_us.then_some(Duration::from_micros(microseconds))
 }
 

@@ -1,8 +1,9 @@
 //! A reactor: a poll and its share of the clients' connections.
 //!
-//! In each turn it reads the connections that have bytes, lets its front answer the reads, passes all writes to the core at
-//! once, and sends the output of each connection with one call. While it sleeps, the thread that has applied a few
-//! writes may send their replies (`standing_in`). On a standalone server it also commits large batches (`super::synced`).
+//! In each turn it reads the connections that have bytes, lets its front answer the reads, passes
+//! all writes to the core at once, and sends the output of each connection with one call. While it
+//! sleeps, the thread that has applied a few writes may send their replies (`standing_in`). On a
+//! standalone server it also commits large batches (`super::synced`).
 
 mod driving;
 mod leaving;
@@ -23,12 +24,16 @@ use super::words::Question;
 use crate::tls::{FirstBytes, first_bytes};
 use log::{debug, info, warn};
 use oxkeeper_monitor::four_letter::{Command, JavaAddress};
-use oxkeeper_monitor::metrics::{Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet};
+use oxkeeper_monitor::metrics::{
+    Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
+};
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
 use oxkeeper_net::{FlushOutcome, Prefix, Queue, ReadOutcome, Wakeup, WriteBuffer};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontOptions, FrontStats, LoginStep, Outlets, Sizes};
+use oxkeeper_replica::front::{
+    AnsweredRun, Flow, Front, FrontOptions, FrontStats, LoginStep, Outlets, Sizes,
+};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
 use standing_in::Departing;
@@ -103,7 +108,8 @@ pub struct Helpers {
     pub logins: Option<Sender<Step>>,
 }
 
-/// A reactor as other threads see it. Aligned so that two of them share no cache line, which x86 fetches in pairs.
+/// A reactor as other threads see it. Aligned so that two of them share no cache line, which x86
+/// fetches in pairs.
 #[repr(align(128))]
 pub struct ReactorHandle {
     pub shared: Arc<FrontShared>,
@@ -115,7 +121,8 @@ pub struct ReactorHandle {
     poll: Mutex<Poll>,
     /// 0 between two turns.
     turn_began_ms: AtomicU64,
-    /// `None` before the start and after the end. Locked in each turn; other threads only try to lock it.
+    /// `None` before the start and after the end. Locked in each turn; other threads only try to
+    /// lock it.
     reactor: Mutex<Option<Reactor>>,
     /// Locked before anything is sent.
     departing: Mutex<Departing>,
@@ -124,10 +131,22 @@ pub struct ReactorHandle {
 impl ReactorHandle {
     /// # Errors
     /// The poll takes no waker.
-    pub fn new(index: usize, poll: Poll, services: &Services, options: FrontOptions, in_flight: &Arc<AtomicUsize>) -> io::Result<Self> {
+    pub fn new(
+        index: usize,
+        poll: Poll,
+        services: &Services,
+        options: FrontOptions,
+        in_flight: &Arc<AtomicUsize>,
+    ) -> io::Result<Self> {
         let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
         let shared = Arc::new(FrontShared::default());
-        let mut front = Front::new(index as u16, shared.clone(), services.schemes.clone(), options, in_flight.clone());
+        let mut front = Front::new(
+            index as u16,
+            shared.clone(),
+            services.schemes.clone(),
+            options,
+            in_flight.clone(),
+        );
         front.audit = services.audit.is_some().then(Default::default);
         let tasks = Queue::new(MOST_TASKS, wakeup.clone());
         Ok(Self {
@@ -147,7 +166,8 @@ impl ReactorHandle {
     }
 }
 
-/// The output of all connections. Apart from them, since the front writes to it while a connection is borrowed for reading.
+/// The output of all connections. Apart from them, since the front writes to it while a connection
+/// is borrowed for reading.
 #[derive(Default)]
 struct Outputs {
     buffers: Vec<WriteBuffer>,
@@ -222,7 +242,8 @@ pub struct Reactor {
 /// How reading a connection continues after its first bytes.
 enum Beginning {
     Requests,
-    /// The first bytes are incomplete, or another thread goes on: with a four-letter word or a TLS handshake.
+    /// The first bytes are incomplete, or another thread goes on: with a four-letter word or a TLS
+    /// handshake.
     Wait,
     Broken,
 }
@@ -232,7 +253,12 @@ impl Reactor {
     ///
     /// # Errors
     /// There is no descriptor left for its poll.
-    pub fn open(dispatcher: &Arc<Dispatcher>, index: usize, mut ports: Ports, helpers: Helpers) -> io::Result<()> {
+    pub fn open(
+        dispatcher: &Arc<Dispatcher>,
+        index: usize,
+        mut ports: Ports,
+        helpers: Helpers,
+    ) -> io::Result<()> {
         let handle = &dispatcher.reactors[index];
         let registry = unpoisoned(handle.poll.lock()).registry().try_clone()?;
         for (port, token) in [(&mut ports.plain, LISTEN), (&mut ports.secure, LISTEN_SECURE)] {
@@ -271,12 +297,23 @@ impl Reactor {
             self.wakes_by_ms = Some(now_ms);
             return Some(Duration::ZERO);
         }
-        self.wakes_by_ms = earlier(earlier(self.deadlines.next_ms(), self.front_timer_ms), self.ports.next_timer_ms());
+        self.wakes_by_ms = earlier(
+            earlier(self.deadlines.next_ms(), self.front_timer_ms),
+            self.ports.next_timer_ms(),
+        );
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
 
-    /// `has_mail`: other threads may have left tasks and items of the inbox without an event for them.
-    fn turn(&mut self, now: Now, front: &mut Front, events: &Events, mut has_mail: bool, tree: TreeOfTurn<'_>) {
+    /// `has_mail`: other threads may have left tasks and items of the inbox without an event for
+    /// them.
+    fn turn(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        events: &Events,
+        mut has_mail: bool,
+        tree: TreeOfTurn<'_>,
+    ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
             self.delayed_ms = now.mono_ms;
@@ -311,7 +348,8 @@ impl Reactor {
         self.read_ready(now, front, tree);
         self.submit(now, front);
         self.send_outputs(now, front);
-        // After a full batch of events, a client that has sent something may still be waiting for its event.
+        // After a full batch of events, a client that has sent something may still be waiting for
+        // its event.
         if count < EVENTS_PER_TURN {
             self.close_silent(now, front);
         }
@@ -322,7 +360,11 @@ impl Reactor {
     }
 
     fn on_event(&mut self, now: Now, front: &mut Front, slot: u32, event: &Event) {
-        let Some(connection) = self.connections.get_mut(slot as usize).and_then(Option::as_deref_mut) else { return };
+        let Some(connection) =
+            self.connections.get_mut(slot as usize).and_then(Option::as_deref_mut)
+        else {
+            return;
+        };
         let is_closed = event.is_read_closed() || event.is_error();
         if event.is_readable() || is_closed {
             connection.is_readable = true;
@@ -356,7 +398,8 @@ impl Reactor {
         self.resume();
     }
 
-    /// Commits the durable batch, and sends the replies before more is read: clients then work while this thread does.
+    /// Commits the durable batch, and sends the replies before more is read: clients then work
+    /// while this thread does.
     #[inline(never)]
     fn commit(&mut self, now: Now, front: &mut Front) {
         // What has been read goes to the log first, which is idle.
@@ -406,7 +449,14 @@ impl Reactor {
     }
 
     /// Reads one connection. Returns false if it has to be closed.
-    fn read(&mut self, now: Now, front: &mut Front, slot: u32, connection: &mut Connection, tree: &mut TreeOfTurn<'_>) -> bool {
+    fn read(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        slot: u32,
+        connection: &mut Connection,
+        tree: &mut TreeOfTurn<'_>,
+    ) -> bool {
         if connection.phase == Phase::Lingering {
             return self.discard_input(connection);
         }
@@ -440,24 +490,36 @@ impl Reactor {
         self.read_requests(now, front, slot, connection, tree)
     }
 
-    fn read_requests(&mut self, now: Now, front: &mut Front, slot: u32, connection: &mut Connection, tree: &mut TreeOfTurn<'_>) -> bool {
+    fn read_requests(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        slot: u32,
+        connection: &mut Connection,
+        tree: &mut TreeOfTurn<'_>,
+    ) -> bool {
         let Connection { stream, input, is_closed_by_peer, .. } = connection;
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
         let mut flow = Flow::Continue;
         let max_frame = self.services.config.jute_max_buffer_bytes as usize;
-        let outcome = input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
-            let tree = tree.get(|tree| {
-                if dispatcher.reactors[self.index].has_inbox_items() {
-                    front.drain(now, tree, outputs);
-                }
+        let outcome =
+            input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
+                let tree = tree.get(|tree| {
+                    if dispatcher.reactors[self.index].has_inbox_items() {
+                        front.drain(now, tree, outputs);
+                    }
+                });
+                let out = &mut outputs.buffers[slot as usize];
+                flow = front.frame(now, tree, slot, frame, out.tail());
+                // One read may bring thousands of requests with answers of a megabyte each.
+                let continues =
+                    flow == Flow::Continue && out.pending_bytes() <= PENDING_LIMIT_BYTES;
+                if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
-            let out = &mut outputs.buffers[slot as usize];
-            flow = front.frame(now, tree, slot, frame, out.tail());
-            // One read may bring thousands of requests with answers of a megabyte each.
-            let continues = flow == Flow::Continue && out.pending_bytes() <= PENDING_LIMIT_BYTES;
-            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        if !matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::Stopped | ReadOutcome::More)) {
+        if !matches!(
+            outcome,
+            Ok(ReadOutcome::WouldBlock | ReadOutcome::Stopped | ReadOutcome::More)
+        ) {
             tree.release();
         }
         match flow {
@@ -467,13 +529,16 @@ impl Reactor {
             Flow::Close => connection.phase = connection.phase.ended(),
         }
         match outcome {
-            Ok(ReadOutcome::WouldBlock) if connection.stream.has_more() => list(&mut self.ready, connection, slot),
+            Ok(ReadOutcome::WouldBlock) if connection.stream.has_more() => {
+                list(&mut self.ready, connection, slot)
+            }
             Ok(ReadOutcome::WouldBlock) => connection.is_readable = false,
             Ok(ReadOutcome::Stopped) => {}
             Ok(ReadOutcome::More) => list(&mut self.ready, connection, slot),
             Ok(ReadOutcome::Closed) => {
                 info!(
-                    "Unable to read additional data from client, it probably closed the socket: address = {}, session = {}",
+                    "Unable to read additional data from client, it probably closed the socket: \
+                     address = {}, session = {}",
                     JavaAddress(connection.peer),
                     front.session(slot)
                 );
@@ -482,27 +547,35 @@ impl Reactor {
             }
             Ok(ReadOutcome::BadLength(length)) => {
                 warn!(
-                    "Close of session {}: Len error. A message from {} with advertised length of {length} is either a malformed message or too large to process (length is greater than jute.maxbuffer={max_frame})",
+                    "Close of session {}: Len error. A message from {} with advertised length of \
+                     {length} is either a malformed message or too large to process (length is \
+                     greater than jute.maxbuffer={max_frame})",
                     front.session(slot),
                     JavaAddress(connection.peer)
                 );
                 return false;
             }
             Err(error) => {
-                debug!("Close of session {} of {}: {error}", front.session(slot), JavaAddress(connection.peer));
+                debug!(
+                    "Close of session {} of {}: {error}",
+                    front.session(slot),
+                    JavaAddress(connection.peer)
+                );
                 self.recorder.add(Counter::ConnectionDropCount, 1);
                 return false;
             }
         }
         // A write has no reply yet.
-        let is_idle = self.outputs.buffers[slot as usize].pending_bytes() == 0 && !connection.is_readable;
+        let is_idle =
+            self.outputs.buffers[slot as usize].pending_bytes() == 0 && !connection.is_readable;
         if !is_idle || connection.phase.is_ending() {
             self.outputs.mark(slot);
         }
         true
     }
 
-    /// Discards what a lingering connection receives. Returns false when the peer has closed its side.
+    /// Discards what a lingering connection receives. Returns false when the peer has closed its
+    /// side.
     fn discard_input(&mut self, connection: &mut Connection) -> bool {
         loop {
             match connection.stream.read(&mut self.scratch) {
@@ -513,8 +586,14 @@ impl Reactor {
         }
     }
 
-    /// Finds out whether a connection begins with a four-letter word, and passes that on to be answered.
-    fn read_beginning(&mut self, front: &mut Front, slot: u32, connection: &mut Connection) -> Beginning {
+    /// Finds out whether a connection begins with a four-letter word, and passes that on to be
+    /// answered.
+    fn read_beginning(
+        &mut self,
+        front: &mut Front,
+        slot: u32,
+        connection: &mut Connection,
+    ) -> Beginning {
         match connection.input.read_prefix(&mut connection.stream, 4) {
             Ok(Prefix::Ready) => {}
             Ok(Prefix::WouldBlock) => {
@@ -526,7 +605,8 @@ impl Reactor {
         let word: [u8; 4] = connection.input.prefix()[..4].try_into().expect("four bytes");
         let Some(command) = Command::parse(&word) else {
             // No request begins like a record of TLS: it would be longer than any limit allows.
-            let is_tls = first_bytes(&word) != FirstBytes::Plain && self.services.config.security.client_port_unification;
+            let is_tls = first_bytes(&word) != FirstBytes::Plain
+                && self.services.config.security.client_port_unification;
             if is_tls && !connection.stream.is_protected() {
                 connection.phase = Phase::Handshake;
                 return Beginning::Wait;
@@ -556,9 +636,14 @@ impl Reactor {
         front.count_received(slot, word.len());
         // The statistics in the answer include the question.
         self.record(clock::now(), front);
-        info!("Processing {} command from {}", String::from_utf8_lossy(&word), JavaAddress(connection.peer));
+        info!(
+            "Processing {} command from {}",
+            String::from_utf8_lossy(&word),
+            JavaAddress(connection.peer)
+        );
         let alive = Arc::downgrade(connection.alive.insert(Arc::new(())));
-        let question = Question { reactor: self.index, connection: connection.id(slot), command, mask, alive };
+        let question =
+            Question { reactor: self.index, connection: connection.id(slot), command, mask, alive };
         if self.helpers.words.send(question).is_ok() { Beginning::Wait } else { Beginning::Broken }
     }
 
@@ -566,7 +651,11 @@ impl Reactor {
     fn count_plain(&self, connection: &Connection) {
         if self.services.config.security.takes_tls_clients() && !connection.stream.is_protected() {
             let is_local = connection.peer.ip().to_canonical().is_loopback();
-            self.services.metrics.count_lasting(if is_local { Lasting::NonMtlsLocal } else { Lasting::NonMtlsRemote });
+            self.services.metrics.count_lasting(if is_local {
+                Lasting::NonMtlsLocal
+            } else {
+                Lasting::NonMtlsRemote
+            });
         }
     }
 
@@ -574,7 +663,11 @@ impl Reactor {
     fn begin_handshake(&mut self, front: &mut Front, slot: u32, mut connection: Connection) {
         front.closed(slot);
         let is_free = connection.stream.deregister(&self.registry).is_ok();
-        let (Some(handshakes), Some(admission), true) = (&self.helpers.handshakes, connection.admission, is_free) else { return };
+        let (Some(handshakes), Some(admission), true) =
+            (&self.helpers.handshakes, connection.admission, is_free)
+        else {
+            return;
+        };
         let received = connection.input.prefix().to_vec();
         let accepted = Accepted {
             stream: connection.stream,
@@ -587,7 +680,8 @@ impl Reactor {
         handshakes.begin(accepted, received, &self.recorder);
     }
 
-    /// Passes the writes of all connections to the core, and steps of logins that may block to their threads.
+    /// Passes the writes of all connections to the core, and steps of logins that may block to
+    /// their threads.
     fn submit(&mut self, now: Now, front: &mut Front) {
         if !front.exchanges.blocking.is_empty() {
             for step in front.exchanges.blocking.drain(..) {
@@ -620,7 +714,13 @@ impl Reactor {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
                 connection.phase = connection.phase.ended();
                 if connection.is_blocked {
-                    add_final_deadline(&mut self.deadlines, connection, slot, now.mono_ms, limit_ms);
+                    add_final_deadline(
+                        &mut self.deadlines,
+                        connection,
+                        slot,
+                        now.mono_ms,
+                        limit_ms,
+                    );
                 }
             }
         }
@@ -646,7 +746,12 @@ impl Reactor {
         if front.is_held(slot) {
             return self.hold_output(front, slot);
         }
-        let Some(connection) = self.connections[slot as usize].as_deref_mut().filter(|connection| !connection.is_blocked) else { return };
+        let Some(connection) = self.connections[slot as usize]
+            .as_deref_mut()
+            .filter(|connection| !connection.is_blocked)
+        else {
+            return;
+        };
         let buffer = &mut self.outputs.buffers[slot as usize];
         let pending = buffer.pending_bytes();
         let was_full = pending > PENDING_LIMIT_BYTES;
@@ -671,8 +776,15 @@ impl Reactor {
             (Ok(FlushOutcome::WouldBlock), phase) => {
                 connection.is_blocked = true;
                 if phase.is_ending() {
-                    let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
-                    add_final_deadline(&mut self.deadlines, connection, slot, now.mono_ms, limit_ms);
+                    let limit_ms =
+                        u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
+                    add_final_deadline(
+                        &mut self.deadlines,
+                        connection,
+                        slot,
+                        now.mono_ms,
+                        limit_ms,
+                    );
                 }
                 true
             }
@@ -685,7 +797,8 @@ impl Reactor {
         }
     }
 
-    /// Sends nothing on a connection that the member's lease does not cover. It is still read, which keeps its session alive.
+    /// Sends nothing on a connection that the member's lease does not cover. It is still read,
+    /// which keeps its session alive.
     #[cold]
     fn hold_output(&mut self, front: &mut Front, slot: u32) {
         match self.connections[slot as usize].as_deref_mut() {
@@ -696,7 +809,9 @@ impl Reactor {
     }
 
     fn find(&self, id: ConnectionId) -> Option<&Connection> {
-        self.connections[id.slot as usize].as_deref().filter(|connection| connection.serial == id.serial)
+        self.connections[id.slot as usize]
+            .as_deref()
+            .filter(|connection| connection.serial == id.serial)
     }
 
     /// Accepts new connections and distributes them among the reactors.
@@ -727,12 +842,17 @@ impl Reactor {
 
     /// Accepts new connections on the port for TLS, and has their handshakes made.
     fn accept_secure(&mut self, now: Now) {
-        let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes) else { return };
+        let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes)
+        else {
+            return;
+        };
         if !port.is_accept_due(now.mono_ms) {
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {
-            if !handshakes.take(port.accept(&self.services, &self.recorder, now.mono_ms), &self.recorder) {
+            if !handshakes
+                .take(port.accept(&self.services, &self.recorder, now.mono_ms), &self.recorder)
+            {
                 return;
             }
         }
@@ -748,7 +868,8 @@ impl Reactor {
             front.note_secure_port(slot);
         }
         let interest = Interest::READABLE | Interest::WRITABLE;
-        if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest) {
+        if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest)
+        {
             warn!("The connection from {} cannot be polled: {error}", JavaAddress(accepted.peer));
             front.closed(slot);
             return;
@@ -764,7 +885,10 @@ impl Reactor {
         self.outputs.buffers[at] = WriteBuffer::default();
         let connection = self.connections[at].insert(connection);
         list(&mut self.ready, connection, slot);
-        self.deadlines.add(now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms), connection.id(slot));
+        self.deadlines.add(
+            now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms),
+            connection.id(slot),
+        );
     }
 
     fn run_tasks(&mut self, now: Now, front: &mut Front) {
@@ -775,9 +899,13 @@ impl Reactor {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
                 ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
                 ReactorTask::TakeBack => self.take_back(),
-                ReactorTask::Move(address) => self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms)),
+                ReactorTask::Move(address) => {
+                    self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms))
+                }
                 ReactorTask::Answer { connection: ConnectionId { slot, serial }, text, unsent } => {
-                    let connection = self.connections[slot as usize].as_mut().filter(|connection| connection.serial == serial);
+                    let connection = self.connections[slot as usize]
+                        .as_mut()
+                        .filter(|connection| connection.serial == serial);
                     let Some(connection) = connection else { continue };
                     connection.phase = connection.phase.ended();
                     connection.times.active_ms = now.mono_ms;
@@ -794,8 +922,9 @@ impl Reactor {
         self.tasks = tasks;
     }
 
-    /// Closes connections whose clients are silent, by Java's rule: nothing was read or written for the timeout of the session.
-    /// Without a session the whole time is limited, and the peer of an ending connection has to take some bytes in each such time.
+    /// Closes connections whose clients are silent, by Java's rule: nothing was read or written for
+    /// the timeout of the session. Without a session the whole time is limited, and the peer of an
+    /// ending connection has to take some bytes in each such time.
     fn close_silent(&mut self, now: Now, front: &mut Front) {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
@@ -805,10 +934,16 @@ impl Reactor {
             let Some(connection) = self.find(id) else { continue };
             let active_ms = connection.times.active_ms.max(self.delayed_ms);
             let end_ms = match connection.phase {
-                Phase::Handshake | Phase::Word | Phase::Answer | Phase::Closing | Phase::Lingering => active_ms + limit_ms,
+                Phase::Handshake
+                | Phase::Word
+                | Phase::Answer
+                | Phase::Closing
+                | Phase::Lingering => active_ms + limit_ms,
                 // The session of a client that is gone expires first.
                 Phase::Beginning | Phase::Requests if front.has_session(id.slot) => {
-                    active_ms + front.timeout_ms(id.slot) + u64::from(self.services.config.tick_time_ms)
+                    active_ms
+                        + front.timeout_ms(id.slot)
+                        + u64::from(self.services.config.tick_time_ms)
                 }
                 Phase::Beginning | Phase::Requests => connection.times.begun_ms + limit_ms,
             };
@@ -816,7 +951,10 @@ impl Reactor {
                 self.deadlines.add(end_ms, id);
                 continue;
             }
-            debug!("Closing the connection from {}: nothing was read or written for too long", JavaAddress(connection.peer));
+            debug!(
+                "Closing the connection from {}: nothing was read or written for too long",
+                JavaAddress(connection.peer)
+            );
             self.recorder.add(Counter::SessionlessConnectionsExpired, 1);
             self.close(front, id.slot);
         }
@@ -826,7 +964,10 @@ impl Reactor {
         if let Some(mut connection) = self.connections[slot as usize].take() {
             let session = front.session(slot);
             if session != SessionId::NONE {
-                debug!("Closed socket connection for client {} which had sessionid {session}", JavaAddress(connection.peer));
+                debug!(
+                    "Closed socket connection for client {} which had sessionid {session}",
+                    JavaAddress(connection.peer)
+                );
             }
             connection.stream.end();
             let _ = connection.stream.deregister(&self.registry);
@@ -848,13 +989,20 @@ impl Reactor {
             recorder.add(Counter::LargeRequestsRejected, take(&mut stats.large_rejected));
         }
         if let Some(Sizes { last, min, max }) = stats.sizes.take() {
-            recorder.response_sizes(ResponseSizes { last: last as i64, min: min as i64, max: max as i64 });
+            recorder.response_sizes(ResponseSizes {
+                last: last as i64,
+                min: min as i64,
+                max: max as i64,
+            });
         }
         if stats.connects > 0 {
             recorder.add(Counter::ConnectionRequestCount, take(&mut stats.connects));
             recorder.add(Counter::ConnectionRevalidateCount, take(&mut stats.revalidations));
             recorder.add(Counter::ConnectionRejected, take(&mut stats.throttled_connects));
-            recorder.observe_all(Summary::ConnectionTokenDeficit, stats.token_deficits.drain(..).map(|deficit| deficit as i64));
+            recorder.observe_all(
+                Summary::ConnectionTokenDeficit,
+                stats.token_deficits.drain(..).map(|deficit| deficit as i64),
+            );
         }
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
@@ -890,8 +1038,15 @@ fn list(ready: &mut VecDeque<u32>, connection: &mut Connection, slot: u32) {
     }
 }
 
-/// Gives an ending connection a deadline, once: from now on its peer must take some bytes within each `limit_ms`.
-fn add_final_deadline(deadlines: &mut Deadlines, connection: &mut Connection, slot: u32, now_ms: u64, limit_ms: u64) {
+/// Gives an ending connection a deadline, once: from now on its peer must take some bytes within
+/// each `limit_ms`.
+fn add_final_deadline(
+    deadlines: &mut Deadlines,
+    connection: &mut Connection,
+    slot: u32,
+    now_ms: u64,
+    limit_ms: u64,
+) {
     if !std::mem::replace(&mut connection.has_final_deadline, true) {
         connection.times.active_ms = now_ms;
         deadlines.add(now_ms + limit_ms, connection.id(slot));

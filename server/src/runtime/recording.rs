@@ -47,7 +47,8 @@ struct OwnCounts {
 
 impl OwnCounts {
     fn of(core: &Core) -> Self {
-        let CoreCounts { prepared, closes, expired, changes_queued, changes_removed, .. } = core.counts();
+        let CoreCounts { prepared, closes, expired, changes_queued, changes_removed, .. } =
+            core.counts();
         Self { prepared, closes, expired, changes_queued, changes_removed }
     }
 }
@@ -62,11 +63,23 @@ struct QuotaWarning {
 impl PreparationRecorder {
     /// The core of a member has begun to elect already. That counts with its first batch.
     pub fn new(recorder: Recorder) -> Self {
-        Self { recorder, before: OwnCounts::default(), peer_before: PeerCounts::default(), quota_warning: None, log_work: Vec::new() }
+        Self {
+            recorder,
+            before: OwnCounts::default(),
+            peer_before: PeerCounts::default(),
+            quota_warning: None,
+            log_work: Vec::new(),
+        }
     }
 
     /// Records a batch with this number of requests.
-    pub fn record(&mut self, services: &Services, core: &mut Core, requests: u64, times: &BatchTimes) {
+    pub fn record(
+        &mut self,
+        services: &Services,
+        core: &mut Core,
+        requests: u64,
+        times: &BatchTimes,
+    ) {
         let after = OwnCounts::of(core);
         let is_member = services.config.ensemble.is_some();
         if requests == 0 && after == self.before && !is_member {
@@ -78,7 +91,11 @@ impl PreparationRecorder {
         if requests > 0 {
             recorder.add(Counter::PrepProcessorRequestQueued, requests);
             recorder.observe(Summary::PrepProcessorQueueSize, requests as i64);
-            recorder.observe_times(Summary::PrepProcessorQueueTime, ms(read_ms, begun_ms), requests);
+            recorder.observe_times(
+                Summary::PrepProcessorQueueTime,
+                ms(read_ms, begun_ms),
+                requests,
+            );
             if is_member {
                 recorder.observe(Summary::WriteCommitProcRequestQueued, core.in_flight() as i64);
                 if core.peer().role() != Role::Leading {
@@ -91,12 +108,24 @@ impl PreparationRecorder {
         if prepared > 0 {
             recorder.observe_times(Summary::PrepProcessTime, ms(begun_ms, handled_ms), prepared);
             let passed_on_ms = if prepared > TIMED_INPUTS { clock::now_ms() } else { handled_ms };
-            recorder.observe_times(Summary::ProposalProcessTime, ms(handled_ms, passed_on_ms), prepared);
+            recorder.observe_times(
+                Summary::ProposalProcessTime,
+                ms(handled_ms, passed_on_ms),
+                prepared,
+            );
         }
-        recorder.observe_times(Summary::CloseSessionPrepTime, ms(begun_ms, handled_ms), after.closes - before.closes);
+        recorder.observe_times(
+            Summary::CloseSessionPrepTime,
+            ms(begun_ms, handled_ms),
+            after.closes - before.closes,
+        );
         recorder.add(Counter::StaleSessionsExpired, after.expired - before.expired);
-        recorder.add(Counter::OutstandingChangesQueued, after.changes_queued - before.changes_queued);
-        recorder.add(Counter::OutstandingChangesRemoved, after.changes_removed - before.changes_removed);
+        recorder
+            .add(Counter::OutstandingChangesQueued, after.changes_queued - before.changes_queued);
+        recorder.add(
+            Counter::OutstandingChangesRemoved,
+            after.changes_removed - before.changes_removed,
+        );
         if is_member {
             self.record_peer(core);
         }
@@ -126,11 +155,17 @@ impl PreparationRecorder {
                 services.metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, name, 1);
             }
             let is_repeated = self.quota_warning.as_ref().is_some_and(|warning| {
-                warning.path == excess.root && warning.is_of_bytes == excess.of_bytes && now_ms < warning.at_ms + QUOTA_WARNING_INTERVAL_MS
+                warning.path == excess.root
+                    && warning.is_of_bytes == excess.of_bytes
+                    && now_ms < warning.at_ms + QUOTA_WARNING_INTERVAL_MS
             });
             if !is_repeated {
                 warn!("{excess}");
-                self.quota_warning = Some(QuotaWarning { path: excess.root, is_of_bytes: excess.of_bytes, at_ms: now_ms });
+                self.quota_warning = Some(QuotaWarning {
+                    path: excess.root,
+                    is_of_bytes: excess.of_bytes,
+                    at_ms: now_ms,
+                });
             }
         }
     }
@@ -141,17 +176,24 @@ pub fn being_synchronised(peer: &Peer) -> i64 {
     peer.learners().iter().filter(|learner| !learner.is_synced).count() as i64
 }
 
-/// Records what the core did among its peers. If several elections, or synchronisations, have ended in one batch, the duration
-/// of the last one counts for all.
+/// Records what the core did among its peers. If several elections, or synchronisations, have ended
+/// in one batch, the duration of the last one counts for all.
 fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
     recorder.add(Counter::ProposalCount, after.proposals - before.proposals);
     recorder.add(Counter::CommitCount, after.commits - before.commits);
-    recorder.add(Counter::LearnerProposalReceivedCount, after.proposals_received - before.proposals_received);
-    recorder.add(Counter::LearnerCommitReceivedCount, after.commits_received - before.commits_received);
+    recorder.add(
+        Counter::LearnerProposalReceivedCount,
+        after.proposals_received - before.proposals_received,
+    );
+    recorder
+        .add(Counter::LearnerCommitReceivedCount, after.commits_received - before.commits_received);
     recorder.add(Counter::RevalidateCount, after.revalidations - before.revalidations);
     recorder.add(Counter::DiffCount, after.diffs - before.diffs);
     recorder.add(Counter::LookingCount, after.lookings - before.lookings);
-    recorder.add(Counter::QuitLeadingDueToDisloyalVoter, after.disloyal_voters - before.disloyal_voters);
+    recorder.add(
+        Counter::QuitLeadingDueToDisloyalVoter,
+        after.disloyal_voters - before.disloyal_voters,
+    );
     for _ in before.elections..after.elections {
         recorder.observe(Summary::ElectionTime, after.last_election_ms as i64);
     }
@@ -174,7 +216,12 @@ pub struct ApplyRecorder {
 
 impl ApplyRecorder {
     pub fn new(recorder: Recorder) -> Self {
-        Self { recorder, paths: PathLog::default(), written: NamespaceLog::default(), commits: Vec::new() }
+        Self {
+            recorder,
+            paths: PathLog::default(),
+            written: NamespaceLog::default(),
+            commits: Vec::new(),
+        }
     }
 }
 
@@ -201,7 +248,9 @@ impl ApplyMeter<'_> {
     pub fn finish(&mut self) {
         self.record_ways();
         let recorder = self.recorder;
-        self.written.drain(|name, bytes, times| recorder.observe_times_for(SummarySet::WritePerNamespace, name, bytes as i64, times));
+        self.written.drain(|name, bytes, times| {
+            recorder.observe_times_for(SummarySet::WritePerNamespace, name, bytes as i64, times)
+        });
     }
 
     fn record_ways(&mut self) {
@@ -237,7 +286,8 @@ impl Meter for ApplyMeter<'_> {
 
     fn applied(&mut self, time_ms: i64) {
         let way_ms = self.now_ms.saturating_sub(time_ms);
-        self.shortest_way_ms = Some(self.shortest_way_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
+        self.shortest_way_ms =
+            Some(self.shortest_way_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
         if way_ms != self.ways.0 {
             if self.ways.1 > 0 {
                 self.record_ways();

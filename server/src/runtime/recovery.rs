@@ -14,7 +14,8 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Limit for the end of the server before a restore. A request to the AdminServer may hold its directory for a moment.
+/// Limit for the end of the server before a restore. A request to the AdminServer may hold its
+/// directory for a moment.
 const RELEASE_LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Recovered {
@@ -30,11 +31,18 @@ pub struct Recovered {
 ///
 /// # Errors
 /// As [`recover`].
-pub fn recover_after_restore(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
+pub fn recover_after_restore(
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+) -> Result<Recovered, Failure> {
     let begun = Instant::now();
     loop {
         match recover(config, metrics, now) {
-            Err(failure) if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR && begun.elapsed() < RELEASE_LIMIT => {
+            Err(failure)
+                if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR
+                    && begun.elapsed() < RELEASE_LIMIT =>
+            {
                 thread::sleep(Duration::from_millis(20));
             }
             outcome => return outcome,
@@ -48,7 +56,12 @@ pub fn recover_after_restore(config: &ServerConfig, metrics: &Metrics, now: Now)
 /// The files cannot be read, are damaged, or belong to a running server.
 pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
     let begun = Instant::now();
-    let opened = oxkeeper_ledger::open(&RealDisk::shared(), &config.directories(), &config.open_options(), config.tree_options())?;
+    let opened = oxkeeper_ledger::open(
+        &RealDisk::shared(),
+        &config.directories(),
+        &config.open_options(),
+        config.tree_options(),
+    )?;
     opened.notes.iter().for_each(|note| warn!("{note}"));
     let recorder = metrics.recorder();
     recorder.observe(Summary::StartupSnapLoadTime, begun.elapsed().as_millis() as i64);
@@ -63,23 +76,36 @@ pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Rec
         info!("Deleting the ephemerals of session {owner}, which is gone");
         tree.kill_session(*owner, last_zxid, &mut NoopSink);
     }
-    info!("Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}", begun.elapsed().as_millis(), tree.digest() as i64);
+    info!(
+        "Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}",
+        begun.elapsed().as_millis(),
+        tree.digest() as i64
+    );
     recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
-    // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has to exist before. No transaction
-    // tells of deleted orphans, so the next start needs a snapshot, too.
+    // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has
+    // to exist before. No transaction tells of deleted orphans, so the next start needs a snapshot,
+    // too.
     if needs_snapshot || !orphaned.is_empty() {
-        write_first_snapshot(config, &mut recovered, &recorder).map_err(Failure::of("the first snapshot cannot be written"))?;
+        write_first_snapshot(config, &mut recovered, &recorder)
+            .map_err(Failure::of("the first snapshot cannot be written"))?;
     }
     Ok(recovered)
 }
 
 /// Builds the tree from a snapshot and the log behind it.
-fn load(config: &ServerConfig, opened: Opened<Tree>, recorder: &Recorder) -> Result<Recovered, Failure> {
+fn load(
+    config: &ServerConfig,
+    opened: Opened<Tree>,
+    recorder: &Recorder,
+) -> Result<Recovered, Failure> {
     let begun = Instant::now();
     let mut snapshot_zxid = None;
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
-            info!("Reading snapshot {}", config.directories().snapshots().join(&snapshot.name).display());
+            info!(
+                "Reading snapshot {}",
+                config.directories().snapshots().join(&snapshot.name).display()
+            );
             snapshot_zxid = Some(snapshot.zxid);
             let mut tree: Tree = snapshot.state;
             oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
@@ -89,7 +115,10 @@ fn load(config: &ServerConfig, opened: Opened<Tree>, recorder: &Recorder) -> Res
     };
     let mut replayed = Replayed::default();
     let report = |wrong: DigestMismatch| {
-        error!("Digests are not matching at {}: {:#x} was announced, the tree has {:#x}", wrong.zxid, wrong.announced, wrong.actual);
+        error!(
+            "Digests are not matching at {}: {:#x} was announced, the tree has {:#x}",
+            wrong.zxid, wrong.announced, wrong.actual
+        );
     };
     let count = |_, payload: &[u8]| {
         replayed.txns += 1;
@@ -105,7 +134,11 @@ fn load(config: &ServerConfig, opened: Opened<Tree>, recorder: &Recorder) -> Res
     Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed })
 }
 
-fn write_first_snapshot(config: &ServerConfig, recovered: &mut Recovered, recorder: &Recorder) -> io::Result<()> {
+fn write_first_snapshot(
+    config: &ServerConfig,
+    recovered: &mut Recovered,
+    recorder: &Recorder,
+) -> io::Result<()> {
     let begun = Instant::now();
     let Recovered { store, tree, .. } = recovered;
     let (zxid, digest) = (tree.last_zxid(), tree.digest());

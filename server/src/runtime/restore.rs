@@ -1,8 +1,10 @@
-//! Restores a snapshot that the AdminServer receives. It is received and checked while the server runs. Then the server stops,
-//! the snapshot replaces all files, and the server starts again in the same process.
+//! Restores a snapshot that the AdminServer receives. It is received and checked while the server
+//! runs. Then the server stops, the snapshot replaces all files, and the server starts again in the
+//! same process.
 //!
-//! Java replaces the database under its connections, and keeps logs that do not follow it. Here connections are closed for a
-//! moment, and the files match what is served. The old files are kept aside.
+//! Java replaces the database under its connections, and keeps logs that do not follow it. Here
+//! connections are closed for a moment, and the files match what is served. The old files are kept
+//! aside.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -28,7 +30,8 @@ pub const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An upload without progress ends after this time.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 
-/// A complete and checked snapshot in a temporary file, which the next start deletes if it is not installed.
+/// A complete and checked snapshot in a temporary file, which the next start deletes if it is not
+/// installed.
 #[derive(Debug)]
 pub struct Staged {
     path: PathBuf,
@@ -62,12 +65,14 @@ impl RestoreRequest {
 /// Receives a snapshot and checks all of it.
 ///
 /// # Errors
-/// The bytes are no snapshot, their sender is too slow, the server is stopping, or the disk has failed.
+/// The bytes are no snapshot, their sender is too slow, the server is stopping, or the disk has
+/// failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
-    let path = services.config.snap_dir().join(format!("{}restore.{number}", names::TEMPORARY_PREFIX));
+    let path =
+        services.config.snap_dir().join(format!("{}restore.{number}", names::TEMPORARY_PREFIX));
     let staged = receive(services, from, &path).and_then(|()| check(services, path.clone()));
     if staged.is_err() {
         // If this fails, the next start deletes the file.
@@ -91,7 +96,9 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
                 file.write_all(&piece[..count])?;
                 received_at = Instant::now();
             }
-            Err(error) if error.kind() == io::ErrorKind::TimedOut && received_at.elapsed() < IDLE_LIMIT => {}
+            Err(error)
+                if error.kind() == io::ErrorKind::TimedOut
+                    && received_at.elapsed() < IDLE_LIMIT => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
@@ -103,32 +110,54 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
     let compression = compression_of(&RealDisk::shared(), &path)?;
     let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?;
-    let tree = oxkeeper_tree::snapshot::load(&mut reader, config.tree_options()).map_err(|error| invalid(error.to_string()))?;
+    let tree = oxkeeper_tree::snapshot::load(&mut reader, config.tree_options())
+        .map_err(|error| invalid(error.to_string()))?;
     let end = reader.finish()?;
-    let zxid = end.last_zxid.ok_or_else(|| invalid("the snapshot does not say of which zxid it is".to_owned()))?;
-    if let Some(digest) = end.digest.filter(|digest| config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid)
-        && digest.digest != tree.digest()
+    let zxid = end
+        .last_zxid
+        .ok_or_else(|| invalid("the snapshot does not say of which zxid it is".to_owned()))?;
+    if let Some(digest) = end.digest.filter(|digest| {
+        config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
+    }) && digest.digest != tree.digest()
     {
-        return Err(invalid(format!("the digest of the snapshot is {:#x}, and it says {:#x}", tree.digest(), digest.digest)));
+        return Err(invalid(format!(
+            "the digest of the snapshot is {:#x}, and it says {:#x}",
+            tree.digest(),
+            digest.digest
+        )));
     }
     let bytes = fs::metadata(&path)?.len();
-    info!("The snapshot {zxid} to be restored has come: {bytes} bytes, {} znodes, {} sessions", tree.node_count(), tree.session_count());
+    info!(
+        "The snapshot {zxid} to be restored has come: {bytes} bytes, {} znodes, {} sessions",
+        tree.node_count(),
+        tree.session_count()
+    );
     Ok(Staged { path, compression, zxid })
 }
 
 /// Makes a staged snapshot the only history. All threads that write files must have ended.
 ///
-/// Clients refuse a server that is behind what they have seen, so zxids never go back: the snapshot counts as the state after
-/// the last transaction of the old history if that is later.
+/// Clients refuse a server that is behind what they have seen, so zxids never go back: the snapshot
+/// counts as the state after the last transaction of the old history if that is later.
 ///
 /// # Errors
 /// Those of the disk.
 pub fn install(dispatcher: &Dispatcher, staged: &Staged) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
-    fs::rename(&staged.path, directory.join(format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, staged.compression))))?;
+    fs::rename(
+        &staged.path,
+        directory.join(format!(
+            "{}{}",
+            names::STAGED_PREFIX,
+            names::snapshot_name(zxid, staged.compression)
+        )),
+    )?;
     File::open(&directory)?.sync_all()?;
     unpoisoned(dispatcher.services.store.lock()).adopt_restored(zxid)?;
-    info!("Restored to {}, which follows {zxid}: the files from before were put aside", staged.zxid);
+    info!(
+        "Restored to {}, which follows {zxid}: the files from before were put aside",
+        staged.zxid
+    );
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! The life cycle of the server: [`Opened::open`] recovers the files and binds the port, [`Opened::start`] starts the threads,
-//! [`Server::wait`] waits for a signal, and [`Server::stop`] ends the threads so that no acknowledged write is lost.
+//! The life cycle of the server: [`Opened::open`] recovers the files and binds the port,
+//! [`Opened::start`] starts the threads, [`Server::wait`] waits for a signal, and [`Server::stop`]
+//! ends the threads so that no acknowledged write is lost.
 
 use super::admin::{AdminServer, Attached};
 use super::client_port::ClientPort;
@@ -51,7 +52,9 @@ use std::time::Instant;
 /// # Errors
 /// The server cannot start, or has to end.
 pub fn serve(config: ServerConfig) -> Result<(), Failure> {
-    let audit = AuditLog::open(&config.operator).map_err(Failure::of("the audit log cannot be opened"))?.map(Arc::new);
+    let audit = AuditLog::open(&config.operator)
+        .map_err(Failure::of("the audit log cannot be opened"))?
+        .map(Arc::new);
     if let (Some(ensemble), Some(config_file)) = (&config.ensemble, &config.config_file)
         && config.reconfig_enabled
         && ensemble.dynamic_config_file.is_none()
@@ -69,14 +72,20 @@ fn run(config: ServerConfig, audit: Option<&Arc<AuditLog>>) -> Result<(), Failur
     let missing = config.missing_directories();
     let outcome = run_in_directories(config, audit);
     if outcome.is_err() {
-        // A start that fails, for instance since a port is taken, leaves no empty directories. Others stay.
+        // A start that fails, for instance since a port is taken, leaves no empty directories.
+        // Others stay.
         missing.iter().for_each(|directory| drop(std::fs::remove_dir(directory)));
     }
     outcome
 }
 
-fn run_in_directories(mut config: ServerConfig, audit: Option<&Arc<AuditLog>>) -> Result<(), Failure> {
-    config.prepare_directories().map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
+fn run_in_directories(
+    mut config: ServerConfig,
+    audit: Option<&Arc<AuditLog>>,
+) -> Result<(), Failure> {
+    config
+        .prepare_directories()
+        .map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
     let security = LinkSecurity::open(&config)?;
     let operators = OperatorPorts::open(&config)?;
     let client_tls = open_client_tls(&config)?;
@@ -91,7 +100,9 @@ fn run_in_directories(mut config: ServerConfig, audit: Option<&Arc<AuditLog>>) -
         let end = server.wait();
         let Some(next) = server.stop(end, &operators)? else { return Ok(()) };
         config.clients.client_port = next.client_port;
-        if let (Some(address), Some(port)) = (&mut config.security.secure_client_address, next.secure_client_port) {
+        if let (Some(address), Some(port)) =
+            (&mut config.security.secure_client_address, next.secure_client_port)
+        {
             address.set_port(port);
         }
         restored = Some(next);
@@ -101,7 +112,9 @@ fn run_in_directories(mut config: ServerConfig, audit: Option<&Arc<AuditLog>>) -
 /// Reads the certificates for the ports that take TLS from clients.
 fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, Failure> {
     let takes_tls = config.security.takes_tls_clients();
-    takes_tls.then(|| tls::open(tls::options(config, tls::Family::Client)?, tls::Side::Server)).transpose()
+    takes_tls
+        .then(|| tls::open(tls::options(config, tls::Family::Client)?, tls::Side::Server))
+        .transpose()
 }
 
 /// The ports for operators, which stay open while a snapshot is restored.
@@ -124,7 +137,12 @@ impl OperatorPorts {
         Ok(Self { metrics, admin })
     }
 
-    fn attach(&self, dispatcher: &Arc<Dispatcher>, snapshots: &SnapshotRequests, restore: &Arc<RestoreRequest>) {
+    fn attach(
+        &self,
+        dispatcher: &Arc<Dispatcher>,
+        snapshots: &SnapshotRequests,
+        restore: &Arc<RestoreRequest>,
+    ) {
         if let Some(admin) = &self.admin {
             admin.attach(Attached::new(dispatcher.clone(), snapshots.clone(), restore.clone()));
         }
@@ -158,17 +176,24 @@ struct Opened {
 }
 
 impl Opened {
-    fn open(mut config: ServerConfig, audit: Option<Arc<AuditLog>>, is_restored: bool) -> Result<Self, Failure> {
+    fn open(
+        mut config: ServerConfig,
+        audit: Option<Arc<AuditLog>>,
+        is_restored: bool,
+    ) -> Result<Self, Failure> {
         let begun = Instant::now();
         let signals = signals::catch()?;
         raise_file_limit();
         log_options(&config);
         let now = clock::now();
         // Before the first hash table is made: clients choose the keys of those of the tree.
-        oxkeeper_proto::collections::set_seed(now.wall_ms as u64 ^ u64::from(std::process::id()) << 40);
+        oxkeeper_proto::collections::set_seed(
+            now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
+        );
         let metrics = Metrics::new();
-        let schemes = Schemes::new(&sasl::scheme_options(&config, &metrics)?)
-            .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() })?;
+        let schemes = Schemes::new(&sasl::scheme_options(&config, &metrics)?).map_err(|error| {
+            Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
+        })?;
         let schemes = Arc::new(schemes);
         let listeners = Listeners::bind(&config)?;
         if matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }) {
@@ -181,14 +206,22 @@ impl Opened {
         let Recovered { store, tree, snapshot_zxid, replayed } = recover(&config, &metrics, now)?;
         let peer = open_peer(&mut config, &store, &tree, replayed, now)?;
         let store = Arc::new(Mutex::new(store));
-        let ledger = Ledger::new(store.clone(), LedgerOptions { tree: config.tree_options(), log: config.log_options() })
-            .map_err(Failure::of("the transaction log cannot be opened"))?;
+        let ledger = Ledger::new(
+            store.clone(),
+            LedgerOptions { tree: config.tree_options(), log: config.log_options() },
+        )
+        .map_err(Failure::of("the transaction log cannot be opened"))?;
         let core_options = config.core_options();
         let reports = core_options.reports.clone();
         let core = match peer {
             Some(peer) => {
                 let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
-                core.check_acls_eagerly(config.ensemble.as_ref().is_some_and(|ensemble| ensemble.options.eager_acl_check));
+                core.check_acls_eagerly(
+                    config
+                        .ensemble
+                        .as_ref()
+                        .is_some_and(|ensemble| ensemble.options.eager_acl_check),
+                );
                 core.keep_clients(now, config.keep_clients_ms());
                 core
             }
@@ -199,7 +232,18 @@ impl Opened {
         services.reports = reports;
         services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
         services.secure_client_port = port_of(listeners.secure.as_ref());
-        Ok(Self { begun, now, signals, services: Arc::new(services), listeners, core, tree, ledger, snapshot_zxid, replayed })
+        Ok(Self {
+            begun,
+            now,
+            signals,
+            services: Arc::new(services),
+            listeners,
+            core,
+            tree,
+            ledger,
+            snapshot_zxid,
+            replayed,
+        })
     }
 
     fn start(
@@ -208,20 +252,37 @@ impl Opened {
         link_security: Option<Arc<LinkSecurity>>,
         client_tls: Option<&Arc<tls::Context>>,
     ) -> Result<Server, Failure> {
-        let Self { begun, now, signals, services, listeners, core, tree, ledger, snapshot_zxid, replayed } = self;
+        let Self {
+            begun,
+            now,
+            signals,
+            services,
+            listeners,
+            core,
+            tree,
+            ledger,
+            snapshot_zxid,
+            replayed,
+        } = self;
         let ready = listeners.ready_message(services.config.ensemble.is_some());
         let is_snapshot_old = snapshot_zxid != Some(tree.last_zxid());
         let reactors = open_reactors(&services, now)?;
         if services.config.ensemble.is_some() {
-            reactors.iter().for_each(|reactor| unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease()));
+            reactors.iter().for_each(|reactor| {
+                unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease())
+            });
         }
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
         let (to_log, logger) = mpsc::sync_channel::<Logger>(1);
         let run_logger = move || logger.recv().into_iter().for_each(Logger::run);
-        let log_wakeup = Wakeup::of_thread(threads.spawn(Place::Log, "SyncThread:0", run_logger)?);
+        let log_wakeup =
+            Wakeup::of_thread(threads.spawn(Place::Log, "SyncThread:0", run_logger)?);
         let sockets = match &services.config.ensemble {
-            Some(ensemble) => Some(PeerSockets::open(ensemble, link_security, &services.metrics).map_err(Failure::of("epoll"))?),
+            Some(ensemble) => Some(
+                PeerSockets::open(ensemble, link_security, &services.metrics)
+                    .map_err(Failure::of("epoll"))?,
+            ),
             None => None,
         };
         let links = sockets.as_ref().map(|sockets| sockets.links().clone());
@@ -244,8 +305,8 @@ impl Opened {
             dynamic_files: services.config.dynamic_files(),
         };
         to_log.send(logger).map_err(|_| Failure::unexpected("the log's thread is gone"))?;
-        // As in Java, a start ends with a snapshot, except for members: their trees may hold transactions that were never
-        // committed.
+        // As in Java, a start ends with a snapshot, except for members: their trees may hold
+        // transactions that were never committed.
         if is_snapshot_old && dispatcher.links.is_none() {
             snapshots.begin(&dispatcher);
         }
@@ -255,7 +316,11 @@ impl Opened {
         if let Some(sockets) = sockets {
             start_peers(&mut threads, &dispatcher, sockets)?;
         }
-        info!("{ready} after {} ms with {} reactors", begun.elapsed().as_millis(), dispatcher.reactors.len());
+        info!(
+            "{ready} after {} ms with {} reactors",
+            begun.elapsed().as_millis(),
+            dispatcher.reactors.len()
+        );
         let notifier = notify(&dispatcher, &ready);
         Ok(Server { dispatcher, threads, signals, restore, notifier })
     }
@@ -320,24 +385,39 @@ impl Server {
         info!("Shutdown complete: everything is on disk through {}", dispatcher.tree().last_zxid());
         // A signal may have come while a snapshot was staged.
         let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
-        restore::install(&dispatcher, &staged)
-            .map_err(|error| Failure::unexpected(format!("the snapshot {} could not be put in place: {error}", staged.zxid)))?;
-        let (client_port, secure_client_port) = (services.client_port(), services.secure_client_port);
+        restore::install(&dispatcher, &staged).map_err(|error| {
+            Failure::unexpected(format!(
+                "the snapshot {} could not be put in place: {error}",
+                staged.zxid
+            ))
+        })?;
+        let (client_port, secure_client_port) =
+            (services.client_port(), services.secure_client_port);
         Ok(Some(Restored { client_port, secure_client_port, notifier }))
     }
 }
 
-/// Makes the peer of a member from what its files say. The configuration learns of a proposed one in the tree.
-fn open_peer(config: &mut ServerConfig, store: &Store, tree: &Tree, replayed: Replayed, now: Now) -> Result<Option<Peer>, Failure> {
+/// Makes the peer of a member from what its files say. The configuration learns of a proposed one
+/// in the tree.
+fn open_peer(
+    config: &mut ServerConfig,
+    store: &Store,
+    tree: &Tree,
+    replayed: Replayed,
+    now: Now,
+) -> Result<Option<Peer>, Failure> {
     let unexpected = |damaged: Damaged| Failure::unexpected(damaged.to_string());
     let Some(ensemble) = &mut config.ensemble else {
         store.epochs().load_alone(store.found(), store.logged()).map_err(unexpected)?;
         return Ok(None);
     };
-    let mut durable: Durable = oxkeeper_ledger::claims(store, ensemble.my_id, config.storage.new_member_votes).map_err(unexpected)?;
+    let mut durable: Durable =
+        oxkeeper_ledger::claims(store, ensemble.my_id, config.storage.new_member_votes)
+            .map_err(unexpected)?;
     if replayed.has_diverged {
         warn!(
-            "The files do not make the tree that their last transaction announces: this server has no vote before a leader has sent it a snapshot"
+            "The files do not make the tree that their last transaction announces: this server \
+             has no vote before a leader has sent it a snapshot"
         );
         durable.distrust_tree();
     }
@@ -346,26 +426,53 @@ fn open_peer(config: &mut ServerConfig, store: &Store, tree: &Tree, replayed: Re
         oxkeeper_ledger::last_seen(ensemble.my_id, &mut known, tree, durable.current);
         ensemble.last_seen = known.last_seen;
     }
-    info!("Last zxid {}, accepted epoch {:x}, current epoch {:x}", durable.last_zxid, durable.accepted, durable.current);
+    info!(
+        "Last zxid {}, accepted epoch {:x}, current epoch {:x}",
+        durable.last_zxid, durable.accepted, durable.current
+    );
     let ensemble = ensemble.clone();
     let seed = now.wall_ms as u64 ^ (ensemble.my_id.0 as u64) << 48;
-    Ok(Some(Peer::member(config.peer_options(&ensemble, seed), ensemble.config, durable, now.mono_ms)))
+    Ok(Some(Peer::member(
+        config.peer_options(&ensemble, seed),
+        ensemble.config,
+        durable,
+        now.mono_ms,
+    )))
 }
 
 fn open_reactors(services: &Services, now: Now) -> Result<Vec<ReactorHandle>, Failure> {
     // Tests set this variable; whatever follows a slash is ignored.
-    let of_test = || std::env::var("OXKEEPER_REACTORS").ok()?.split('/').next()?.parse().ok().filter(|count| *count > 0);
+    let of_test = || {
+        std::env::var("OXKEEPER_REACTORS")
+            .ok()?
+            .split('/')
+            .next()?
+            .parse()
+            .ok()
+            .filter(|count| *count > 0)
+    };
     // The standard library heeds both the affinity mask and the quota of the cgroup.
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    let count = services.config.clients.reactors.or_else(of_test).unwrap_or_else(processors).min(MOST_REACTORS);
-    let options = FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
+    let count = services
+        .config
+        .clients
+        .reactors
+        .or_else(of_test)
+        .unwrap_or_else(processors)
+        .min(MOST_REACTORS);
+    let options =
+        FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
     let in_flight = Arc::default();
-    let open = |index| ReactorHandle::new(index, Poll::new()?, services, options.clone(), &in_flight);
+    let open =
+        |index| ReactorHandle::new(index, Poll::new()?, services, options.clone(), &in_flight);
     (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))
 }
 
 /// Starts the threads that write snapshots, record milestones and move memory into huge pages.
-fn start_helpers(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<SnapshotRequests, Failure> {
+fn start_helpers(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<SnapshotRequests, Failure> {
     let (requests, snapshots) = Snapshots::new();
     let own = dispatcher.clone();
     threads.spawn(Place::Snapshots, "Snapshot Thread", move || snapshots.run(&own))?;
@@ -382,9 +489,16 @@ fn start_helpers(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Res
     *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
     let (own, stopping, snapshots) = (dispatcher.clone(), dispatcher.clone(), requests.clone());
     let stop = move || drop(unpoisoned(stopping.milestones.lock()).take());
-    threads.spawn_until(Place::Milestones, "Milestones", stop, move || milestones::run(&own, &snapshots, &recorded))?;
+    threads.spawn_until(Place::Milestones, "Milestones", stop, move || {
+        milestones::run(&own, &snapshots, &recorded)
+    })?;
     let (end, ended) = mpsc::channel();
-    threads.spawn_until(Place::HugePages, "HugePages", move || drop(end), move || huge_pages::run(&ended))?;
+    threads.spawn_until(
+        Place::HugePages,
+        "HugePages",
+        move || drop(end),
+        move || huge_pages::run(&ended),
+    )?;
     Ok(requests)
 }
 
@@ -400,36 +514,56 @@ fn start_reactors(
     threads.spawn(Place::FourLetterWords, "CommandThread", move || words.run(&asked))?;
     let maintenance = Maintenance::new(dispatcher.clone());
     threads.spawn(Place::Maintenance, "SessionTracker", move || maintenance.run())?;
-    let handshakes = client_tls.map(|context| Handshakes::start(threads, dispatcher, context)).transpose()?;
-    let helpers = Helpers { words: questions, handshakes, logins: logins::start(threads, dispatcher)? };
+    let handshakes =
+        client_tls.map(|context| Handshakes::start(threads, dispatcher, context)).transpose()?;
+    let helpers =
+        Helpers { words: questions, handshakes, logins: logins::start(threads, dispatcher)? };
     let config = &dispatcher.services.config;
     // Limits count for each port, as in Java.
-    let handshakes = helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
+    let handshakes =
+        helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
     let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
     let mut ports = Ports { plain: Some(ClientPort::new(listeners.plain, config)), secure };
     for index in 0..dispatcher.reactors.len() {
-        Reactor::open(dispatcher, index, std::mem::take(&mut ports), helpers.clone()).map_err(Failure::of("epoll"))?;
+        Reactor::open(dispatcher, index, std::mem::take(&mut ports), helpers.clone())
+            .map_err(Failure::of("epoll"))?;
     }
     drop(helpers);
     for index in 0..dispatcher.reactors.len() {
         let dispatcher = dispatcher.clone();
-        threads.spawn(Place::Reactors, &format!("NIOWorkerThread-{}", index + 1), move || reactor::drive(&dispatcher, index))?;
+        threads.spawn(Place::Reactors, &format!("NIOWorkerThread-{}", index + 1), move || {
+            reactor::drive(&dispatcher, index)
+        })?;
     }
     Ok(())
 }
 
-fn start_peers(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>, sockets: PeerSockets) -> Result<(), Failure> {
+fn start_peers(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+    sockets: PeerSockets,
+) -> Result<(), Failure> {
     let config = &dispatcher.services.config;
-    let (tick_ms, longest) = (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
+    let (tick_ms, longest) =
+        (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
     let wakeup = sockets.links().wakeup.clone();
     let vitals = dispatcher.core().peer().vitals().clone();
-    let (peers, beats) = Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
+    let (peers, beats) =
+        Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
     let election = beats.election.wakeup.clone();
-    threads.spawn_until(Place::Peers, "Heartbeats", move || election.wake(), move || beats.run())?;
-    threads.spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms)).map(drop)
+    threads.spawn_until(
+        Place::Peers,
+        "Heartbeats",
+        move || election.wake(),
+        move || beats.run(),
+    )?;
+    threads
+        .spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms))
+        .map(drop)
 }
 
-/// Tells the service manager that the server is ready, and from then on that its locks can be had and its reactors take turns.
+/// Tells the service manager that the server is ready, and from then on that its locks can be had
+/// and its reactors take turns.
 fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     // While a snapshot is restored there is no dispatcher, and the process counts as alive.
     let guarded = Arc::downgrade(dispatcher);
@@ -454,7 +588,8 @@ struct Listeners {
 impl Listeners {
     /// Binds the ports that the configuration has. A member may have none.
     fn bind(config: &ServerConfig) -> Result<Self, Failure> {
-        let has_none = config.security.is_secure_only || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
+        let has_none = config.security.is_secure_only
+            || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
         let plain = if config.clients.client_port == 0 && has_none {
             None
         } else {
@@ -465,13 +600,17 @@ impl Listeners {
             Some(bind(config, config.client_address(), &shown, "clientPort")?)
         };
         let secure = config.security.secure_client_address;
-        let secure = secure.map(|address| bind(config, address, &address.to_string(), "secureClientPort")).transpose()?;
+        let secure = secure
+            .map(|address| bind(config, address, &address.to_string(), "secureClientPort"))
+            .transpose()?;
         Ok(Self { plain, secure })
     }
 
     fn ready_message(&self, is_member: bool) -> String {
         let begins = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
-        let address = |listener: &Option<Listener>| listener.as_ref().and_then(|listener| listener.local_address().ok());
+        let address = |listener: &Option<Listener>| {
+            listener.as_ref().and_then(|listener| listener.local_address().ok())
+        };
         match (address(&self.plain), address(&self.secure)) {
             (Some(plain), Some(secure)) => format!("{begins} {plain}, and with TLS on {secure}"),
             (Some(plain), None) => format!("{begins} {plain}"),
@@ -489,7 +628,9 @@ fn port_of(listener: Option<&Listener>) -> Option<u16> {
 fn log_options(config: &ServerConfig) {
     info!("autopurge.snapRetainCount set to {}", config.storage.autopurge_snap_retain_count);
     match config.storage.autopurge_interval_ms {
-        Some(interval_ms) if interval_ms % 3_600_000 == 0 => info!("autopurge.purgeInterval set to {}", interval_ms / 3_600_000),
+        Some(interval_ms) if interval_ms % 3_600_000 == 0 => {
+            info!("autopurge.purgeInterval set to {}", interval_ms / 3_600_000)
+        }
         Some(interval_ms) => info!("autopurge.purgeInterval set to {interval_ms} ms"),
         None => {
             info!("autopurge.purgeInterval set to 0");
@@ -499,7 +640,8 @@ fn log_options(config: &ServerConfig) {
     info!("minSessionTimeout set to {} ms", config.clients.min_session_timeout_ms);
     info!("maxSessionTimeout set to {} ms", config.clients.max_session_timeout_ms);
     info!(
-        "Created server with tickTime {} ms minSessionTimeout {} ms maxSessionTimeout {} ms clientPortListenBacklog {} dataLogdir {} snapdir {}",
+        "Created server with tickTime {} ms minSessionTimeout {} ms maxSessionTimeout {} ms \
+         clientPortListenBacklog {} dataLogdir {} snapdir {}",
         config.tick_time_ms,
         config.clients.min_session_timeout_ms,
         config.clients.max_session_timeout_ms,
@@ -517,20 +659,34 @@ fn log_options(config: &ServerConfig) {
 }
 
 /// Binds a port for clients. `option` has its number.
-fn bind(config: &ServerConfig, address: SocketAddr, shown: &str, option: &str) -> Result<Listener, Failure> {
+fn bind(
+    config: &ServerConfig,
+    address: SocketAddr,
+    shown: &str,
+    option: &str,
+) -> Result<Listener, Failure> {
     info!("binding to port {shown}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
         let remedy = match error.kind() {
-            std::io::ErrorKind::AddrInUse => format!(": another program listens there; end it, or change {option}"),
-            std::io::ErrorKind::AddrNotAvailable => format!(": this machine does not have the address now; see {option}Address"),
-            std::io::ErrorKind::PermissionDenied => format!(": ports below 1024 need a privilege; change {option}"),
+            std::io::ErrorKind::AddrInUse => {
+                format!(": another program listens there; end it, or change {option}")
+            }
+            std::io::ErrorKind::AddrNotAvailable => {
+                format!(": this machine does not have the address now; see {option}Address")
+            }
+            std::io::ErrorKind::PermissionDenied => {
+                format!(": ports below 1024 need a privilege; change {option}")
+            }
             _ => String::new(),
         };
-        Failure::unexpected(format!("Unexpected exception, exiting abnormally: cannot bind to {shown}: {error}{remedy}"))
+        Failure::unexpected(format!(
+            "Unexpected exception, exiting abnormally: cannot bind to {shown}: {error}{remedy}"
+        ))
     })
 }
 
-/// Raises the limit of open files to the highest allowed one. On most machines it is 1024, which a crowd of clients exhausts.
+/// Raises the limit of open files to the highest allowed one. On most machines it is 1024, which a
+/// crowd of clients exhausts.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let shown = |files: Option<u64>| files.map_or("none".to_owned(), |files| files.to_string());
@@ -538,7 +694,15 @@ fn raise_file_limit() {
         return;
     }
     match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
-        Ok(()) => info!("Open files: the limit of {} is raised to {}", shown(limit.current), shown(limit.maximum)),
-        Err(error) => warn!("Open files: the limit of {} cannot be raised to {}: {error}", shown(limit.current), shown(limit.maximum)),
+        Ok(()) => info!(
+            "Open files: the limit of {} is raised to {}",
+            shown(limit.current),
+            shown(limit.maximum)
+        ),
+        Err(error) => warn!(
+            "Open files: the limit of {} cannot be raised to {}: {error}",
+            shown(limit.current),
+            shown(limit.maximum)
+        ),
     }
 }

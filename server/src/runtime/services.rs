@@ -1,4 +1,5 @@
-//! What all threads of a server use beside the core and the tree: configuration, status, metrics, logs and files.
+//! What all threads of a server use beside the core and the tree: configuration, status, metrics,
+//! logs and files.
 
 use super::clock;
 use super::health::HealthMonitor;
@@ -37,18 +38,27 @@ pub struct Services {
     pub secure_client_port: Option<u16>,
     /// TLS handshakes of clients that are under way.
     pub tls_handshakes: Arc<AtomicUsize>,
-    /// Whether the service manager knows that the server is ready. What the server shows of its health comes later and would be
-    /// replaced by that message.
+    /// Whether the service manager knows that the server is ready. What the server shows of its
+    /// health comes later and would be replaced by that message.
     pub is_announced: AtomicBool,
     serving_since_ms: AtomicU64,
     is_leaving: AtomicBool,
 }
 
 impl Services {
-    pub fn new(config: ServerConfig, schemes: Arc<Schemes>, metrics: Metrics, store: Arc<Mutex<Store>>) -> Self {
+    pub fn new(
+        config: ServerConfig,
+        schemes: Arc<Schemes>,
+        metrics: Metrics,
+        store: Arc<Mutex<Store>>,
+    ) -> Self {
         let now_ms = clock::now_ms();
         Self {
-            status: SharedStatus::new(if config.ensemble.is_some() { Status::Joining } else { Status::Serving }),
+            status: SharedStatus::new(if config.ensemble.is_some() {
+                Status::Joining
+            } else {
+                Status::Serving
+            }),
             exporter: Exporter::default(),
             busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
             audit: None,
@@ -77,7 +87,8 @@ impl Services {
         self.status.is_stopping()
     }
 
-    /// Lets the reactors read no more requests, and end each connection whose requests are answered. The server stops soon.
+    /// Lets the reactors read no more requests, and end each connection whose requests are
+    /// answered. The server stops soon.
     pub fn leave(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
     }
@@ -86,7 +97,8 @@ impl Services {
         self.is_leaving.load(Ordering::Relaxed)
     }
 
-    /// Begins a new period of service, with new statistics: Java has a new server object in each term.
+    /// Begins a new period of service, with new statistics: Java has a new server object in each
+    /// term.
     pub fn begin_service(&self, now_ms: u64) {
         self.serving_since_ms.store(now_ms, Ordering::Relaxed);
         self.metrics.begin_server();

@@ -1,5 +1,5 @@
-//! Snapshots of the running server, one at a time: the tree is copied in small pieces, while requests go on. And the purge of
-//! old files.
+//! Snapshots of the running server, one at a time: the tree is copied in small pieces, while
+//! requests go on. And the purge of old files.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -22,8 +22,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Bytes that are copied under one lock of the tree: some tens of microseconds.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Sleep after each piece, in percent of the time that it took, by [`SnapshotState::urgency`]. It leaves the disk to the log's
-/// syncs and the cores to the reactors. An urgent snapshot takes more: the log that a start replays must not grow for ever.
+/// Sleep after each piece, in percent of the time that it took, by [`SnapshotState::urgency`]. It
+/// leaves the disk to the log's syncs and the cores to the reactors. An urgent snapshot takes more:
+/// the log that a start replays must not grow for ever.
 const WRITING_REST_PERCENT: [u32; 3] = [200, 100, 25];
 /// The same while the file is read back: disks prefer reads to the log's syncs.
 const READING_REST_PERCENT: [u32; 3] = [800, 400, 100];
@@ -62,7 +63,8 @@ impl Job {
 #[derive(Default)]
 struct SnapshotState {
     is_running: AtomicBool,
-    /// How many times a start would replay more than it should, because the snapshot is not finished.
+    /// How many times a start would replay more than it should, because the snapshot is not
+    /// finished.
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is given up.
     is_cancelled: AtomicBool,
@@ -117,8 +119,8 @@ impl SnapshotRequests {
         self.write(dispatcher, || dispatcher.services.status.get().is_serving())
     }
 
-    /// Writes a snapshot that reaches a committed zxid, unless this process has written one already. Of several learners that
-    /// need one, most find it written when their turn comes.
+    /// Writes a snapshot that reaches a committed zxid, unless this process has written one
+    /// already. Of several learners that need one, most find it written when their turn comes.
     ///
     /// # Errors
     /// As [`Self::take`].
@@ -127,7 +129,10 @@ impl SnapshotRequests {
         let begun = Instant::now();
         while dispatcher.tree().last_zxid() < through {
             if begun.elapsed() > APPLY_LIMIT || services.is_stopping() {
-                return Err(io::Error::new(io::ErrorKind::ResourceBusy, format!("{through} is not applied yet")));
+                return Err(io::Error::new(
+                    io::ErrorKind::ResourceBusy,
+                    format!("{through} is not applied yet"),
+                ));
             }
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -139,28 +144,39 @@ impl SnapshotRequests {
         }
         // A learner gives up after initLimit.
         self.state.urgency.fetch_max(2, Ordering::Relaxed);
-        // A leader that is not established yet may need the snapshot for the learner that completes its quorum. Its tree holds
-        // only transactions of the history that it offers.
-        self.write(dispatcher, || services.status.get().is_serving() || dispatcher.leads()).map(drop)
+        // A leader that is not established yet may need the snapshot for the learner that completes
+        // its quorum. Its tree holds only transactions of the history that it offers.
+        self.write(dispatcher, || services.status.get().is_serving() || dispatcher.leads())
+            .map(drop)
     }
 
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
         let begun = Instant::now();
         while self.state.is_running.swap(true, Ordering::SeqCst) {
             if begun.elapsed() > TURN_LIMIT || services.is_stopping() {
-                return Err(io::Error::new(io::ErrorKind::ResourceBusy, "another snapshot is being written"));
+                return Err(io::Error::new(
+                    io::ErrorKind::ResourceBusy,
+                    "another snapshot is being written",
+                ));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(())
     }
 
-    /// `may_write` is asked when it is this snapshot's turn: [`Self::cancel`] waits for running snapshots only, so the tree may
-    /// have been replaced before.
-    fn write(&self, dispatcher: &Dispatcher, may_write: impl FnOnce() -> bool) -> io::Result<Taken> {
+    /// `may_write` is asked when it is this snapshot's turn: [`Self::cancel`] waits for running
+    /// snapshots only, so the tree may have been replaced before.
+    fn write(
+        &self,
+        dispatcher: &Dispatcher,
+        may_write: impl FnOnce() -> bool,
+    ) -> io::Result<Taken> {
         if !may_write() {
             self.state.is_running.store(false, Ordering::SeqCst);
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, "this member is being synchronised"));
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "this member is being synchronised",
+            ));
         }
         let (done, outcome) = sync_channel(1);
         self.submit(Job::begin(dispatcher, Some(done)));
@@ -204,23 +220,38 @@ impl Snapshots {
         drop(replaced_znodes);
         if let Some(done) = done {
             let path = dispatcher.services.config.snapshot_path(zxid);
-            let outcome = written.as_ref().map(|_| (zxid, path)).map_err(|error| io::Error::new(error.kind(), error.to_string()));
+            let outcome = written
+                .as_ref()
+                .map(|_| (zxid, path))
+                .map_err(|error| io::Error::new(error.kind(), error.to_string()));
             // Nobody may be waiting any more.
             let _ = done.send(outcome);
         }
         match written {
             Ok(file) => {
                 let elapsed_ms = begun.elapsed().as_millis() as i64;
-                info!("Snapshot taken in {elapsed_ms} ms: {} of {} bytes", file.name, file.size_bytes);
+                info!(
+                    "Snapshot taken in {elapsed_ms} ms: {} of {} bytes",
+                    file.name, file.size_bytes
+                );
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
                 super::milestones::record(dispatcher, None);
             }
-            // Java exits here. Nothing is lost, though: the earlier log stays, and the next snapshot is tried.
-            Err(error) => error!("The snapshot of {zxid} could not be written, the log is kept: {error}"),
+            // Java exits here. Nothing is lost, though: the earlier log stays, and the next
+            // snapshot is tried.
+            Err(error) => {
+                error!("The snapshot of {zxid} could not be written, the log is kept: {error}")
+            }
         }
     }
 
-    fn write(&self, dispatcher: &Dispatcher, view: &mut View, zxid: Zxid, digest: u64) -> io::Result<SnapshotFile> {
+    fn write(
+        &self,
+        dispatcher: &Dispatcher,
+        view: &mut View,
+        zxid: Zxid,
+        digest: u64,
+    ) -> io::Result<SnapshotFile> {
         let Services { config, store, .. } = &*dispatcher.services;
         info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
         let mut writer = unpoisoned(store.lock()).snapshot_writer(zxid, config.compression())?;
@@ -261,7 +292,8 @@ pub fn purge(services: &Services) {
     info!("Purge task started.");
     let keep = config.storage.autopurge_snap_retain_count as usize;
     let times = modification_times([config.snap_dir(), config.log_dir()]);
-    let purged = verify_before_purge(services, keep).and_then(|()| unpoisoned(services.store.lock()).purge(keep));
+    let purged = verify_before_purge(services, keep)
+        .and_then(|()| unpoisoned(services.store.lock()).purge(keep));
     match purged {
         Ok(removed) => {
             let zone = Zone::local();
@@ -275,9 +307,16 @@ pub fn purge(services: &Services) {
     info!("Purge task completed.");
 }
 
-/// Verifies the snapshots that the purge keeps, without the store's lock: elections and synchronisations need it.
+/// Verifies the snapshots that the purge keeps, without the store's lock: elections and
+/// synchronisations need it.
 fn verify_before_purge(services: &Services, keep: usize) -> io::Result<()> {
-    let mut check = || if services.is_stopping() { Err(io::Error::other("the server is being stopped")) } else { Ok(()) };
+    let mut check = || {
+        if services.is_stopping() {
+            Err(io::Error::other("the server is being stopped"))
+        } else {
+            Ok(())
+        }
+    };
     loop {
         let unread = unpoisoned(services.store.lock()).unread(keep)?;
         let Some(unread) = unread else { return Ok(()) };
@@ -289,6 +328,10 @@ fn verify_before_purge(services: &Services, keep: usize) -> io::Result<()> {
 
 /// Returns when the files in these directories were last written, as far as that is known.
 fn modification_times(directories: [PathBuf; 2]) -> HashMap<PathBuf, SystemTime> {
-    let files = directories.iter().filter_map(|directory| std::fs::read_dir(directory).ok()).flatten().flatten();
+    let files = directories
+        .iter()
+        .filter_map(|directory| std::fs::read_dir(directory).ok())
+        .flatten()
+        .flatten();
     files.filter_map(|file| Some((file.path(), file.metadata().ok()?.modified().ok()?))).collect()
 }

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Status {
-    /// A member that elects a leader or is being synchronised. Its tree may hold transactions that were never committed, so it
-    /// answers reads at most (`readonlymode.enabled`).
+    /// A member that elects a leader or is being synchronised. Its tree may hold transactions that
+    /// were never committed, so it answers reads at most (`readonlymode.enabled`).
     Joining,
     /// A standalone server, a follower or an observer.
     Serving,
@@ -18,7 +18,8 @@ pub enum Status {
 }
 
 impl Status {
-    const ALL: [Self; 5] = [Self::Joining, Self::Serving, Self::Leading, Self::LeadingWithoutClients, Self::Stopping];
+    const ALL: [Self; 5] =
+        [Self::Joining, Self::Serving, Self::Leading, Self::LeadingWithoutClients, Self::Stopping];
 
     /// Whether the tree holds committed transactions only, and writes are carried out.
     pub fn is_serving(self) -> bool {

@@ -1,7 +1,8 @@
-//! Passes the last durable zxid of a standalone server from the log's thread to the thread that commits it.
+//! Passes the last durable zxid of a standalone server from the log's thread to the thread that
+//! commits it.
 //!
-//! A reactor commits a large batch. It would wait for the tree's lock meanwhile anyway, it has the requests in its cache, and the log's
-//! thread can begin the next sync at once.
+//! A reactor commits a large batch. It would wait for the tree's lock meanwhile anyway, it has the
+//! requests in its cache, and the log's thread can begin the next sync at once.
 
 use oxkeeper_proto::Zxid;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -9,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 /// No transaction has this zxid.
 const NOTHING: i64 = i64::MIN;
 
-/// Aligned so that it shares no cache line, which x86 fetches in pairs: all reactors read it in each turn.
+/// Aligned so that it shares no cache line, which x86 fetches in pairs: all reactors read it in
+/// each turn.
 #[repr(align(128))]
 pub struct Synced {
     /// The last durable zxid, until the core has been told.
@@ -22,7 +24,11 @@ pub struct Synced {
 
 impl Default for Synced {
     fn default() -> Self {
-        Self { through: AtomicI64::new(NOTHING), is_offered: AtomicBool::new(false), reactor: AtomicUsize::new(0) }
+        Self {
+            through: AtomicI64::new(NOTHING),
+            is_offered: AtomicBool::new(false),
+            reactor: AtomicUsize::new(0),
+        }
     }
 }
 
@@ -32,12 +38,15 @@ impl Synced {
         self.through.store(through.0, Ordering::Release);
     }
 
-    /// Takes the announcement. The caller holds the core's lock, so that the core gets the zxids in their order.
+    /// Takes the announcement. The caller holds the core's lock, so that the core gets the zxids in
+    /// their order.
     pub fn take(&self) -> Option<Zxid> {
-        Some(Zxid(self.through.swap(NOTHING, Ordering::Acquire))).filter(|through| through.0 != NOTHING)
+        Some(Zxid(self.through.swap(NOTHING, Ordering::Acquire)))
+            .filter(|through| through.0 != NOTHING)
     }
 
-    /// Leaves the commit to the reactors. Returns the one to wake, which will probably get replies, too.
+    /// Leaves the commit to the reactors. Returns the one to wake, which will probably get replies,
+    /// too.
     pub fn offer(&self) -> usize {
         self.is_offered.store(true, Ordering::SeqCst);
         self.reactor.load(Ordering::Relaxed)
@@ -49,7 +58,8 @@ impl Synced {
         self.is_offered.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the caller has to commit. Only one reactor does, so that the reads of the others do not wait for the core.
+    /// Returns whether the caller has to commit. Only one reactor does, so that the reads of the
+    /// others do not wait for the core.
     #[inline]
     pub fn claim(&self) -> bool {
         self.is_offered() && self.is_offered.swap(false, Ordering::SeqCst)

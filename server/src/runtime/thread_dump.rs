@@ -1,7 +1,8 @@
-//! Prints a thread dump on standard output for SIGQUIT, as a JVM does for `kill -3`. The server continues.
+//! Prints a thread dump on standard output for SIGQUIT, as a JVM does for `kill -3`. The server
+//! continues.
 //!
-//! Names, states, processor time and system calls come from `/proc`. A dump must work when threads are blocked, so it waits for
-//! no lock.
+//! Names, states, processor time and system calls come from `/proc`. A dump must work when threads
+//! are blocked, so it waits for no lock.
 
 use super::dispatcher::Dispatcher;
 use super::locks::unpoisoned;
@@ -99,16 +100,22 @@ fn dump() -> String {
         version::ZOOKEEPER,
         process::id()
     );
-    let mut threads: Vec<u32> =
-        fs::read_dir("/proc/self/task").into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
+    let mut threads: Vec<u32> = fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .collect();
     threads.sort_unstable();
     for thread in threads {
-        let of_thread = |name: &str| fs::read_to_string(format!("/proc/self/task/{thread}/{name}")).unwrap_or_default();
+        let of_thread = |name: &str| {
+            fs::read_to_string(format!("/proc/self/task/{thread}/{name}")).unwrap_or_default()
+        };
         // A thread that has ended meanwhile is left out.
         text.extend(describe(thread, &of_thread("stat"), &of_thread("syscall")));
     }
     let server = unpoisoned(SERVER.lock()).upgrade();
-    let state = server.map_or_else(|| "not serving yet, or no longer".to_owned(), |server| server.summary());
+    let state = server
+        .map_or_else(|| "not serving yet, or no longer".to_owned(), |server| server.summary());
     let _ = write!(text, "\nServer: {state}\n\n");
     text
 }
@@ -130,15 +137,24 @@ fn describe(thread: u32, stat: &str, call: &str) -> Option<String> {
     };
     let purpose = match name {
         "main" => "starts the server, waits for the signal that stops it",
-        _ => PURPOSES.iter().find(|(beginning, _)| name.starts_with(beginning)).map_or("helps", |(_, purpose)| purpose),
+        _ => PURPOSES
+            .iter()
+            .find(|(beginning, _)| name.starts_with(beginning))
+            .map_or("helps", |(_, purpose)| purpose),
     };
-    let number = call.split_whitespace().next().and_then(|number| number.parse::<libc::c_long>().ok());
-    let now = match number.map(|number| (number, CALLS.iter().find(|(known, _)| *known == number))) {
+    let number =
+        call.split_whitespace().next().and_then(|number| number.parse::<libc::c_long>().ok());
+    let now = match number.map(|number| (number, CALLS.iter().find(|(known, _)| *known == number)))
+    {
         Some((_, Some((_, doing)))) => format!("; {doing}"),
         Some((number, None)) if number >= 0 => format!("; in system call {number}"),
         _ => String::new(),
     };
-    Some(format!("\n\"{name}\" tid={thread} cpu={}.{:02}s {state}{now}\n    {purpose}\n", ticks / 100, ticks % 100))
+    Some(format!(
+        "\n\"{name}\" tid={thread} cpu={}.{:02}s {state}{now}\n    {purpose}\n",
+        ticks / 100,
+        ticks % 100
+    ))
 }
 
 #[cfg(test)]
@@ -147,17 +163,30 @@ mod tests {
 
     #[test]
     fn a_thread_is_described_by_what_the_kernel_says() {
-        let stat = |name: &str, state: &str| format!("7 ({name}) {state} 1 1 1 0 -1 4194368 10 0 0 0 123 4 0 0 20 0 9 0 100 1 1");
+        let stat = |name: &str, state: &str| {
+            format!("7 ({name}) {state} 1 1 1 0 -1 4194368 10 0 0 0 123 4 0 0 20 0 9 0 100 1 1")
+        };
         let call = |number: libc::c_long| format!("{number} 0x0 0x0\n");
         for (name, state, call, expected) in [
             (
                 "SyncThread:0",
                 "D",
                 call(libc::SYS_fdatasync),
-                "\n\"SyncThread:0\" tid=7 cpu=1.27s waiting for a device; syncs a file to the disk\n    writes and syncs",
+                "\n\"SyncThread:0\" tid=7 cpu=1.27s waiting for a device; syncs a file to the \
+                 disk\n    writes and syncs",
             ),
-            ("a) b (c", "R", "running\n".to_owned(), "\n\"a) b (c\" tid=7 cpu=1.27s running\n    helps\n"),
-            ("NIOWorkerThread", "S", call(9999), "sleeping; in system call 9999\n    serves connections"),
+            (
+                "a) b (c",
+                "R",
+                "running\n".to_owned(),
+                "\n\"a) b (c\" tid=7 cpu=1.27s running\n    helps\n",
+            ),
+            (
+                "NIOWorkerThread",
+                "S",
+                call(9999),
+                "sleeping; in system call 9999\n    serves connections",
+            ),
             ("Watchdog", "S", String::new(), "sleeping\n    tells systemd"),
         ] {
             let described = describe(7, &stat(name, state), &call).unwrap();

@@ -35,7 +35,12 @@ impl ThreadGroup {
     ///
     /// # Errors
     /// The system has no thread for us.
-    pub fn spawn(&mut self, place: Place, name: &str, body: impl FnOnce() + Send + 'static) -> Result<Thread, Failure> {
+    pub fn spawn(
+        &mut self,
+        place: Place,
+        name: &str,
+        body: impl FnOnce() + Send + 'static,
+    ) -> Result<Thread, Failure> {
         self.spawn_until(place, name, || (), body)
     }
 
@@ -51,7 +56,9 @@ impl ThreadGroup {
         body: impl FnOnce() + Send + 'static,
     ) -> Result<Thread, Failure> {
         let thread = Builder::new().name(name.to_owned()).spawn(body);
-        let thread = thread.map_err(|error| Failure::unexpected(format!("the thread {name} cannot be started: {error}")))?;
+        let thread = thread.map_err(|error| {
+            Failure::unexpected(format!("the thread {name} cannot be started: {error}"))
+        })?;
         let handle = thread.thread().clone();
         self.members.push(Member { place, thread, stop: Box::new(stop) });
         Ok(handle)
@@ -89,6 +96,9 @@ mod tests {
             group.spawn_until(place, "test", move || drop(stop), body).expect("a thread");
         }
         group.join();
-        assert_eq!(ended.try_iter().collect::<Vec<_>>(), [Place::Reactors, Place::Log, Place::HugePages]);
+        assert_eq!(
+            ended.try_iter().collect::<Vec<_>>(),
+            [Place::Reactors, Place::Log, Place::HugePages]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The thread that answers four-letter words. It gathers what an answer contains under one lock at a time, so that no reactor
-//! waits for a long answer.
+//! The thread that answers four-letter words. It gathers what an answer contains under one lock at
+//! a time, so that no reactor waits for a long answer.
 
 use super::connection::UnsentAnswer;
 use super::deadlines::ConnectionId;
@@ -14,8 +14,9 @@ use oxkeeper_config::MetricsProvider;
 use oxkeeper_java_text::Zone;
 use oxkeeper_monitor::four_letter::environment;
 use oxkeeper_monitor::four_letter::{
-    Chunks, Command, ConfigurationView, ConnectionBucket, ConnectionSession, ConnectionView, DigestView, MetricsView, Mode, Needs,
-    ServerView, SessionBucket, SessionsView, Statistics, Whitelist, render,
+    Chunks, Command, ConfigurationView, ConnectionBucket, ConnectionSession, ConnectionView,
+    DigestView, MetricsView, Mode, Needs, ServerView, SessionBucket, SessionsView, Statistics,
+    Whitelist, render,
 };
 use oxkeeper_monitor::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
 use oxkeeper_proto::{OpCode, SessionId, Zxid, path};
@@ -31,8 +32,8 @@ use std::time::{Duration, Instant};
 
 /// Some millions of watches. A longer answer is cut off, with a warning in the log.
 const LONGEST_ANSWER_BYTES: usize = 256 << 20;
-/// Unsent bytes beyond which words with long answers wait. A client that does not read its answer is closed by the deadline of
-/// connections without a session.
+/// Unsent bytes beyond which words with long answers wait. A client that does not read its answer
+/// is closed by the deadline of connections without a session.
 const UNSENT_LIMIT_BYTES: usize = 64 << 20;
 const BUSIEST_PATHS: usize = 100;
 /// Interval at which waiting words are tried again.
@@ -63,7 +64,13 @@ impl Words {
     pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
         let services = dispatcher.services.clone();
         let whitelist = services.config.four_letter_whitelist;
-        Self { whitelist, version: oxkeeper_monitor::version::full(), zone: Zone::local(), services, dispatcher }
+        Self {
+            whitelist,
+            version: oxkeeper_monitor::version::full(),
+            zone: Zone::local(),
+            services,
+            dispatcher,
+        }
     }
 
     /// Runs until all reactors have ended.
@@ -80,7 +87,9 @@ impl Words {
             // Short answers never wait behind long ones, except for the one that is being written.
             loop {
                 match asked {
-                    Ok(question) if self.may_be_long(question.command) => waiting.push_back(question),
+                    Ok(question) if self.may_be_long(question.command) => {
+                        waiting.push_back(question)
+                    }
                     Ok(question) => self.reply(&question, &unsent),
                     Err(RecvTimeoutError::Timeout) => break,
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -101,7 +110,11 @@ impl Words {
 
     fn may_be_long(&self, command: Command) -> bool {
         let needs = command.needs();
-        self.whitelist.allows(command) && (needs.connections || needs.sessions || needs.watches_by_path || needs.watches_by_session)
+        self.whitelist.allows(command)
+            && (needs.connections
+                || needs.sessions
+                || needs.watches_by_path
+                || needs.watches_by_session)
     }
 
     fn reply(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
@@ -109,7 +122,10 @@ impl Words {
         let unsent = UnsentAnswer::new(unsent, text.len());
         let task = ReactorTask::Answer { connection: question.connection, text, unsent };
         if self.dispatcher.reactors[question.reactor].tasks.push(task).is_err() {
-            warn!("The answer to {} is dropped: its reactor has too much to do", question.command.name());
+            warn!(
+                "The answer to {} is dropped: its reactor has too much to do",
+                question.command.name()
+            );
         }
     }
 
@@ -133,11 +149,15 @@ impl Words {
             _ => return None,
         };
         let is_sent = self.is_serving().then(|| hand_over::ask(&self.dispatcher, wish))?;
-        Some(if is_sent { format!("Sent {request} to leader.") } else { format!("Failed to send {request} to leader.") })
+        Some(if is_sent {
+            format!("Sent {request} to leader.")
+        } else {
+            format!("Failed to send {request} to leader.")
+        })
     }
 
-    /// Gathers what the AdminServer needs, under one lock at a time, and passes it to `with`. A leader without clients answers,
-    /// too.
+    /// Gathers what the AdminServer needs, under one lock at a time, and passes it to `with`. A
+    /// leader without clients answers, too.
     pub fn gather<R>(&self, needs: Needs, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
         self.gather_as(needs, Status::is_serving, with)
     }
@@ -147,7 +167,12 @@ impl Words {
         self.mode_and_service(Status::is_serving).1
     }
 
-    fn gather_as<R>(&self, needs: Needs, serves: fn(Status) -> bool, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
+    fn gather_as<R>(
+        &self,
+        needs: Needs,
+        serves: fn(Status) -> bool,
+        with: impl FnOnce(&ServerView<'_>) -> R,
+    ) -> R {
         let reading = self.services.metrics.read();
         let (mode, serving) = self.mode_and_service(serves);
         let gauges = match needs.metrics {
@@ -157,7 +182,12 @@ impl Words {
         };
         let families = match &self.services.config.operator.metrics {
             MetricsProvider::Prometheus { process_info, .. } if needs.metrics => {
-                let mut families = self.services.exporter.families(&self.services.metrics, &reading, &gauges, Instant::now());
+                let mut families = self.services.exporter.families(
+                    &self.services.metrics,
+                    &reading,
+                    &gauges,
+                    Instant::now(),
+                );
                 if *process_info {
                     families.extend(prometheus::process());
                 }
@@ -166,13 +196,15 @@ impl Words {
             MetricsProvider::Null => Some(Vec::new()),
             _ => None,
         };
-        let mut view = ServerView { serving, version: &self.version, mode, ..ServerView::default() };
+        let mut view =
+            ServerView { serving, version: &self.version, mode, ..ServerView::default() };
         view.health = needs.health.then(|| self.services.health.check(&self.dispatcher));
         view.elections = self.dispatcher.links.is_some().then(|| self.dispatcher.core().counts());
         self.fill(needs, &mut view);
         if needs.statistics {
             let mut statistics = Statistics::from_reading(&reading);
-            statistics.connections = self.each_front(|front| front.connections().count()).into_iter().sum();
+            statistics.connections =
+                self.each_front(|front| front.connections().count()).into_iter().sum();
             let (leading, epoch) = {
                 let core = self.dispatcher.core();
                 statistics.outstanding = core.in_flight() as u64;
@@ -182,7 +214,8 @@ impl Words {
                 statistics.proposal_sizes = [last, least, most].map(|size| size as i64);
             }
             let tree = self.dispatcher.tree();
-            // As in Java, the beginning of its epoch counts as a zxid on a leader, and not on learners.
+            // As in Java, the beginning of its epoch counts as a zxid on a leader, and not on
+            // learners.
             let begun = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
             statistics.zxid = tree.last_zxid().max(begun);
             statistics.nodes = tree.node_count() as u64;
@@ -198,7 +231,8 @@ impl Words {
             });
         }
         let by_path = if needs.watches_by_path { self.watches_by_path() } else { Vec::new() };
-        let by_session = if needs.watches_by_session { self.watches_by_session() } else { Vec::new() };
+        let by_session =
+            if needs.watches_by_session { self.watches_by_session() } else { Vec::new() };
         let ephemerals = if needs.sessions { self.ephemerals() } else { Vec::new() };
         view.watches_by_path = Some(&by_path);
         view.watches_by_session = Some(&by_session);
@@ -215,7 +249,8 @@ impl Words {
         let reading = services.metrics.read();
         let (mode, serving) = self.mode_and_service(Status::is_serving);
         let gauges = if serving { self.gauges(mode) } else { GaugeValues::without_server() };
-        let mut families = services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
+        let mut families =
+            services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
         families.extend(prometheus::health(&services.health.check(dispatcher), &self.version));
         if dispatcher.links.is_some() {
             families.extend(prometheus::elections(&dispatcher.core().counts()));
@@ -241,7 +276,8 @@ impl Words {
         if rendered.is_err() {
             warn!("The answer to {} was cut off after {} bytes", command.name(), text.len());
         }
-        // As in Java, each chunk counts as a packet, and the statistics in the answer do not include it.
+        // As in Java, each chunk counts as a packet, and the statistics in the answer do not
+        // include it.
         self.services.metrics.record(|recorder| recorder.batch().packets_sent(packets));
         text
     }
@@ -260,11 +296,13 @@ impl Words {
     }
 
     fn observer_master_id(&self, mode: Mode) -> Option<i64> {
-        (mode == Mode::Observer).then(|| self.dispatcher.core().peer().upstream().map_or(-1, |leader| leader.0))
+        (mode == Mode::Observer)
+            .then(|| self.dispatcher.core().peer().upstream().map_or(-1, |leader| leader.0))
     }
 
-    /// Returns the mode, and whether the server serves in it: read-only, or with a status that `serves` accepts. Role and status change
-    /// under the core's lock and are read under it, or a member that has just lost its role would pass for a serving follower.
+    /// Returns the mode, and whether the server serves in it: read-only, or with a status that
+    /// `serves` accepts. Role and status change under the core's lock and are read under it, or a
+    /// member that has just lost its role would pass for a serving follower.
     fn mode_and_service(&self, serves: fn(Status) -> bool) -> (Mode, bool) {
         let status = &self.services.status;
         if self.services.config.ensemble.is_none() {
@@ -307,7 +345,10 @@ impl Words {
     }
 
     fn connections(&self) -> Vec<ConnectionInfo> {
-        self.each_front(|front| front.connections().collect::<Vec<_>>()).into_iter().flatten().collect()
+        self.each_front(|front| front.connections().collect::<Vec<_>>())
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn fill<'v>(&'v self, needs: Needs, view: &mut ServerView<'v>) {
@@ -320,11 +361,13 @@ impl Words {
             view.busy_paths = services.busy_paths.busiest(services.now().mono_ms, BUSIEST_PATHS);
         }
         if needs.directory_sizes {
-            (view.data_dir_size_bytes, view.log_dir_size_bytes) = unpoisoned(services.store.lock()).sizes().unwrap_or_default();
+            (view.data_dir_size_bytes, view.log_dir_size_bytes) =
+                unpoisoned(services.store.lock()).sizes().unwrap_or_default();
         }
         if needs.configuration {
             view.configuration = ConfigurationView::of(&services.config, services.client_port());
-            view.configuration.secure_client_port = services.secure_client_port.map_or(-1, i32::from);
+            view.configuration.secure_client_port =
+                services.secure_client_port.map_or(-1, i32::from);
             if services.config.security.is_secure_only {
                 view.configuration.client_port = -1;
             }
@@ -348,11 +391,14 @@ impl Words {
             };
             let (is_learner, local, global) = {
                 let core = dispatcher.core();
-                let is_learner = services.config.ensemble.is_some() && core.peer().role() != Role::Leading;
+                let is_learner =
+                    services.config.ensemble.is_some() && core.peer().role() != Role::Leading;
                 (is_learner, core.local_sessions().map(buckets), buckets(core.sessions()))
             };
             view.sessions = match is_learner {
-                true => SessionsView::Learner { local, global: dispatcher.tree().sessions().collect() },
+                true => {
+                    SessionsView::Learner { local, global: dispatcher.tree().sessions().collect() }
+                }
                 false => SessionsView::Tracked { local, global },
             };
             view.connection_buckets = self.connection_buckets();
@@ -360,7 +406,10 @@ impl Words {
         }
         if needs.digests {
             let tree = dispatcher.tree();
-            view.digests = tree.digest_history().map(|(zxid, digest)| DigestView { zxid, digest: digest as i64 }).collect();
+            view.digests = tree
+                .digest_history()
+                .map(|(zxid, digest)| DigestView { zxid, digest: digest as i64 })
+                .collect();
         }
         if needs.watch_summary {
             for reactor in &dispatcher.reactors {
@@ -381,16 +430,26 @@ impl Words {
         let tick_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms).max(1);
         let mut buckets: BTreeMap<i64, Vec<_>> = BTreeMap::new();
         for connection in self.connections() {
-            let timeout_ms = if connection.session == SessionId::NONE { tick_ms as i32 } else { connection.timeout_ms };
-            let at_ms = deadline(tick_ms, now.mono_ms, timeout_ms) as i64 - now.mono_ms as i64 + now.wall_ms;
+            let timeout_ms = if connection.session == SessionId::NONE {
+                tick_ms as i32
+            } else {
+                connection.timeout_ms
+            };
+            let at_ms = deadline(tick_ms, now.mono_ms, timeout_ms) as i64 - now.mono_ms as i64
+                + now.wall_ms;
             buckets.entry(at_ms).or_default().push((connection.peer, connection.session));
         }
-        buckets.into_iter().map(|(expires_ms, connections)| ConnectionBucket { expires_ms, connections }).collect()
+        buckets
+            .into_iter()
+            .map(|(expires_ms, connections)| ConnectionBucket { expires_ms, connections })
+            .collect()
     }
 
     fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
         let tree = self.dispatcher.tree();
-        tree.ephemeral_owners().map(|(session, _)| (session, tree.ephemerals(session).collect())).collect()
+        tree.ephemeral_owners()
+            .map(|(session, _)| (session, tree.ephemerals(session).collect()))
+            .collect()
     }
 
     fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
@@ -423,9 +482,11 @@ impl Words {
     fn gauges(&self, mode: Mode) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
         // The other locks come before that of the tree.
-        let fronts = self.each_front(|front| (front.connections().count(), front.connection_drop_chance()));
+        let fronts =
+            self.each_front(|front| (front.connections().count(), front.connection_drop_chance()));
         let connections: usize = fronts.iter().map(|(connections, _)| connections).sum();
-        let watches: usize = dispatcher.reactors.iter().map(|r| r.shared.watches().watch_count()).sum();
+        let watches: usize =
+            dispatcher.reactors.iter().map(|r| r.shared.watches().watch_count()).sum();
         let (outstanding, local_sessions) = {
             let core = dispatcher.core();
             (core.in_flight(), core.local_sessions().map_or(0, SessionTracker::len))
@@ -433,7 +494,12 @@ impl Words {
         let (learners, leading, is_observer_master, members) = {
             let core = dispatcher.core();
             let members = dispatcher.links.is_some().then(|| core.peer().config().clone());
-            (core.peer().learners(), core.peer().leading(), core.peer().is_observer_master(), members)
+            (
+                core.peer().learners(),
+                core.peer().leading(),
+                core.peer().is_observer_master(),
+                members,
+            )
         };
         let (open_files, most_files) = (open_files(), most_files());
         let tree = dispatcher.tree();
@@ -450,10 +516,15 @@ impl Words {
             .set(Gauge::LocalSessions, local_sessions as i64)
             .set(Gauge::OpenFileDescriptorCount, open_files)
             .set(Gauge::MaxFileDescriptorCount, most_files)
-            .set(Gauge::OutstandingTlsHandshake, services.tls_handshakes.load(Ordering::Relaxed) as i64)
+            .set(
+                Gauge::OutstandingTlsHandshake,
+                services.tls_handshakes.load(Ordering::Relaxed) as i64,
+            )
             .set_decimal(Gauge::ConnectionDropProbability, fronts[0].1);
         if let Some(members) = &members {
-            let count = |which: &dyn Fn(&LearnerView) -> bool| learners.iter().filter(|learner| which(learner)).count() as i64;
+            let count = |which: &dyn Fn(&LearnerView) -> bool| {
+                learners.iter().filter(|learner| which(learner)).count() as i64
+            };
             if mode != Mode::ReadOnly {
                 gauges.set(Gauge::QuorumSize, members.voters().count() as i64);
             }
@@ -464,14 +535,32 @@ impl Words {
                 let votes = |learner: &LearnerView| members.is_voter(learner.sid);
                 gauges
                     .set(Gauge::Learners, learners.len() as i64)
-                    .set(Gauge::SyncedFollowers, count(&|learner| learner.is_synced && !learner.is_observer && votes(learner)))
-                    .set(Gauge::SyncedNonVotingFollowers, count(&|learner| learner.is_synced && !learner.is_observer && !votes(learner)))
-                    .set(Gauge::SyncedObservers, count(&|learner| learner.is_synced && learner.is_observer));
+                    .set(
+                        Gauge::SyncedFollowers,
+                        count(&|learner| {
+                            learner.is_synced && !learner.is_observer && votes(learner)
+                        }),
+                    )
+                    .set(
+                        Gauge::SyncedNonVotingFollowers,
+                        count(&|learner| {
+                            learner.is_synced && !learner.is_observer && !votes(learner)
+                        }),
+                    )
+                    .set(
+                        Gauge::SyncedObservers,
+                        count(&|learner| learner.is_synced && learner.is_observer),
+                    );
                 if let Some(leading) = leading {
-                    let sizes = leading.proposal_sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
+                    let sizes = leading
+                        .proposal_sizes
+                        .map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
                     gauges
                         .set(Gauge::PendingSyncs, leading.pending_syncs as i64)
-                        .set(Gauge::LeaderUptime, services.now().mono_ms.saturating_sub(leading.since_ms) as i64)
+                        .set(
+                            Gauge::LeaderUptime,
+                            services.now().mono_ms.saturating_sub(leading.since_ms) as i64,
+                        )
                         .set(Gauge::LastProposalSize, sizes[0])
                         .set(Gauge::MinProposalSize, sizes[1])
                         .set(Gauge::MaxProposalSize, sizes[2]);
@@ -502,7 +591,8 @@ fn connection_view(info: &ConnectionInfo) -> ConnectionView {
         last_response_ms: stats.last_response_ms as i64,
         last_latency_ms: stats.last_latency_ms as i64,
         min_latency_ms: stats.latency.min_ms as i64,
-        average_latency_ms: stats.latency.total_ms.checked_div(stats.latency.count).unwrap_or(0) as i64,
+        average_latency_ms: stats.latency.total_ms.checked_div(stats.latency.count).unwrap_or(0)
+            as i64,
         max_latency_ms: stats.latency.max_ms as i64,
     });
     ConnectionView {
@@ -520,11 +610,15 @@ fn open_files() -> i64 {
     match std::fs::read_dir("/proc/self/fd") {
         Ok(entries) => entries.count() as i64,
         // Counting them takes one more.
-        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => most_files(),
+        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => {
+            most_files()
+        }
         Err(_) => 0,
     }
 }
 
 fn most_files() -> i64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.map_or(i64::MAX, |n| n as i64)
+    rustix::process::getrlimit(rustix::process::Resource::Nofile)
+        .current
+        .map_or(i64::MAX, |n| n as i64)
 }

@@ -1,8 +1,9 @@
 //! Runs the Rust crate `zookeeper-client`.
 //!
-//! Usage: `zookeeper-client-observe host:port`. Prints a transcript; the test compares the one from a Java server with
-//! the one from Oxkeeper. A line `@stop` or `@start` on the output asks the test to stop or start the server, which
-//! confirms with one line on the input. The transcript omits times and session ids.
+//! Usage: `zookeeper-client-observe host:port`. Prints a transcript; the test compares the one from
+//! a Java server with the one from Oxkeeper. A line `@stop` or `@start` on the output asks the test
+//! to stop or start the server, which confirms with one line on the input. The transcript omits
+//! times and session ids.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -10,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use zookeeper_client::{
-    Acl, Acls, AddWatchMode, AuthId, Client, CreateMode, Error, EventType, LockOptions, LockPrefix, OneshotWatcher,
-    Permission, PersistentWatcher, SessionState, Stat, WatchedEvent,
+    Acl, Acls, AddWatchMode, AuthId, Client, CreateMode, Error, EventType, LockOptions, LockPrefix,
+    OneshotWatcher, Permission, PersistentWatcher, SessionState, Stat, WatchedEvent,
 };
 
 /// The transcript omits zxids as soon as clients compete.
@@ -117,7 +118,9 @@ async fn main() {
 async fn plain(client: &Client) {
     println!("== plain calls");
     let open = CreateMode::Persistent.with_acls(Acls::anyone_all());
-    let created = |(stat_, sequence): &(Stat, zookeeper_client::CreateSequence)| format!("{} {}", stat(stat_), sequence.into_i64());
+    let created = |(stat_, sequence): &(Stat, zookeeper_client::CreateSequence)| {
+        format!("{} {}", stat(stat_), sequence.into_i64())
+    };
     told("create", client.create("/z", b"one", &open).await, created);
     told("create again", client.create("/z", b"one", &open).await, created);
     told("create below nothing", client.create("/none/x", b"", &open).await, created);
@@ -132,13 +135,17 @@ async fn plain(client: &Client) {
         let path = format!("/z/{mode:?}-");
         told(&path, client.create(&path, b"x", &mode.with_acls(Acls::anyone_all())).await, created);
     }
-    let ttl = CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_secs(3600));
+    let ttl =
+        CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_secs(3600));
     told("ttl", client.create("/z/ttl", b"", &ttl).await, created);
     told("below an ephemeral", client.create("/z/Ephemeral-/x", b"", &open).await, created);
     plainly("mkdir", client.mkdir("/z/a/b", &open).await);
     told("stat", client.check_stat("/z/ttl").await, |s| s.as_ref().map_or("none".into(), stat));
-    told("stat of nothing", client.check_stat("/none").await, |s| s.as_ref().map_or("none".into(), stat));
-    let data = |(data, s): &(Vec<u8>, Stat)| format!("{} {}", String::from_utf8_lossy(data), stat(s));
+    told("stat of nothing", client.check_stat("/none").await, |s| {
+        s.as_ref().map_or("none".into(), stat)
+    });
+    let data =
+        |(data, s): &(Vec<u8>, Stat)| format!("{} {}", String::from_utf8_lossy(data), stat(s));
     told("get", client.get_data("/z").await, data);
     told("get of nothing", client.get_data("/none").await, data);
     told("set", client.set_data("/z", b"two", Some(0)).await, stat);
@@ -167,7 +174,8 @@ async fn plain(client: &Client) {
 
     // Creating a future sends its request: 200 are in flight at once.
     let paths: Vec<String> = (0..200).map(|i| format!("/n{i:03}")).collect();
-    let writes: Vec<_> = paths.iter().map(|path| client.create(path, path.as_bytes(), &open)).collect();
+    let writes: Vec<_> =
+        paths.iter().map(|path| client.create(path, path.as_bytes(), &open)).collect();
     let reads: Vec<_> = paths.iter().map(|path| client.get_data(path)).collect();
     let mut last = 0;
     for (write, (read, path)) in writes.into_iter().zip(reads.into_iter().zip(&paths)) {
@@ -182,10 +190,17 @@ async fn plain(client: &Client) {
 
 async fn access_control(client: &Client, other: &Client) {
     println!("== access control");
-    let joe = [Acl::new(Permission::ALL, AuthId::new("digest", "joe:oesAybBun9icKJjQSTRN8OBueSc="))];
+    let joe =
+        [Acl::new(Permission::ALL, AuthId::new("digest", "joe:oesAybBun9icKJjQSTRN8OBueSc="))];
     let acls = |(acls, s): &(Vec<Acl>, Stat)| format!("{acls:?} {}", stat(s));
     let data = |(data, _): &(Vec<u8>, Stat)| String::from_utf8_lossy(data).into_owned();
-    plainly("create for joe", client.create("/acl", b"1", &CreateMode::Persistent.with_acls(Acls::new(&joe))).await.map(|_| ()));
+    plainly(
+        "create for joe",
+        client
+            .create("/acl", b"1", &CreateMode::Persistent.with_acls(Acls::new(&joe)))
+            .await
+            .map(|_| ()),
+    );
     told("get as anyone", client.get_data("/acl").await, data);
     plainly("auth", client.auth("digest", b"joe:secret").await);
     plainly("who", client.list_auth_users().await);
@@ -208,7 +223,9 @@ async fn multi(client: &Client) {
     let open = CreateMode::Persistent.with_acls(Acls::anyone_all());
     let mut writer = client.new_multi_writer();
     writer.add_create("/m", b"1", &open).expect("add");
-    writer.add_create("/m/s-", b"", &CreateMode::PersistentSequential.with_acls(Acls::anyone_all())).expect("add");
+    writer
+        .add_create("/m/s-", b"", &CreateMode::PersistentSequential.with_acls(Acls::anyone_all()))
+        .expect("add");
     writer.add_check_version("/m", 0).expect("add");
     writer.add_set_data("/m", b"2", Some(0)).expect("add");
     writer.add_delete("/m/s-0000000000", None).expect("add");
@@ -232,7 +249,9 @@ async fn multi(client: &Client) {
     for result in reader.commit().await.expect("commit") {
         use zookeeper_client::MultiReadResult as R;
         match result {
-            R::Data { data, stat: s } => println!("data {} {}", String::from_utf8_lossy(&data), stat(&s)),
+            R::Data { data, stat: s } => {
+                println!("data {} {}", String::from_utf8_lossy(&data), stat(&s))
+            }
             R::Children { children } => println!("children {}", sorted(&children)),
             R::Error { err } => println!("error {err:?}"),
             other => panic!("a result of no known kind: {other:?}"),
@@ -315,7 +334,10 @@ async fn restart(client: &Client, other: &Client) {
     println!("== restart");
     let open = CreateMode::Persistent.with_acls(Acls::anyone_all());
     client.create("/r", b"1", &open).await.expect("create");
-    client.create("/r/e", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await.expect("create");
+    client
+        .create("/r/e", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all()))
+        .await
+        .expect("create");
     let (_, _, data) = client.get_and_watch_data("/r").await.expect("watch");
     let mut recursive = client.watch("/r", AddWatchMode::PersistentRecursive).await.expect("watch");
     let session = client.session_id();
@@ -326,7 +348,8 @@ async fn restart(client: &Client, other: &Client) {
     until(client, SessionState::SyncConnected).await;
     until(other, SessionState::SyncConnected).await;
     println!("same session {}", client.session_id() == session);
-    let owner = other.check_stat("/r/e").await.expect("stat").expect("the ephemeral").ephemeral_owner;
+    let owner =
+        other.check_stat("/r/e").await.expect("stat").expect("the ephemeral").ephemeral_owner;
     println!("owner {}", owner != 0);
     told("set", other.set_data("/r", b"2", Some(0)).await, stat);
     once(data, EventType::NodeDataChanged).await;
@@ -345,8 +368,16 @@ async fn restart(client: &Client, other: &Client) {
 
 async fn moved(client: &Client, server: &str) {
     println!("== session moved");
-    let first = Client::connector().with_session_timeout(Duration::from_secs(20)).with_detached().connect(server).await.expect("connect");
-    first.create("/mine", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await.expect("create");
+    let first = Client::connector()
+        .with_session_timeout(Duration::from_secs(20))
+        .with_detached()
+        .connect(server)
+        .await
+        .expect("connect");
+    first
+        .create("/mine", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all()))
+        .await
+        .expect("create");
     let session = first.into_session();
     let second = Client::connector().with_session(session).connect(server).await.expect("attach");
     told("ephemerals", second.list_ephemerals("/").await, |names| sorted(names));
@@ -357,7 +388,8 @@ async fn moved(client: &Client, server: &str) {
 
 async fn short_lived(client: &Client) {
     println!("== nodes that come and go");
-    let ttl = CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_millis(300));
+    let ttl =
+        CreateMode::Persistent.with_acls(Acls::anyone_all()).with_ttl(Duration::from_millis(300));
     client.create("/ttl", b"", &ttl).await.expect("create");
     let (_, watcher) = client.check_and_watch_stat("/ttl").await.expect("watch");
     let event = soon("reaped", watcher.changed()).await;

@@ -68,9 +68,17 @@ pub(super) fn who_am_i(context: &Context<'_>, _: Arguments) -> Result<(), Failur
     // zkCli ignores errors of this call.
     let identities = context.session.who_am_i().unwrap_or_default();
     let text = || {
-        let lines: Vec<String> = identities.iter().map(|identity| format!("\n{}: {}", identity.scheme, identity.user)).collect();
+        let lines: Vec<String> = identities
+            .iter()
+            .map(|identity| format!("\n{}: {}", identity.scheme, identity.user))
+            .collect();
         format!("Auth scheme: User{}", lines.concat())
     };
-    context.say(text, || identities.iter().map(|identity| json!({"scheme": identity.scheme, "user": identity.user})).collect());
+    context.say(text, || {
+        identities
+            .iter()
+            .map(|identity| json!({"scheme": identity.scheme, "user": identity.user}))
+            .collect()
+    });
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! The format of exports: a line of JSON for each znode, parents before children.
 //!
-//! The first line identifies the format, and the last one has the number of znodes, so that an incomplete file is not imported. Paths
-//! are relative to the exported znode, whose path is empty. Editors and formatters may change the file: a byte order mark, UTF-16 and
-//! other line breaks are accepted.
+//! The first line identifies the format, and the last one has the number of znodes, so that an
+//! incomplete file is not imported. Paths are relative to the exported znode, whose path is empty.
+//! Editors and formatters may change the file: a byte order mark, UTF-16 and other line breaks are
+//! accepted.
 
 use super::acl;
 use super::read::data_member;
@@ -61,13 +62,18 @@ impl Node {
     /// Formats the line, without a newline.
     pub fn line(&self) -> String {
         let (key, data) = data_member(self.data.as_deref(), false);
-        let mut object = Map::from_iter([("path".to_owned(), self.path.as_str().into()), (key.to_owned(), data)]);
+        let mut object = Map::from_iter([
+            ("path".to_owned(), self.path.as_str().into()),
+            (key.to_owned(), data),
+        ]);
         object.insert("acl".to_owned(), acl::value(&self.acl));
         match self.kind {
             Kind::Persistent => {}
             Kind::Container => drop(object.insert("container".to_owned(), true.into())),
             Kind::Ttl(ttl_ms) => drop(object.insert("ttlMs".to_owned(), ttl_ms.into())),
-            Kind::Ephemeral(session) => drop(object.insert("ephemeral".to_owned(), format!("{session:#x}").into())),
+            Kind::Ephemeral(session) => {
+                drop(object.insert("ephemeral".to_owned(), format!("{session:#x}").into()))
+            }
         }
         if self.next_sequence > 0 {
             object.insert("nextSequence".to_owned(), self.next_sequence.into());
@@ -83,18 +89,27 @@ impl Node {
         }
         let data = match (&value["data"], &value["dataBase64"]) {
             (Value::String(text), Value::Null) => Some(text.as_bytes().to_vec()),
-            (Value::Null, Value::String(encoded)) => Some(STANDARD.decode(encoded).map_err(|error| format!("\"dataBase64\": {error}"))?),
+            (Value::Null, Value::String(encoded)) => {
+                Some(STANDARD.decode(encoded).map_err(|error| format!("\"dataBase64\": {error}"))?)
+            }
             (Value::Null, Value::Null) => None,
             _ => return Err("\"data\" and \"dataBase64\": one of them, as text".to_owned()),
         };
         let entries = value["acl"].as_array().ok_or("no \"acl\"")?;
-        let acl = entries.iter().map(acl_entry).collect::<Option<Vec<Acl>>>().filter(|acl| !acl.is_empty());
+        let acl = entries
+            .iter()
+            .map(acl_entry)
+            .collect::<Option<Vec<Acl>>>()
+            .filter(|acl| !acl.is_empty());
         let acl = acl.ok_or("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")?;
         let kind = match &value["ttlMs"] {
             Value::Null if value["container"] == true => Kind::Container,
             Value::Null if !value["ephemeral"].is_null() => {
                 let digits = value["ephemeral"].as_str().and_then(|owner| owner.strip_prefix("0x"));
-                Kind::Ephemeral(digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0) as i64)
+                Kind::Ephemeral(
+                    digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
+                        as i64,
+                )
             }
             Value::Null => Kind::Persistent,
             ttl_ms => match ttl_ms.as_i64() {
@@ -104,14 +119,18 @@ impl Node {
         };
         let next_sequence = match &value["nextSequence"] {
             Value::Null => 0,
-            number => number.as_u64().and_then(|number| u32::try_from(number).ok()).ok_or(format!("\"nextSequence\" of {number}"))?,
+            number => number
+                .as_u64()
+                .and_then(|number| u32::try_from(number).ok())
+                .ok_or(format!("\"nextSequence\" of {number}"))?,
         };
         Ok(Self { path, data, acl, kind, next_sequence })
     }
 }
 
 fn acl_entry(value: &Value) -> Option<Acl> {
-    let (scheme, id, letters) = (value["scheme"].as_str()?, value["id"].as_str()?, value["perms"].as_str()?);
+    let (scheme, id, letters) =
+        (value["scheme"].as_str()?, value["id"].as_str()?, value["perms"].as_str()?);
     let mut complaints = Vec::new();
     let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut complaints);
     let perms = parsed.first().filter(|_| complaints.is_empty())?.perms;
@@ -132,7 +151,11 @@ pub fn end(count: u64) -> String {
 ///
 /// # Errors
 /// The file is invalid, or `each` fails.
-pub fn read_nodes(name: &str, source: impl Read, mut each: impl FnMut(Node) -> Result<(), Failure>) -> Result<(), Failure> {
+pub fn read_nodes(
+    name: &str,
+    source: impl Read,
+    mut each: impl FnMut(Node) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut has_header = false;
     let mut count = 0u64;
     let mut is_whole = false;
@@ -148,7 +171,8 @@ pub fn read_nodes(name: &str, source: impl Read, mut each: impl FnMut(Node) -> R
         } else if let Some(end) = value.get("end") {
             if *end != count {
                 return Err(wrong(format!(
-                    "{count} znodes have come, and there should be {end}. If lines were added or removed on purpose, correct that number"
+                    "{count} znodes have come, and there should be {end}. If lines were added or \
+                     removed on purpose, correct that number"
                 )));
             }
             is_whole = true;
@@ -161,16 +185,29 @@ pub fn read_nodes(name: &str, source: impl Read, mut each: impl FnMut(Node) -> R
     if !has_header {
         return Err(Failure::refused(format!("{name}, line 1: {}", no_export())));
     }
-    if is_whole { Ok(()) } else { Err(Failure::refused(format!("{name} was cut off after {count} znodes: export it again"))) }
+    if is_whole {
+        Ok(())
+    } else {
+        Err(Failure::refused(format!("{name} was cut off after {count} znodes: export it again")))
+    }
 }
 
 fn no_export() -> String {
-    format!("no export of version {FORMAT_VERSION}: it would begin with {{\"format\":\"{FORMAT}\",...}}")
+    format!(
+        "no export of version {FORMAT_VERSION}: it would begin with \
+         {{\"format\":\"{FORMAT}\",...}}"
+    )
 }
 
-/// Reads JSON values one after the other, each with the line on which it begins. One that is cut off at the end is left out.
-fn read_values(name: &str, source: impl Read, each: &mut dyn FnMut(usize, Value) -> Result<(), Failure>) -> Result<(), Failure> {
-    let cannot = |error: io::Error| Failure::refused(format!("Cannot read {name}: {}", system_text(&error)));
+/// Reads JSON values one after the other, each with the line on which it begins. One that is cut
+/// off at the end is left out.
+fn read_values(
+    name: &str,
+    source: impl Read,
+    each: &mut dyn FnMut(usize, Value) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let cannot =
+        |error: io::Error| Failure::refused(format!("Cannot read {name}: {}", system_text(&error)));
     let mut lines = BufReader::new(decoded(source).map_err(cannot)?);
     // Lines of an unfinished value, and the number of the first one.
     let (mut text, mut first) = (String::new(), 0);
@@ -180,8 +217,10 @@ fn read_values(name: &str, source: impl Read, each: &mut dyn FnMut(usize, Value)
         if lines.read_until(b'\n', &mut bytes).map_err(cannot)? == 0 {
             break;
         }
-        let wrong = |line: usize, reason: &str| Failure::refused(format!("{name}, line {line}: {reason}"));
-        let line = std::str::from_utf8(&bytes).map_err(|_| wrong(number, "no UTF-8: save the file in that encoding"))?;
+        let wrong =
+            |line: usize, reason: &str| Failure::refused(format!("{name}, line {line}: {reason}"));
+        let line = std::str::from_utf8(&bytes)
+            .map_err(|_| wrong(number, "no UTF-8: save the file in that encoding"))?;
         if text.is_empty() {
             if line.trim().is_empty() || is_of_console(line) {
                 continue;
@@ -194,7 +233,9 @@ fn read_values(name: &str, source: impl Read, each: &mut dyn FnMut(usize, Value)
             match values.next() {
                 None => break text.len(),
                 Some(Ok(value)) => each(first, value)?,
-                Some(Err(error)) if error.is_eof() && number - first < MOST_LINES_OF_A_VALUE => break values.byte_offset(),
+                Some(Err(error)) if error.is_eof() && number - first < MOST_LINES_OF_A_VALUE => {
+                    break values.byte_offset();
+                }
                 Some(Err(error)) => return Err(wrong(first, &format!("no JSON: {error}"))),
             }
         };
@@ -219,7 +260,9 @@ fn decoded<'a>(mut source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     source.read_to_end(&mut bytes)?;
     let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
     let text: Result<String, _> = char::decode_utf16(units).collect();
-    let text = text.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it begins as UTF-16 and is none"))?;
+    let text = text.map_err(|_| {
+        io::Error::new(io::ErrorKind::InvalidData, "it begins as UTF-16 and is none")
+    })?;
     Ok(Box::new(io::Cursor::new(text)))
 }
 
@@ -250,10 +293,20 @@ mod tests {
     fn lines_of_an_export_are_checked() {
         let parse = |line: &str| Node::parse(&serde_json::from_str(line).expect("JSON"));
         let acl = r#""acl":[{"scheme":"world","id":"anyone","perms":"cr"}]"#;
-        let node = parse(&format!(r#"{{"path":"/a","dataBase64":"/w==","ttlMs":5,{acl}}}"#)).expect("good");
+        let node = parse(&format!(r#"{{"path":"/a","dataBase64":"/w==","ttlMs":5,{acl}}}"#))
+            .expect("good");
         let perms = oxkeeper_proto::perms::CREATE | oxkeeper_proto::perms::READ;
         let expected = Acl { perms, scheme: "world".into(), id: "anyone".into() };
-        assert_eq!(node, Node { path: "/a".into(), data: Some(vec![0xff]), acl: vec![expected], kind: Kind::Ttl(5), next_sequence: 0 });
+        assert_eq!(
+            node,
+            Node {
+                path: "/a".into(),
+                data: Some(vec![0xff]),
+                acl: vec![expected],
+                kind: Kind::Ttl(5),
+                next_sequence: 0
+            }
+        );
         for (line, reason) in [
             ("{}".to_owned(), "no \"path\""),
             (format!(r#"{{"path":"a",{acl}}}"#), "Path must start with / character"),
@@ -261,7 +314,11 @@ mod tests {
             (format!(r#"{{"path":"","dataBase64":"?",{acl}}}"#), "\"dataBase64\": "),
             (r#"{"path":"","data":"a"}"#.to_owned(), "no \"acl\""),
             (r#"{"path":"","data":"a","acl":[]}"#.to_owned(), "an \"acl\" has entries"),
-            (r#"{"path":"","data":"a","acl":[{"scheme":"world","id":"anyone","perms":"z"}]}"#.to_owned(), "an \"acl\" has entries"),
+            (
+                r#"{"path":"","data":"a","acl":[{"scheme":"world","id":"anyone","perms":"z"}]}"#
+                    .to_owned(),
+                "an \"acl\" has entries",
+            ),
             (format!(r#"{{"path":"","ttlMs":0,{acl}}}"#), "\"ttlMs\" of 0"),
             (format!(r#"{{"path":"","ttlMs":"1",{acl}}}"#), "\"ttlMs\" of \"1\""),
             (format!(r#"{{"path":"","nextSequence":-1,{acl}}}"#), "\"nextSequence\" of -1"),
@@ -284,7 +341,20 @@ mod tests {
         }
 
         fn text(&mut self) -> String {
-            const PIECES: [&str; 12] = ["a", "\"", "\\", "\n", "\r\n", "\u{feff}", "ü", "𝄞", "{\"end\":1}", " ", "0000000007", "\u{1}"];
+            const PIECES: [&str; 12] = [
+                "a",
+                "\"",
+                "\\",
+                "\n",
+                "\r\n",
+                "\u{feff}",
+                "ü",
+                "𝄞",
+                "{\"end\":1}",
+                " ",
+                "0000000007",
+                "\u{1}",
+            ];
             (0..self.below(6)).map(|_| PIECES[self.below(12) as usize]).collect()
         }
 
@@ -295,7 +365,11 @@ mod tests {
                 1 => Some((0..self.below(9)).map(|_| self.below(256) as u8).collect()),
                 _ => Some(self.text().into_bytes()),
             };
-            let entry = |random: &mut Self| Acl { perms: 1 + random.below(31) as i32, scheme: random.text(), id: random.text() };
+            let entry = |random: &mut Self| Acl {
+                perms: 1 + random.below(31) as i32,
+                scheme: random.text(),
+                id: random.text(),
+            };
             let kind = match self.below(5) {
                 0 => Kind::Container,
                 1 => Kind::Ttl(1 + self.below(TTL_MASK as u64) as i64),
@@ -334,7 +408,9 @@ mod tests {
             lines.extend(nodes.iter().map(Node::line));
             lines.push(end(nodes.len() as u64));
             let text = lines.join("\n") + "\n";
-            let pretty = |line: &String| serde_json::to_string_pretty(&serde_json::from_str::<Value>(line).unwrap()).unwrap();
+            let pretty = |line: &String| {
+                serde_json::to_string_pretty(&serde_json::from_str::<Value>(line).unwrap()).unwrap()
+            };
             for (change, bytes) in [
                 ("none", text.clone().into_bytes()),
                 ("no end of the last line", text.trim_end().as_bytes().to_vec()),
@@ -343,11 +419,18 @@ mod tests {
                 ("big UTF-16", utf16(&text, u16::to_be_bytes)),
                 ("carriage returns", (lines.join("\r\n") + "\r\n").into_bytes()),
                 ("blank lines", (lines.join("\n\n \n") + "\n\n\n").into_bytes()),
-                ("a formatter", lines.iter().map(pretty).collect::<Vec<_>>().join("\n").into_bytes()),
+                (
+                    "a formatter",
+                    lines.iter().map(pretty).collect::<Vec<_>>().join("\n").into_bytes(),
+                ),
                 ("one line", lines.concat().into_bytes()),
                 (
                     "a redirected console",
-                    format!("Connecting to h:1\n\nWATCHER::\n\nWatchedEvent state:SyncConnected\n{text}").into_bytes(),
+                    format!(
+                        "Connecting to h:1\n\nWATCHER::\n\nWatchedEvent \
+                         state:SyncConnected\n{text}"
+                    )
+                    .into_bytes(),
                 ),
             ] {
                 assert_eq!(read(&bytes).as_ref(), Ok(&nodes), "seed {seed}, {change}");
@@ -355,17 +438,21 @@ mod tests {
             // No part of it passes for the whole, nor do two.
             let cut = random.below(text.trim_end().len() as u64) as usize;
             assert!(read(&text.as_bytes()[..cut]).is_err(), "seed {seed}, cut at {cut}");
-            assert!(read(text.repeat(2).as_bytes()).is_err_and(|error| error.contains("follows the end")), "seed {seed}");
+            assert!(
+                read(text.repeat(2).as_bytes())
+                    .is_err_and(|error| error.contains("follows the end")),
+                "seed {seed}"
+            );
         }
     }
 
     /// The bytes that the first version wrote.
     #[test]
     fn an_export_of_the_first_version_is_read() {
-        let text = "{\"format\":\"oxkeeper-export\",\"root\":\"/app\",\"version\":1}\n\
-                    {\"acl\":[{\"id\":\"anyone\",\"perms\":\"cdrwa\",\"scheme\":\"world\"}],\"data\":\"1\",\"path\":\"\"}\n\
-                    {\"acl\":[{\"id\":\"anyone\",\"perms\":\"cdrwa\",\"scheme\":\"world\"}],\"container\":true,\"data\":null,\"path\":\"/c\"}\n\
-                    {\"end\":2}\n";
+        let text = "{\"format\":\"oxkeeper-export\",\"root\":\"/app\",\"version\":1}\n{\"acl\":[{\"\
+                    id\":\"anyone\",\"perms\":\"cdrwa\",\"scheme\":\"world\"}],\"data\":\"1\",\"\
+                    path\":\"\"}\n{\"acl\":[{\"id\":\"anyone\",\"perms\":\"cdrwa\",\"scheme\":\"\
+                    world\"}],\"container\":true,\"data\":null,\"path\":\"/c\"}\n{\"end\":2}\n";
         let nodes = read(text.as_bytes()).expect("an export");
         assert_eq!(
             nodes.iter().map(|node| (node.path.as_str(), node.kind)).collect::<Vec<_>>(),
@@ -380,12 +467,18 @@ mod tests {
             (String::new(), "f, line 1: no export"),
             ("hello\n".to_owned(), "f, line 1: no JSON"),
             (format!("{head}\n\n{{\"path\":1}}\n"), "f, line 3: no \"path\""),
-            (format!("{head}\n{{\"end\":3}}\n"), "f, line 2: 0 znodes have come, and there should be 3. If lines"),
+            (
+                format!("{head}\n{{\"end\":3}}\n"),
+                "f, line 2: 0 znodes have come, and there should be 3. If lines",
+            ),
             (format!("{head}\n{{\"path\":"), "f was cut off after 0 znodes"),
         ] {
             let error = read(text.as_bytes()).expect_err(&text);
             assert!(error.contains(reason), "{text}: {error}");
         }
-        assert!(read(&[head.as_bytes(), b"\n{\"path\":\"\xe4\"}"].concat()).is_err_and(|error| error.contains("line 2: no UTF-8")));
+        assert!(
+            read(&[head.as_bytes(), b"\n{\"path\":\"\xe4\"}"].concat())
+                .is_err_and(|error| error.contains("line 2: no UTF-8"))
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The table of commands, with their arguments, options and functions. Usage texts and completion read it, too.
+//! The table of commands, with their arguments, options and functions. Usage texts and completion
+//! read it, too.
 
 mod acl;
 mod configuration;
@@ -48,7 +49,8 @@ impl Context<'_> {
         crate::text::stat(stat, self.zone)
     }
 
-    /// Formats a Stat as JSON. Zxids and session ids are hexadecimal text, and times are there both as text and as numbers.
+    /// Formats a Stat as JSON. Zxids and session ids are hexadecimal text, and times are there both
+    /// as text and as numbers.
     fn stat_value(&self, stat: &Stat) -> Value {
         json!({
             "cZxid": format!("{:#x}", stat.czxid),
@@ -107,13 +109,21 @@ impl Arguments {
         Failure::refused(self.command.usage())
     }
 
-    /// Supports the old forms `get path watch`, `ls path watch` and `stat path watch`: the third word, whatever it is, becomes `-w`.
-    fn retain_old_watch_form(&mut self, context: &Context<'_>, advice: &str) -> Result<(), Failure> {
+    /// Supports the old forms `get path watch`, `ls path watch` and `stat path watch`: the third
+    /// word, whatever it is, becomes `-w`.
+    fn retain_old_watch_form(
+        &mut self,
+        context: &Context<'_>,
+        advice: &str,
+    ) -> Result<(), Failure> {
         if self.given.words.len() > 2 {
             let name = self.command.name;
-            context.console.error(&format!("'{name} path [watch]' has been deprecated. Please use '{advice}' instead."));
+            context.console.error(&format!(
+                "'{name} path [watch]' has been deprecated. Please use '{advice}' instead."
+            ));
             "-w".clone_into(&mut self.typed[2]);
-            self.given = options::parse(&self.command.options, &self.typed).map_err(Failure::refused)?;
+            self.given =
+                options::parse(&self.command.options, &self.typed).map_err(Failure::refused)?;
         }
         Ok(())
     }
@@ -153,7 +163,11 @@ pub struct Command {
 impl Command {
     /// Returns the usage text.
     fn usage(&self) -> String {
-        let options = if self.explains_options { format!("\n{}", self.options.help()) } else { String::new() };
+        let options = if self.explains_options {
+            format!("\n{}", self.options.help())
+        } else {
+            String::new()
+        };
         format!("{} {}{options}", self.name, self.arguments)
     }
 
@@ -163,7 +177,10 @@ impl Command {
         let mut options_ended = false;
         typed.retain(|word| {
             options_ended |= word == "--";
-            let row = self.switches.iter().find(|row| !options_ended && word.strip_prefix("--") == Some(row.name));
+            let row = self
+                .switches
+                .iter()
+                .find(|row| !options_ended && word.strip_prefix("--") == Some(row.name));
             found.extend(row.map(|row| row.name));
             row.is_none()
         });
@@ -174,7 +191,11 @@ impl Command {
     ///
     /// # Errors
     /// The arguments are invalid, or the command fails.
-    pub fn run(&'static self, context: &Context<'_>, mut typed: Vec<String>) -> Result<(), Failure> {
+    pub fn run(
+        &'static self,
+        context: &Context<'_>,
+        mut typed: Vec<String>,
+    ) -> Result<(), Failure> {
         let switches = self.take_switches(&mut typed);
         let given = match self.words {
             Words::Ignored => Given::default(),
@@ -207,7 +228,16 @@ const fn command(
     words: Words,
     run: fn(&Context<'_>, Arguments) -> Result<(), Failure>,
 ) -> Command {
-    Command { name, about, arguments, options: OptionTable::free(options), switches: &[], words, explains_options: false, run }
+    Command {
+        name,
+        about,
+        arguments,
+        options: OptionTable::free(options),
+        switches: &[],
+        words,
+        explains_options: false,
+        run,
+    }
 }
 
 /// Names and arguments of the commands that the shell runs itself, and what they do.
@@ -219,7 +249,8 @@ pub const BUILT_IN: &[(&str, &str, &str)] = &[
     ("redo", "cmdno", "Run a command of the history again"),
 ];
 
-const LS: &[OptionRow] = &[flag("?", "help"), flag("s", "stat"), flag("w", "watch"), flag("R", "recurse")];
+const LS: &[OptionRow] =
+    &[flag("?", "help"), flag("s", "stat"), flag("w", "watch"), flag("R", "recurse")];
 const GET: &[OptionRow] = &[
     flag("s", "Print znode stats additionally"),
     flag("w", "Watch for changes on the znode"),
@@ -227,9 +258,13 @@ const GET: &[OptionRow] = &[
     flag("x", "Output data in hexdump format"),
 ];
 const VALUE: OptionRow = flag("value", "Print the data alone and unchanged, for scripts and files");
-const SET: &[OptionRow] =
-    &[flag("s", "Print znode stats additionally"), value("v", "Set with an expected version"), flag("b", "Supply data in base64 format")];
-const CREATE: &[OptionRow] = &[flag("e", "ephemeral"), flag("s", "sequential"), flag("c", "container"), value("t", "ttl")];
+const SET: &[OptionRow] = &[
+    flag("s", "Print znode stats additionally"),
+    value("v", "Set with an expected version"),
+    flag("b", "Supply data in base64 format"),
+];
+const CREATE: &[OptionRow] =
+    &[flag("e", "ephemeral"), flag("s", "sequential"), flag("c", "container"), value("t", "ttl")];
 const REMOVE_WATCHES: &[OptionRow] = &[
     flag("c", "child watcher type"),
     flag("d", "data watcher type"),
@@ -246,24 +281,40 @@ const RECONFIG: &[OptionRow] = &[
     value("add", "comma-separated list of config strings for new servers"),
     value("remove", "comma-separated list of server IDs to remove"),
 ];
-const RECONFIG_ARGUMENTS: &str = "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | \
-                                  [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]";
-const SET_QUOTA: &[OptionRow] =
-    &[value("n", "num soft quota"), value("b", "bytes soft quota"), value("N", "num hard quota"), value("B", "bytes hard quota")];
-const DELETE_QUOTA: &[OptionRow] =
-    &[flag("n", "num soft quota"), flag("b", "bytes soft quota"), flag("N", "num hard quota"), flag("B", "bytes hard quota")];
+const RECONFIG_ARGUMENTS: &str = "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | [-add \
+     serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]";
+const SET_QUOTA: &[OptionRow] = &[
+    value("n", "num soft quota"),
+    value("b", "bytes soft quota"),
+    value("N", "num hard quota"),
+    value("B", "bytes hard quota"),
+];
+const DELETE_QUOTA: &[OptionRow] = &[
+    flag("n", "num soft quota"),
+    flag("b", "bytes soft quota"),
+    flag("N", "num hard quota"),
+    flag("B", "bytes hard quota"),
+];
 
 /// The commands of Java's zkCli 3.9.5 that need a session.
 pub const JAVA: &[Command] = &[
     command(
         "addWatch",
         "Set a watch that stays after an event",
-        "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",
+        "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is \
+         PERSISTENT_RECURSIVE",
         &[value("m", "")],
         Words::Exactly(2),
         watch::add_watch,
     ),
-    command("addauth", "Log this connection in", "scheme auth", &[], Words::Least(2), acl::add_auth),
+    command(
+        "addauth",
+        "Log this connection in",
+        "scheme auth",
+        &[],
+        Words::Least(2),
+        acl::add_auth,
+    ),
     command("close", "Close the session", "", &[], Words::Ignored, write::close),
     command(
         "config",
@@ -273,8 +324,22 @@ pub const JAVA: &[Command] = &[
         Words::Any,
         configuration::config,
     ),
-    command("create", "Create a znode", "[-s] [-e] [-c] [-t ttl] path [data] [acl]", CREATE, Words::Least(2), write::create),
-    command("delete", "Delete a znode without children", "[-v version] path", &[value("v", "version")], Words::Least(2), write::delete),
+    command(
+        "create",
+        "Create a znode",
+        "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
+        CREATE,
+        Words::Least(2),
+        write::create,
+    ),
+    command(
+        "delete",
+        "Delete a znode without children",
+        "[-v version] path",
+        &[value("v", "version")],
+        Words::Least(2),
+        write::delete,
+    ),
     command(
         "deleteall",
         "Delete a znode and all below it",
@@ -285,17 +350,59 @@ pub const JAVA: &[Command] = &[
     ),
     Command {
         options: OptionTable { rows: DELETE_QUOTA, choice: Choice::AtMostOne },
-        ..command("delquota", "Remove a quota", "[-n|-b|-N|-B] path", &[], Words::Least(2), quota::delete_quota)
+        ..command(
+            "delquota",
+            "Remove a quota",
+            "[-n|-b|-N|-B] path",
+            &[],
+            Words::Least(2),
+            quota::delete_quota,
+        )
     },
     Command {
         explains_options: true,
         switches: &[VALUE],
-        ..command("get", "Print the data of a znode", "[-s] [-w] [-b] [-x] path", GET, Words::Least(2), read::get)
+        ..command(
+            "get",
+            "Print the data of a znode",
+            "[-s] [-w] [-b] [-x] path",
+            GET,
+            Words::Least(2),
+            read::get,
+        )
     },
-    command("getAcl", "Print the ACL of a znode", "[-s] path", &[flag("s", "stats")], Words::Least(2), acl::get_acl),
-    command("getAllChildrenNumber", "Count all znodes below a path", "path", &[], Words::Least(2), read::all_children_number),
-    command("getEphemerals", "List the ephemeral znodes of this session", "path", &[], Words::Any, read::ephemerals),
-    command("listquota", "Print the quota of a path and its use", "path", &[], Words::Least(2), quota::list_quota),
+    command(
+        "getAcl",
+        "Print the ACL of a znode",
+        "[-s] path",
+        &[flag("s", "stats")],
+        Words::Least(2),
+        acl::get_acl,
+    ),
+    command(
+        "getAllChildrenNumber",
+        "Count all znodes below a path",
+        "path",
+        &[],
+        Words::Least(2),
+        read::all_children_number,
+    ),
+    command(
+        "getEphemerals",
+        "List the ephemeral znodes of this session",
+        "path",
+        &[],
+        Words::Any,
+        read::ephemerals,
+    ),
+    command(
+        "listquota",
+        "Print the quota of a path and its use",
+        "path",
+        &[],
+        Words::Least(2),
+        quota::list_quota,
+    ),
     command("ls", "List children", "[-s] [-w] [-R] path", LS, Words::Any, read::ls),
     command(
         "reconfig",
@@ -305,10 +412,24 @@ pub const JAVA: &[Command] = &[
         Words::Any,
         configuration::reconfig,
     ),
-    command("removewatches", "Remove watches from a znode", "path [-c|-d|-a] [-l]", REMOVE_WATCHES, Words::Least(2), watch::remove_watches),
+    command(
+        "removewatches",
+        "Remove watches from a znode",
+        "path [-c|-d|-a] [-l]",
+        REMOVE_WATCHES,
+        Words::Least(2),
+        watch::remove_watches,
+    ),
     Command {
         explains_options: true,
-        ..command("set", "Set the data of a znode", "path data [-s] [-v version] [-b]", SET, Words::Least(3), write::set)
+        ..command(
+            "set",
+            "Set the data of a znode",
+            "path data [-s] [-v version] [-b]",
+            SET,
+            Words::Least(3),
+            write::set,
+        )
     },
     command(
         "setAcl",
@@ -320,12 +441,47 @@ pub const JAVA: &[Command] = &[
     ),
     Command {
         options: OptionTable { rows: SET_QUOTA, choice: Choice::ExactlyOne },
-        ..command("setquota", "Limit znodes or bytes below a path", "-n|-b|-N|-B val path", &[], Words::Least(2), quota::set_quota)
+        ..command(
+            "setquota",
+            "Limit znodes or bytes below a path",
+            "-n|-b|-N|-B val path",
+            &[],
+            Words::Least(2),
+            quota::set_quota,
+        )
     },
-    command("stat", "Print the metadata of a znode", "[-w] path", &[flag("w", "watch")], Words::Least(2), read::stat),
-    command("sync", "Wait until the server has all writes committed before", "path", &[], Words::Least(2), read::sync),
-    command("version", "Print the version of this client", "", &[], Words::Exactly(1), read::version),
-    command("whoami", "Print the identities of this connection", "", &[], Words::Ignored, acl::who_am_i),
+    command(
+        "stat",
+        "Print the metadata of a znode",
+        "[-w] path",
+        &[flag("w", "watch")],
+        Words::Least(2),
+        read::stat,
+    ),
+    command(
+        "sync",
+        "Wait until the server has all writes committed before",
+        "path",
+        &[],
+        Words::Least(2),
+        read::sync,
+    ),
+    command(
+        "version",
+        "Print the version of this client",
+        "",
+        &[],
+        Words::Exactly(1),
+        read::version,
+    ),
+    command(
+        "whoami",
+        "Print the identities of this connection",
+        "",
+        &[],
+        Words::Ignored,
+        acl::who_am_i,
+    ),
 ];
 
 /// Commands that Java's zkCli does not have.
@@ -350,7 +506,10 @@ pub const OURS: &[Command] = &[
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 flag("n", "Open every znode to the world instead of restoring its ACL"),
-                flag("s", "Carry on all sequence numbers, also those that are a million or more ahead"),
+                flag(
+                    "s",
+                    "Carry on all sequence numbers, also those that are a million or more ahead",
+                ),
             ],
             Words::Exactly(3),
             subtree::import,
@@ -392,7 +551,8 @@ pub fn find(name: &str) -> Option<&'static Command> {
 /// Returns whether the output of a command may go into a file that must contain nothing else.
 pub fn is_bare(words: &[String]) -> bool {
     let command = words.first().map(String::as_str);
-    command == Some("export") || (command == Some("get") && words.iter().any(|word| word == "--value"))
+    command == Some("export")
+        || (command == Some("get") && words.iter().any(|word| word == "--value"))
 }
 
 /// Returns whether there is a command with this name, including built-in ones.
@@ -402,7 +562,11 @@ pub fn is_known(name: &str) -> bool {
 
 /// Returns the sorted names of all commands.
 pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<&str> = BUILT_IN.iter().map(|(name, ..)| *name).chain(JAVA.iter().chain(OURS).map(|command| command.name)).collect();
+    let mut names: Vec<&str> = BUILT_IN
+        .iter()
+        .map(|(name, ..)| *name)
+        .chain(JAVA.iter().chain(OURS).map(|command| command.name))
+        .collect();
     names.extend(["help", "top"]);
     names.sort_unstable();
     names
@@ -410,11 +574,16 @@ pub fn names() -> Vec<&'static str> {
 
 /// Returns the text that Java's zkCli prints after an unknown command: the list of all commands.
 pub fn java_usage() -> String {
-    let mut rows: Vec<(&str, &str)> = BUILT_IN.iter().map(|(name, arguments, _)| (*name, *arguments)).collect();
+    let mut rows: Vec<(&str, &str)> =
+        BUILT_IN.iter().map(|(name, arguments, _)| (*name, *arguments)).collect();
     rows.extend(JAVA.iter().map(|command| (command.name, command.arguments)));
     rows.sort_unstable();
-    let lines: Vec<String> = rows.iter().map(|(name, arguments)| format!("\n\t{name} {arguments}")).collect();
-    format!("ZooKeeper -server host:port -client-configuration properties-file cmd args{}", lines.concat())
+    let lines: Vec<String> =
+        rows.iter().map(|(name, arguments)| format!("\n\t{name} {arguments}")).collect();
+    format!(
+        "ZooKeeper -server host:port -client-configuration properties-file cmd args{}",
+        lines.concat()
+    )
 }
 
 /// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
@@ -422,9 +591,18 @@ pub fn help() -> String {
     let ours: Vec<String> = OURS
         .iter()
         .map(|command| format!("\n\t{} {}", command.name, command.arguments))
-        .chain(["\n\tget --value path".to_owned(), "\n\thelp ".to_owned(), format!("\n\ttop {}", crate::top::ARGUMENTS)])
+        .chain([
+            "\n\tget --value path".to_owned(),
+            "\n\thelp ".to_owned(),
+            format!("\n\ttop {}", crate::top::ARGUMENTS),
+        ])
         .collect();
-    format!("{}\n\nBeyond Apache ZooKeeper's zkCli:{}\n\n{}", java_usage(), ours.concat(), crate::invocation::OPTIONS)
+    format!(
+        "{}\n\nBeyond Apache ZooKeeper's zkCli:{}\n\n{}",
+        java_usage(),
+        ours.concat(),
+        crate::invocation::OPTIONS
+    )
 }
 
 #[cfg(test)]
@@ -435,10 +613,19 @@ mod tests {
     fn usage_is_zkclis() {
         let usage = java_usage();
         assert_eq!(usage.lines().count(), 29);
-        for line in ["\tclose ", "\tset path data [-s] [-v version] [-b]", "\tprintwatches on|off", "\tget [-s] [-w] [-b] [-x] path"] {
+        for line in [
+            "\tclose ",
+            "\tset path data [-s] [-v version] [-b]",
+            "\tprintwatches on|off",
+            "\tget [-s] [-w] [-b] [-x] path",
+        ] {
             assert!(usage.lines().any(|found| found == line), "{line:?}");
         }
-        let names: Vec<&str> = usage.lines().skip(1).map(|line| line.split(['\t', ' ']).nth(1).expect("a name")).collect();
+        let names: Vec<&str> = usage
+            .lines()
+            .skip(1)
+            .map(|line| line.split(['\t', ' ']).nth(1).expect("a name"))
+            .collect();
         assert!(names.is_sorted());
     }
 
@@ -447,8 +634,9 @@ mod tests {
         let get = find("get").expect("get").usage();
         assert_eq!(
             get,
-            "get [-s] [-w] [-b] [-x] path\n -b   Output data in base64 format\n -s   Print znode stats additionally\n \
-             -w   Watch for changes on the znode\n -x   Output data in hexdump format\n"
+            "get [-s] [-w] [-b] [-x] path\n -b   Output data in base64 format\n -s   Print znode \
+             stats additionally\n -w   Watch for changes on the znode\n -x   Output data in \
+             hexdump format\n"
         );
         assert_eq!(find("stat").expect("stat").usage(), "stat [-w] path");
         assert_eq!(find("version").expect("version").usage(), "version ");
@@ -460,7 +648,10 @@ mod tests {
         let mut typed = ["get", "--value", "/a", "--", "--value"].map(str::to_owned).to_vec();
         assert_eq!(get.take_switches(&mut typed), ["value"]);
         assert_eq!(typed, ["get", "/a", "--", "--value"]);
-        assert!(is_bare(&["get".to_owned(), "--value".to_owned()]) && !is_bare(&["set".to_owned(), "--value".to_owned()]));
+        assert!(
+            is_bare(&["get".to_owned(), "--value".to_owned()])
+                && !is_bare(&["set".to_owned(), "--value".to_owned()])
+        );
     }
 
     #[test]

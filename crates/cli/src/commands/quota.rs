@@ -1,5 +1,6 @@
-//! Commands for quotas: `setquota`, `listquota` and `delquota`. A quota is two znodes below `/zookeeper/quota`, one with the limits and
-//! one with the usage. Clients create both, and servers update the usage.
+//! Commands for quotas: `setquota`, `listquota` and `delquota`. A quota is two znodes below
+//! `/zookeeper/quota`, one with the limits and one with the usage. Clients create both, and servers
+//! update the usage.
 
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
@@ -20,7 +21,8 @@ const HARD_COUNT: &str = "countHardLimit";
 const HARD_BYTES: &str = "byteHardLimit";
 
 /// Options of `setquota` and `delquota`, with the key of the limit that each concerns.
-const OPTIONS: [(&str, &str); 4] = [("n", COUNT), ("b", BYTES), ("N", HARD_COUNT), ("B", HARD_BYTES)];
+const OPTIONS: [(&str, &str); 4] =
+    [("n", COUNT), ("b", BYTES), ("N", HARD_COUNT), ("B", HARD_BYTES)];
 
 /// The content of a quota's znode: limits or usage. -1 stands for a missing number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,11 +34,18 @@ impl Numbers {
         let mut numbers = BTreeMap::new();
         for pair in text.split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
-            let (key, number) = (parts.next().unwrap_or_default(), parts.next().filter(|number| !number.is_empty()));
+            let (key, number) = (
+                parts.next().unwrap_or_default(),
+                parts.next().filter(|number| !number.is_empty()),
+            );
             let Some(number) = number else {
-                return Err(Failure::uncaught("ArrayIndexOutOfBoundsException", "Index 1 out of bounds for length 1"));
+                return Err(Failure::uncaught(
+                    "ArrayIndexOutOfBoundsException",
+                    "Index 1 out of bounds for length 1",
+                ));
             };
-            numbers.insert(key.to_owned(), text::java_number(number, 10).map_err(Failure::refused)?);
+            numbers
+                .insert(key.to_owned(), text::java_number(number, 10).map_err(Failure::refused)?);
         }
         Ok(Self(numbers))
     }
@@ -53,16 +62,26 @@ impl Numbers {
         self.0.insert(key.to_owned(), number);
     }
 
-    /// Formats the content for all versions: `count` and `bytes` come first, and the `=` behind them keeps older versions from reading on.
+    /// Formats the content for all versions: `count` and `bytes` come first, and the `=` behind
+    /// them keeps older versions from reading on.
     fn text(&self) -> String {
-        let rest: Vec<String> =
-            self.0.iter().filter(|(key, _)| ![COUNT, BYTES].contains(&key.as_str())).map(|(key, n)| format!(";{key}={n}")).collect();
+        let rest: Vec<String> = self
+            .0
+            .iter()
+            .filter(|(key, _)| ![COUNT, BYTES].contains(&key.as_str()))
+            .map(|(key, n)| format!(";{key}={n}"))
+            .collect();
         let stop = if rest.is_empty() { "" } else { "=" };
         format!("{COUNT}={},{BYTES}={}{stop}{}", self.get(COUNT), self.get(BYTES), rest.concat())
     }
 
     fn value(&self) -> Value {
-        Value::Object(self.0.iter().map(|(key, number)| (key.clone(), (*number).into())).collect::<Map<_, _>>())
+        Value::Object(
+            self.0
+                .iter()
+                .map(|(key, number)| (key.clone(), (*number).into()))
+                .collect::<Map<_, _>>(),
+        )
     }
 }
 
@@ -83,11 +102,21 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
     for (option, key) in OPTIONS {
         let Some(given) = arguments.given.value(option) else { continue };
         let is_count = option.eq_ignore_ascii_case("n");
-        let parsed = if is_count { text::java_number::<i32>(given, 10).map(i64::from) } else { text::java_number::<i64>(given, 10) };
+        let parsed = if is_count {
+            text::java_number::<i32>(given, 10).map(i64::from)
+        } else {
+            text::java_number::<i64>(given, 10)
+        };
         match parsed {
-            Err(_) => return complain("NumberFormatException happens when parsing the option value"),
-            Ok(number) if is_count && number <= 0 => return complain("the num quota must be greater than zero"),
-            Ok(number) if number < 0 => return complain("the bytes quota must be greater than or equal to zero"),
+            Err(_) => {
+                return complain("NumberFormatException happens when parsing the option value");
+            }
+            Ok(number) if is_count && number <= 0 => {
+                return complain("the num quota must be greater than zero");
+            }
+            Ok(number) if number < 0 => {
+                return complain("the bytes quota must be greater than or equal to zero");
+            }
             Ok(number) => limits.set(key, number),
         }
     }
@@ -101,10 +130,11 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
     }
     refuse_quota_below(context, path)?;
     refuse_quota_above(context, path)?;
-    let create_if_missing = |path: &str| match session.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1) {
-        Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
-        _ => Ok(()),
-    };
+    let create_if_missing =
+        |path: &str| match session.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1) {
+            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
+            _ => Ok(()),
+        };
     if session.exists(QUOTA, false)?.is_none() {
         create_if_missing(SYSTEM)?;
         create_if_missing(QUOTA)?;
@@ -117,10 +147,22 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
         }
     }
     let (limits_path, statistics_path) = (format!("{at}/{LIMITS}"), format!("{at}/{STATISTICS}"));
-    let read = |path: &str| session.get(path, false).map_err(Failure::from).and_then(|(data, _)| Numbers::parse(&data.unwrap_or_default()));
+    let read = |path: &str| {
+        session
+            .get(path, false)
+            .map_err(Failure::from)
+            .and_then(|(data, _)| Numbers::parse(&data.unwrap_or_default()))
+    };
     if session.exists(&limits_path, false)?.is_none() {
-        let create =
-            |path: &str, numbers: &Numbers| session.create(path, Some(numbers.text().as_bytes()), &Acl::open(), CreateMode::PERSISTENT, -1);
+        let create = |path: &str, numbers: &Numbers| {
+            session.create(
+                path,
+                Some(numbers.text().as_bytes()),
+                &Acl::open(),
+                CreateMode::PERSISTENT,
+                -1,
+            )
+        };
         create(&limits_path, wanted)?;
         create(&statistics_path, &Numbers::of([(COUNT, 0), (BYTES, 0)]))?;
         warn(context, &read(&limits_path)?, &read(&statistics_path)?);
@@ -142,11 +184,19 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
 
 /// Warns if the usage exceeds a new limit already.
 fn warn(context: &Context<'_>, limits: &Numbers, counted: &Numbers) {
-    for (soft, hard, name, counted) in [(COUNT, HARD_COUNT, "count", counted.get(COUNT)), (BYTES, HARD_BYTES, "bytes", counted.get(BYTES))]
-    {
+    for (soft, hard, name, counted) in [
+        (COUNT, HARD_COUNT, "count", counted.get(COUNT)),
+        (BYTES, HARD_BYTES, "bytes", counted.get(BYTES)),
+    ] {
         if [soft, hard].iter().any(|key| limits.get(key) > -1 && limits.get(key) < counted) {
-            let text = format!("[Warning]: the {name} quota you create is less than the existing {name}:{counted}");
-            if context.console.is_json { context.console.error(&text) } else { context.console.line(&text) }
+            let text = format!(
+                "[Warning]: the {name} quota you create is less than the existing {name}:{counted}"
+            );
+            if context.console.is_json {
+                context.console.error(&text)
+            } else {
+                context.console.line(&text)
+            }
         }
     }
 }
@@ -157,9 +207,15 @@ fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> 
     if context.session.exists(&own, false)?.is_none() {
         return Ok(());
     }
-    walk::visit(context.session, &own, false, &mut |quota| match context.session.children(quota, false) {
+    walk::visit(context.session, &own, false, &mut |quota| match context
+        .session
+        .children(quota, false)
+    {
         Ok((children, _)) if quota != own && children.iter().any(|child| child == LIMITS) => {
-            Err(Failure::refused(format!("{path} has a child {} which has a quota", quota.strip_prefix(QUOTA).unwrap_or(quota))))
+            Err(Failure::refused(format!(
+                "{path} has a child {} which has a quota",
+                quota.strip_prefix(QUOTA).unwrap_or(quota)
+            )))
         }
         Err(error) if !error.is(ErrorCode::NO_NODE) => Err(error.into()),
         _ => Ok(()),
@@ -176,7 +232,9 @@ fn refuse_quota_above(context: &Context<'_>, path: &str) -> Result<(), Failure> 
             Err(error) => return Err(error.into()),
             Ok((children, _)) if children.is_empty() => return Ok(()),
             Ok((children, _)) if above != path && children.iter().any(|child| child == LIMITS) => {
-                return Err(Failure::refused(format!("{path} has a parent {above} which has a quota")));
+                return Err(Failure::refused(format!(
+                    "{path} has a parent {above} which has a quota"
+                )));
             }
             Ok(_) => {}
         }
@@ -194,7 +252,9 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
         Err(error) => Err(error.into()),
     };
     let both = match read(&limits_path)? {
-        Some(limits) => read(&format!("{}/{STATISTICS}", quota_path(path)))?.map(|counted| (limits, counted)),
+        Some(limits) => {
+            read(&format!("{}/{STATISTICS}", quota_path(path)))?.map(|counted| (limits, counted))
+        }
         None => None,
     };
     let Some((limits, counted)) = both else {
@@ -202,7 +262,13 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
         return Ok(());
     };
     context.say(
-        || format!("Output quota for {path} {}\nOutput stat for {path} {}", limits.text(), counted.text()),
+        || {
+            format!(
+                "Output quota for {path} {}\nOutput stat for {path} {}",
+                limits.text(),
+                counted.text()
+            )
+        },
         || json!({"path": path, "quota": limits.value(), "stat": counted.value()}),
     );
     Ok(())
@@ -229,7 +295,11 @@ fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Res
     }
     let (data, _) = session.get(&limits_path, false)?;
     let mut limits = Numbers::parse(&data.unwrap_or_default())?;
-    let chosen: Vec<&str> = OPTIONS.iter().filter(|(option, _)| arguments.given.has(option)).map(|(_, key)| *key).collect();
+    let chosen: Vec<&str> = OPTIONS
+        .iter()
+        .filter(|(option, _)| arguments.given.has(option))
+        .map(|(_, key)| *key)
+        .collect();
     if !chosen.is_empty() {
         chosen.iter().for_each(|key| limits.set(key, -1));
         session.set(&limits_path, limits.text().as_bytes(), -1)?;
@@ -255,11 +325,17 @@ mod tests {
     fn quota_texts_are_javas() {
         for (text, again) in [
             ("count=3,bytes=-1", "count=3,bytes=-1"),
-            ("count=3,bytes=9=;countHardLimit=4;byteHardLimit=5", "count=3,bytes=9=;byteHardLimit=5;countHardLimit=4"),
+            (
+                "count=3,bytes=9=;countHardLimit=4;byteHardLimit=5",
+                "count=3,bytes=9=;byteHardLimit=5;countHardLimit=4",
+            ),
             ("bytes=9", "count=-1,bytes=9"),
             ("", "count=-1,bytes=-1"),
         ] {
-            assert_eq!(Numbers::parse(text.as_bytes()).map(|numbers| numbers.text()), Ok(again.to_owned()));
+            assert_eq!(
+                Numbers::parse(text.as_bytes()).map(|numbers| numbers.text()),
+                Ok(again.to_owned())
+            );
         }
         assert_eq!(Numbers::parse(b"count=x"), Err(Failure::refused("For input string: \"x\"")));
         assert!(matches!(Numbers::parse(b"count"), Err(Failure::Uncaught(_))));

@@ -1,4 +1,5 @@
-//! Commands that read: `ls`, `get`, `stat`, `getAllChildrenNumber`, `getEphemerals`, `sync` and `version`.
+//! Commands that read: `ls`, `get`, `stat`, `getAllChildrenNumber`, `getEphemerals`, `sync` and
+//! `version`.
 
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
@@ -11,7 +12,9 @@ use serde_json::{Value, json};
 
 pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     if arguments.given.has("?") {
-        context.console.print(&format!("usage: ls [options] path\n{}", arguments.command.options.help()));
+        context
+            .console
+            .print(&format!("usage: ls [options] path\n{}", arguments.command.options.help()));
     }
     arguments.retain_old_watch_form(context, "ls [-w] path")?;
     if arguments.given.words.len() < 2 {
@@ -45,7 +48,11 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
     let (data, stat) = context.session.get(path, arguments.given.has("w"))?;
     if arguments.has_switch("value") {
         let bytes = data.unwrap_or_default();
-        context.console.bytes(&if arguments.given.has("b") { STANDARD.encode(bytes).into_bytes() } else { bytes });
+        context.console.bytes(&if arguments.given.has("b") {
+            STANDARD.encode(bytes).into_bytes()
+        } else {
+            bytes
+        });
         // The prompt of a shell must not stand behind the data.
         if context.is_terminal {
             context.console.line("");
@@ -92,7 +99,10 @@ pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<()
     Ok(())
 }
 
-pub(super) fn all_children_number(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+pub(super) fn all_children_number(
+    context: &Context<'_>,
+    arguments: Arguments,
+) -> Result<(), Failure> {
     let path = arguments.word(1);
     let number = context.session.all_children_number(path)?;
     context.say(|| number.to_string(), || json!({"path": path, "number": number}));
@@ -109,12 +119,21 @@ pub(super) fn ephemerals(context: &Context<'_>, arguments: Arguments) -> Result<
 pub(super) fn sync(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.word(1);
     let code = context.session.sync(path)?;
-    let text = || if code == ErrorCode::OK { "Sync is OK".to_owned() } else { format!("Sync has failed. rc={}", code.0) };
+    let text = || {
+        if code == ErrorCode::OK {
+            "Sync is OK".to_owned()
+        } else {
+            format!("Sync has failed. rc={}", code.0)
+        }
+    };
     context.say(text, || json!({"path": path, "rc": code.0}));
     Ok(())
 }
 
 pub(super) fn version(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {
-    context.say(|| format!("ZooKeeper CLI version: {}", context.version), || json!({"version": context.version}));
+    context.say(
+        || format!("ZooKeeper CLI version: {}", context.version),
+        || json!({"version": context.version}),
+    );
     Ok(())
 }

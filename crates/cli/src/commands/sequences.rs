@@ -1,7 +1,8 @@
 //! Restores the counters of sequential znodes after an import.
 //!
-//! A server numbers sequential znodes by the count of all children that their parent has ever had. No request sets this counter, so the
-//! import creates and deletes children until it is right, a thousand in one transaction.
+//! A server numbers sequential znodes by the count of all children that their parent has ever had.
+//! No request sets this counter, so the import creates and deletes children until it is right, a
+//! thousand in one transaction.
 
 use super::Context;
 use crate::failure::{CallError, Failure};
@@ -12,7 +13,8 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, perms};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Number of children to create for all parents together, unless the user asks for all. It takes some seconds and some 100 MB of log.
+/// Number of children to create for all parents together, unless the user asks for all. It takes
+/// some seconds and some 100 MB of log.
 pub const MOST_CHILDREN: u64 = 1_000_000;
 /// Number of reads and of transactions in flight.
 const QUESTIONS: usize = 256;
@@ -58,11 +60,16 @@ impl Sequences {
         }
     }
 
-    /// Raises the counters of all parents, beginning with those that need the fewest children. Returns the parents that were left out.
+    /// Raises the counters of all parents, beginning with those that need the fewest children.
+    /// Returns the parents that were left out.
     ///
     /// # Errors
     /// The connection was lost.
-    pub fn restore(self, context: &Context<'_>, most_children: u64) -> Result<Vec<Behind>, Failure> {
+    pub fn restore(
+        self,
+        context: &Context<'_>,
+        most_children: u64,
+    ) -> Result<Vec<Behind>, Failure> {
         let mut lacking = Vec::new();
         let mut asked: VecDeque<(String, u32, Pending)> = VecDeque::new();
         let mut wanted = self.wanted.into_iter();
@@ -70,7 +77,9 @@ impl Sequences {
             if asked.len() < QUESTIONS
                 && let Some((path, next)) = wanted.next()
             {
-                let pending = context.session.send(&Operation::Exists { path: &wire_text(&path), watch: None }, &path)?;
+                let pending = context
+                    .session
+                    .send(&Operation::Exists { path: &wire_text(&path), watch: None }, &path)?;
                 asked.push_back((path, next, pending));
                 continue;
             }
@@ -79,7 +88,8 @@ impl Sequences {
                 Err(error) if error.code() == ErrorCode::NO_NODE => continue,
                 body => body.map_err(context.session.at(&path))?,
             };
-            let stat = reply::stat(&body).map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
+            let stat = reply::stat(&body)
+                .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
             let count = children_ever(&stat);
             // The server will delete an empty container, and its counter with it.
             let is_reaped = stat.ephemeral_owner == i64::MIN && stat.num_children == 0;
@@ -90,7 +100,11 @@ impl Sequences {
         lacking.sort();
         let (mut left, mut behind) = (most_children, Vec::new());
         for (missing, path, wanted) in lacking {
-            let error = if missing > left { None } else { raise(context, &path, missing).err().map(Failure::from) };
+            let error = if missing > left {
+                None
+            } else {
+                raise(context, &path, missing).err().map(Failure::from)
+            };
             if missing > left || error.is_some() {
                 behind.push(Behind { path, next: u64::from(wanted) - missing, wanted, error });
             } else {
@@ -101,15 +115,19 @@ impl Sequences {
     }
 }
 
-/// Returns the number in the name of a sequential znode. Only numbers with a leading zero count, since others may be times.
+/// Returns the number in the name of a sequential znode. Only numbers with a leading zero count,
+/// since others may be times.
 fn number_of(name: &str) -> Option<u32> {
     let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
     let before = name.as_bytes()[..name.len() - DIGITS].last();
-    let is_number = digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit()) && !before.is_some_and(u8::is_ascii_digit);
+    let is_number = digits.starts_with('0')
+        && digits.bytes().all(|byte| byte.is_ascii_digit())
+        && !before.is_some_and(u8::is_ascii_digit);
     is_number.then(|| digits.parse().ok()).flatten()
 }
 
-/// Computes how many children a znode has ever had. The `cversion` that clients see is twice that number, minus the present children.
+/// Computes how many children a znode has ever had. The `cversion` that clients see is twice that
+/// number, minus the present children.
 pub fn children_ever(stat: &Stat) -> u64 {
     let twice = i64::from(stat.cversion) + i64::from(stat.num_children);
     let twice = if twice < 0 { twice + (1 << 32) } else { twice };
@@ -122,7 +140,14 @@ fn raise(context: &Context<'_>, parent: &str, count: u64) -> Result<(), CallErro
     let path = wire_text(&child);
     let open = [AclRef { perms: perms::ALL, scheme: b"world", id: b"anyone" }];
     let pair = [
-        MultiOp::Create { path: &path, data: None, acl: Some(&open), mode: CreateMode::PERSISTENT, ttl_ms: -1, with_stat: false },
+        MultiOp::Create {
+            path: &path,
+            data: None,
+            acl: Some(&open),
+            mode: CreateMode::PERSISTENT,
+            ttl_ms: -1,
+            with_stat: false,
+        },
         MultiOp::Delete { path: &path, version: -1 },
     ];
     let at_once = (TRANSACTION_BYTES / (2 * path.len() + 100)).clamp(1, CHILDREN_AT_ONCE);
@@ -133,17 +158,24 @@ fn raise(context: &Context<'_>, parent: &str, count: u64) -> Result<(), CallErro
         if left > 0 && sent.len() < TRANSACTIONS {
             let now = left.min(at_once as u64);
             left -= now;
-            sent.push_back(context.session.send(&Operation::Multi(&operations[..2 * now as usize]), parent)?);
+            sent.push_back(
+                context.session.send(&Operation::Multi(&operations[..2 * now as usize]), parent)?,
+            );
             continue;
         }
         let Some(pending) = sent.pop_front() else { return Ok(()) };
         let body = pending.wait().map_err(context.session.at(parent))?;
         let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(parent.to_owned()));
-        let mut errors = reply::multi(&body).map_err(broken)?.into_iter().filter_map(|result| match result {
-            // Only the operation that has failed has another error than these.
-            MultiResult::Error(code) if code != ErrorCode::OK && code != ErrorCode::RUNTIME_INCONSISTENCY => Some(code),
-            _ => None,
-        });
+        let mut errors =
+            reply::multi(&body).map_err(broken)?.into_iter().filter_map(|result| match result {
+                // Only the operation that has failed has another error than these.
+                MultiResult::Error(code)
+                    if code != ErrorCode::OK && code != ErrorCode::RUNTIME_INCONSISTENCY =>
+                {
+                    Some(code)
+                }
+                _ => None,
+            });
         if let Some(code) = errors.next_back() {
             return Err(CallError::Keeper(code, Some(parent.to_owned())));
         }
@@ -159,7 +191,11 @@ mod tests {
         for (count, children) in [(0u64, 0), (0, 1), (12, 2), (1 << 30, 0), ((1 << 31) - 1, 5)] {
             // As a server shows it; a new root has a child that was never counted.
             let cversion = (count as i32).wrapping_mul(2).wrapping_sub(children);
-            assert_eq!(children_ever(&Stat { cversion, num_children: children, ..Stat::default() }), count, "{count} {children}");
+            assert_eq!(
+                children_ever(&Stat { cversion, num_children: children, ..Stat::default() }),
+                count,
+                "{count} {children}"
+            );
         }
     }
 
@@ -183,10 +219,18 @@ mod tests {
     #[test]
     fn a_parent_goes_on_behind_its_children_at_least() {
         let mut sequences = Sequences::default();
-        for (path, next) in [("/q", 7), ("/q/n-0000000003", 0), ("/old", 0), ("/old/n-0000000011", 0), ("/0000000001", 0), ("/plain", 0)] {
+        for (path, next) in [
+            ("/q", 7),
+            ("/q/n-0000000003", 0),
+            ("/old", 0),
+            ("/old/n-0000000011", 0),
+            ("/0000000001", 0),
+            ("/plain", 0),
+        ] {
             sequences.note(path, next);
         }
-        let wanted: Vec<(&str, u32)> = sequences.wanted.iter().map(|(path, next)| (path.as_str(), *next)).collect();
+        let wanted: Vec<(&str, u32)> =
+            sequences.wanted.iter().map(|(path, next)| (path.as_str(), *next)).collect();
         assert_eq!(wanted, [("/", 2), ("/old", 12), ("/q", 7)]);
     }
 }

@@ -1,7 +1,7 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
-//! An export is no snapshot: it may contain changes that clients make meanwhile. [`export_file`] describes the file, and [`sequences`]
-//! restores the counters of sequential znodes.
+//! An export is no snapshot: it may contain changes that clients make meanwhile. [`export_file`]
+//! describes the file, and [`sequences`] restores the counters of sequential znodes.
 
 use super::export_file::{self, Kind, Node};
 use super::sequences::{self, Behind, Sequences, children_ever};
@@ -36,7 +36,11 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
     let mut count = 0u64;
     walk::depth_first(context.session, root, depth, &mut |branch| {
         count += 1;
-        let stat = if arguments.given.has("s") { context.session.exists(&branch.path, false)? } else { None };
+        let stat = if arguments.given.has("s") {
+            context.session.exists(&branch.path, false)?
+        } else {
+            None
+        };
         let text = || {
             let mut line = String::new();
             if let Some((is_last, above)) = branch.is_last.split_last() {
@@ -45,11 +49,19 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
             }
             line += &branch.name;
             if let Some(stat) = &stat {
-                line += &format!("  ({} bytes, version {}{})", stat.data_length, stat.version, owner_text(stat));
+                line += &format!(
+                    "  ({} bytes, version {}{})",
+                    stat.data_length,
+                    stat.version,
+                    owner_text(stat)
+                );
             }
             line
         };
-        context.say(text, || context.object(json!({"path": branch.path, "depth": branch.is_last.len()}), stat.as_ref()));
+        context.say(text, || {
+            context
+                .object(json!({"path": branch.path, "depth": branch.is_last.len()}), stat.as_ref())
+        });
         Ok(())
     })?;
     if !context.console.is_json {
@@ -74,13 +86,21 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
         Some(file) => {
-            let (out, target) = Target::create(Path::new(file)).map_err(|error| cannot("write", name, &error))?;
+            let (out, target) =
+                Target::create(Path::new(file)).map_err(|error| cannot("write", name, &error))?;
             (Box::new(BufWriter::new(out)) as Box<dyn Write>, Some(target))
         }
         None => (Box::new(Lines(context)) as Box<dyn Write>, None),
     };
-    let mut exporter =
-        Exporter { context, root, with_ephemerals: arguments.given.has("e"), in_flight: VecDeque::new(), count: 0, out: &mut *out, name };
+    let mut exporter = Exporter {
+        context,
+        root,
+        with_ephemerals: arguments.given.has("e"),
+        in_flight: VecDeque::new(),
+        count: 0,
+        out: &mut *out,
+        name,
+    };
     exporter.line(export_file::header(root))?;
     walk::visit(context.session, root, false, &mut |path| {
         // The server's own znodes do not belong into another ensemble.
@@ -91,15 +111,21 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     }
     let count = exporter.count;
     exporter.line(export_file::end(count))?;
-    out.flush().and_then(|()| target.map_or(Ok(()), Target::keep)).map_err(|error| cannot("write", name, &error))?;
+    out.flush()
+        .and_then(|()| target.map_or(Ok(()), Target::keep))
+        .map_err(|error| cannot("write", name, &error))?;
     if let Some(name) = file {
-        context.say(|| format!("Exported {count} znodes of {root} to {name}"), || json!({"exported": count, "path": root, "file": name}));
+        context.say(
+            || format!("Exported {count} znodes of {root} to {name}"),
+            || json!({"exported": count, "path": root, "file": name}),
+        );
     }
     Ok(())
 }
 
 fn is_system(root: &str, path: &str) -> bool {
-    let below = path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    let below =
+        path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     below && !root.starts_with(SYSTEM)
 }
 
@@ -123,7 +149,10 @@ impl Target {
                 if let Some(earlier) = earlier {
                     file.set_permissions(earlier.permissions())?;
                 }
-                return Ok((file.try_clone()?, Self { file, renamed: Some((temporary.into(), place)) }));
+                return Ok((
+                    file.try_clone()?,
+                    Self { file, renamed: Some((temporary.into(), place)) },
+                ));
             }
         }
         let file = File::create(name)?;
@@ -176,7 +205,8 @@ impl Exporter<'_> {
             self.take()?;
         }
         let wire = wire_text(path);
-        let data = self.context.session.send(&Operation::GetData { path: &wire, watch: None }, path)?;
+        let data =
+            self.context.session.send(&Operation::GetData { path: &wire, watch: None }, path)?;
         let acl = self.context.session.send(&Operation::GetAcl { path: &wire }, path)?;
         self.in_flight.push_back((path.to_owned(), data, acl));
         Ok(())
@@ -198,11 +228,22 @@ impl Exporter<'_> {
         }
         let entries: Vec<Acl> = entries
             .iter()
-            .map(|entry| Acl { perms: entry.perms, scheme: text::data(entry.scheme).into_owned(), id: text::data(entry.id).into_owned() })
+            .map(|entry| Acl {
+                perms: entry.perms,
+                scheme: text::data(entry.scheme).into_owned(),
+                id: text::data(entry.id).into_owned(),
+            })
             .collect();
-        let relative = if self.root == "/" { path.trim_end_matches('/') } else { &path[self.root.len()..] };
+        let relative =
+            if self.root == "/" { path.trim_end_matches('/') } else { &path[self.root.len()..] };
         let next_sequence = u32::try_from(children_ever(&stat)).unwrap_or(0);
-        let node = Node { path: relative.to_owned(), data: data.map(<[u8]>::to_vec), acl: entries, kind, next_sequence };
+        let node = Node {
+            path: relative.to_owned(),
+            data: data.map(<[u8]>::to_vec),
+            acl: entries,
+            kind,
+            next_sequence,
+        };
         self.count += 1;
         self.line(node.line())
     }
@@ -250,9 +291,11 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 }
 
 fn numbers_begin_anew(behind: &[Behind]) -> Failure {
-    let mut message = "All znodes are there, but sequence numbers begin anew below these:".to_owned();
+    let mut message =
+        "All znodes are there, but sequence numbers begin anew below these:".to_owned();
     for Behind { path, next, wanted, error } in behind.iter().take(MOST_NAMED) {
-        let reason = error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
+        let reason =
+            error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
         message += &format!("\n  {path}: the next one is {next}, and would be {wanted}{reason}");
     }
     if behind.len() > MOST_NAMED {
@@ -268,7 +311,11 @@ fn numbers_begin_anew(behind: &[Behind]) -> Failure {
 fn read_nodes(name: &str, each: impl FnMut(Node) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut outcome = match name {
         "-" => export_file::read_nodes(name, io::stdin(), each),
-        _ => export_file::read_nodes(name, File::open(name).map_err(|error| cannot("read", name, &error))?, each),
+        _ => export_file::read_nodes(
+            name,
+            File::open(name).map_err(|error| cannot("read", name, &error))?,
+            each,
+        ),
     };
     // Messages quote the file.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
@@ -295,7 +342,8 @@ struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// Requests the creation of a znode. The requests of a session are carried out in order, so that parents exist before their children.
+    /// Requests the creation of a znode. The requests of a session are carried out in order, so
+    /// that parents exist before their children.
     fn node(&mut self, node: Node) -> Result<(), Failure> {
         if self.in_flight.len() == WINDOW {
             self.take()?;
@@ -327,7 +375,11 @@ impl Importer<'_> {
                 data: node.data.as_deref(),
                 acl: Some(
                     &acl.iter()
-                        .map(|(perms, scheme, id)| oxkeeper_driver::client::AclRef { perms: *perms, scheme, id })
+                        .map(|(perms, scheme, id)| oxkeeper_driver::client::AclRef {
+                            perms: *perms,
+                            scheme,
+                            id,
+                        })
                         .collect::<Vec<_>>(),
                 ),
                 mode,
@@ -348,7 +400,9 @@ impl Importer<'_> {
         let Some((path, node, pending)) = self.in_flight.pop_front() else { return Ok(()) };
         match pending.wait() {
             Ok(_) => self.outcome.created += 1,
-            Err(error) if error.code() == ErrorCode::NODE_EXISTS && self.replaces => self.replace(&path, &node)?,
+            Err(error) if error.code() == ErrorCode::NODE_EXISTS && self.replaces => {
+                self.replace(&path, &node)?
+            }
             Err(error) => return Err(self.context.session.at(&path)(error).into()),
         }
         Ok(())
@@ -364,5 +418,9 @@ impl Importer<'_> {
 
 /// Encodes an ACL.
 fn wire_acl(acl: &[Acl]) -> Vec<(i32, Vec<u8>, Vec<u8>)> {
-    acl.iter().map(|entry| (entry.perms, wire_text(&entry.scheme).into_owned(), wire_text(&entry.id).into_owned())).collect()
+    acl.iter()
+        .map(|entry| {
+            (entry.perms, wire_text(&entry.scheme).into_owned(), wire_text(&entry.id).into_owned())
+        })
+        .collect()
 }

@@ -44,12 +44,18 @@ impl Questions {
     }
 }
 
-/// Visits a znode, then all its children in order, and then the descendants of each child in the same way. With `watch` it sets a data
-/// watch on the root, and child watches on all znodes. Znodes that are deleted meanwhile are skipped.
+/// Visits a znode, then all its children in order, and then the descendants of each child in the
+/// same way. With `watch` it sets a data watch on the root, and child watches on all znodes. Znodes
+/// that are deleted meanwhile are skipped.
 ///
 /// # Errors
 /// A request or `visit` fails.
-pub fn visit(session: &Session, root: &str, watch: bool, visit: &mut dyn FnMut(&str) -> Result<(), Failure>) -> Result<(), Failure> {
+pub fn visit(
+    session: &Session,
+    root: &str,
+    watch: bool,
+    visit: &mut dyn FnMut(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     session.get(root, watch)?;
     visit(root)?;
     let mut levels = vec![Questions::new([root.to_owned()])];
@@ -60,7 +66,8 @@ pub fn visit(session: &Session, root: &str, watch: bool, visit: &mut dyn FnMut(&
             Some((_, Err(error))) => return Err(error.into()),
             Some((parent, Ok(mut names))) => {
                 sort(&mut names);
-                let children: Vec<String> = names.iter().map(|name| path::child(&parent, name)).collect();
+                let children: Vec<String> =
+                    names.iter().map(|name| path::child(&parent, name)).collect();
                 for child in &children {
                     visit(child)?;
                 }
@@ -96,7 +103,8 @@ pub struct Branch {
     pub is_last: Vec<bool>,
 }
 
-/// Visits a subtree depth first, down to `depth` levels below the root. Znodes that are deleted meanwhile are skipped.
+/// Visits a subtree depth first, down to `depth` levels below the root. Znodes that are deleted
+/// meanwhile are skipped.
 ///
 /// # Errors
 /// A request or `visit` fails.

@@ -1,4 +1,5 @@
-//! Commands for watches: `addWatch`, `removewatches`, and `watch`, which prints changes until it is stopped.
+//! Commands for watches: `addWatch`, `removewatches`, and `watch`, which prints changes until it is
+//! stopped.
 
 use super::read::data_member;
 use super::{Arguments, Context};
@@ -21,7 +22,9 @@ pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(
     };
     context.session.add_watch(arguments.word(1), mode).map_err(|error| match error {
         // zkCli does not catch this exception.
-        crate::failure::CallError::Path(message) => Failure::uncaught("IllegalArgumentException", &message),
+        crate::failure::CallError::Path(message) => {
+            Failure::uncaught("IllegalArgumentException", &message)
+        }
         error => error.into(),
     })
 }
@@ -34,11 +37,15 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
         ("p", WatchesToRemove::Persistent),
         ("r", WatchesToRemove::PersistentRecursive),
     ];
-    let which = kinds.iter().find(|(name, _)| given.has(name)).map_or(WatchesToRemove::Any, |(_, which)| *which);
+    let which = kinds
+        .iter()
+        .find(|(name, _)| given.has(name))
+        .map_or(WatchesToRemove::Any, |(_, which)| *which);
     Ok(context.session.remove_watches(arguments.word(1), which, given.has("l"))?)
 }
 
-/// Prints all changes below a path until the user presses Enter, the requested number is reached, or the session ends.
+/// Prints all changes below a path until the user presses Enter, the requested number is reached,
+/// or the session ends.
 pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.word(1);
     let count: Option<u64> = arguments
@@ -47,7 +54,11 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
         .map(|count| text::java_number(count, 10))
         .transpose()
         .map_err(|_| Failure::refused("-n argument must be a number"))?;
-    let mode = if arguments.given.has("o") { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
+    let mode = if arguments.given.has("o") {
+        AddWatchMode::Persistent
+    } else {
+        AddWatchMode::PersistentRecursive
+    };
     if context.is_terminal {
         context.console.error("Watching; press Enter to stop.");
     }
@@ -58,7 +69,11 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
         reporter.run(&events, count)
     });
     context.console.events_to(None);
-    let which = if mode == AddWatchMode::Persistent { WatchesToRemove::Persistent } else { WatchesToRemove::PersistentRecursive };
+    let which = if mode == AddWatchMode::Persistent {
+        WatchesToRemove::Persistent
+    } else {
+        WatchesToRemove::PersistentRecursive
+    };
     if context.session.is_alive() && outcome.is_ok() {
         // The events of the removal are dropped. If it fails, the watch ends with the connection.
         context.console.events_to(Some(channel().0));
@@ -91,7 +106,9 @@ impl Reporter<'_> {
         while count.is_none_or(|count| seen < count) {
             let event = match events.recv_timeout(KEY_CHECK_INTERVAL) {
                 Ok(event) => event,
-                Err(RecvTimeoutError::Timeout) if self.context.is_terminal && is_line_typed() => return Ok(()),
+                Err(RecvTimeoutError::Timeout) if self.context.is_terminal && is_line_typed() => {
+                    return Ok(());
+                }
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
@@ -100,7 +117,10 @@ impl Reporter<'_> {
             }
             self.report(&event)?;
             if event.state.is_over() {
-                return Err(Failure::refused(format!("The session is over: {}", text::event_state(event.state))));
+                return Err(Failure::refused(format!(
+                    "The session is over: {}",
+                    text::event_state(event.state)
+                )));
             }
             seen += u64::from(event.kind != text::SESSION_EVENT);
         }
@@ -115,7 +135,8 @@ impl Reporter<'_> {
 
     fn report(&self, event: &Event) -> Result<(), Failure> {
         let console = self.context.console;
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64);
+        let now_ms =
+            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64);
         let date = JavaDate { epoch_ms: now_ms, zone: self.context.zone };
         // 1 is NodeCreated, 3 NodeDataChanged.
         let data = match event.kind {
@@ -137,7 +158,8 @@ impl Reporter<'_> {
         } else if event.kind == text::SESSION_EVENT {
             console.line(&format!("{date} session {}", text::event_state(event.state)));
         } else {
-            let zxid = if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
+            let zxid =
+                if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
             console.line(&format!("{date} {} {}{zxid}", text::event_type(event.kind), event.path));
             if let Some(data) = data {
                 console.line(&text::harmless(&text::data(data.as_deref().unwrap_or(b"null"))));

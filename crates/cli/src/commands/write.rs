@@ -15,9 +15,12 @@ const LONGEST_TTL_MS: i64 = 0xff_ffff_ffff;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let given = &arguments.given;
-    let (is_ephemeral, is_sequential, is_container) = (given.has("e"), given.has("s"), given.has("c"));
+    let (is_ephemeral, is_sequential, is_container) =
+        (given.has("e"), given.has("s"), given.has("c"));
     if is_container && (is_ephemeral || is_sequential) {
-        return Err(Failure::refused("-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential."));
+        return Err(Failure::refused(
+            "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
+        ));
     }
     let ttl_ms: Option<i64> = given
         .value("t")
@@ -31,7 +34,9 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         return Err(Failure::refused("TTLs cannot be used with Container znodes"));
     }
     if ttl_ms.is_some_and(|ttl_ms| !(1..=LONGEST_TTL_MS).contains(&ttl_ms)) {
-        return Err(Failure::refused(format!("ttl must be positive and cannot be larger than: {LONGEST_TTL_MS}")));
+        return Err(Failure::refused(format!(
+            "ttl must be positive and cannot be larger than: {LONGEST_TTL_MS}"
+        )));
     }
     let mode = match (is_ephemeral, is_sequential, is_container, ttl_ms.is_some()) {
         (true, true, _, _) => CreateMode::EPHEMERAL_SEQUENTIAL,
@@ -47,13 +52,16 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         Some(acl) => super::acl::parse(context, acl),
         None => Acl::open(),
     };
-    let created = context.session.create(arguments.word(1), data, &acl, mode, ttl_ms.unwrap_or(-1)).inspect_err(|error| {
-        if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
-            context.console.error("Unable to create ephemeral node on a local session");
-        } else if error.is(ErrorCode::INVALID_ACL) {
-            context.console.error(&error.text());
-        }
-    })?;
+    let created = context
+        .session
+        .create(arguments.word(1), data, &acl, mode, ttl_ms.unwrap_or(-1))
+        .inspect_err(|error| {
+            if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
+                context.console.error("Unable to create ephemeral node on a local session");
+            } else if error.is(ErrorCode::INVALID_ACL) {
+                context.console.error(&error.text());
+            }
+        })?;
     if context.console.is_json {
         context.console.value(&json!({"created": created}));
     } else {
@@ -64,7 +72,8 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 
 pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (path, data) = (arguments.word(1), arguments.word(2));
-    let data = if arguments.given.has("b") { decode_base64(data)? } else { data.as_bytes().to_vec() };
+    let data =
+        if arguments.given.has("b") { decode_base64(data)? } else { data.as_bytes().to_vec() };
     let version = text::version(arguments.given.value("v"))?;
     let stat = context.session.set(path, &data, version)?;
     if context.console.is_json {
@@ -132,7 +141,8 @@ fn signed_hex(byte: u8) -> String {
 
 pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     if arguments.given.words.len() > 2 {
-        let advice = "'delete path [version]' has been deprecated. Please use 'delete [-v version] path' instead.";
+        let advice = "'delete path [version]' has been deprecated. Please use 'delete [-v \
+                      version] path' instead.";
         context.console.error(advice);
     }
     let version = text::version(arguments.given.value("v"))?;
@@ -148,10 +158,10 @@ pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 const BATCHES: usize = 10;
 
 pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let batch_size: i32 = arguments
-        .given
-        .value("b")
-        .map_or(Ok(1000), |size| text::java_number(size, 10).map_err(|_| Failure::refused("-b argument must be an int value")))?;
+    let batch_size: i32 = arguments.given.value("b").map_or(Ok(1000), |size| {
+        text::java_number(size, 10)
+            .map_err(|_| Failure::refused("-b argument must be an int value"))
+    })?;
     let root = arguments.word(1);
     path::validate(root, false).map_err(CallError::Path)?;
     let mut paths = walk::breadth_first(context.session, root)?;
@@ -176,7 +186,8 @@ pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<
     Ok(())
 }
 
-/// Deletes znodes with several multis at a time, and returns whether all were deleted. After a failure no further multi is sent.
+/// Deletes znodes with several multis at a time, and returns whether all were deleted. After a
+/// failure no further multi is sent.
 fn delete_in_batches(context: &Context<'_>, paths: &[String], batch_size: usize) -> bool {
     let mut in_flight: VecDeque<Pending> = VecDeque::new();
     let mut is_complete = true;
@@ -188,7 +199,8 @@ fn delete_in_batches(context: &Context<'_>, paths: &[String], batch_size: usize)
             break;
         }
         let encoded: Vec<_> = batch.iter().map(|path| wire_text(path)).collect();
-        let operations: Vec<MultiOp<'_>> = encoded.iter().map(|path| MultiOp::Delete { path, version: -1 }).collect();
+        let operations: Vec<MultiOp<'_>> =
+            encoded.iter().map(|path| MultiOp::Delete { path, version: -1 }).collect();
         match context.session.send(&Operation::Multi(&operations), &batch[0]) {
             Ok(pending) => in_flight.push_back(pending),
             Err(_) => is_complete = false,
@@ -200,7 +212,8 @@ fn delete_in_batches(context: &Context<'_>, paths: &[String], batch_size: usize)
 /// Waits for a multi, and returns whether it has succeeded.
 fn is_done(batch: Pending) -> bool {
     let Ok(body) = batch.wait() else { return false };
-    reply::multi(&body).is_ok_and(|results| !results.iter().any(|result| matches!(result, MultiResult::Error(_))))
+    reply::multi(&body)
+        .is_ok_and(|results| !results.iter().any(|result| matches!(result, MultiResult::Error(_))))
 }
 
 pub(super) fn close(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {
@@ -236,7 +249,11 @@ mod tests {
             ("=abc", "Input byte array has wrong 4-byte ending unit"),
             ("abc=d", "Input byte array has incorrect ending byte at 4"),
         ] {
-            assert_eq!(decode_base64(text), Err(Failure::uncaught("IllegalArgumentException", complaint)), "{text}");
+            assert_eq!(
+                decode_base64(text),
+                Err(Failure::uncaught("IllegalArgumentException", complaint)),
+                "{text}"
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
-//! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the busiest paths and clients.
+//! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the
+//! busiest paths and clients.
 //!
-//! `question` asks the servers, `picture` formats the answers, and this module handles time, keys and the
-//! terminal. No session is needed.
+//! `question` asks the servers, `picture` formats the answers, and this module handles time, keys
+//! and the terminal. No session is needed.
 
 mod picture;
 mod question;
@@ -27,19 +28,34 @@ pub const OPTIONS: OptionTable = OptionTable::free(&[
     OptionRow {
         name: "a",
         has_value: true,
-        description: "Port of the AdminServer, or a port for each server, separated by commas; default 8080",
+        description: "Port of the AdminServer, or a port for each server, separated by commas; \
+                      default 8080",
     },
-    OptionRow { name: "i", has_value: true, description: "Seconds between two pictures, default 2" },
+    OptionRow {
+        name: "i",
+        has_value: true,
+        description: "Seconds between two pictures, default 2",
+    },
     OptionRow { name: "n", has_value: true, description: "End after so many pictures" },
-    OptionRow { name: "b", has_value: false, description: "Print one picture after the other, for a file or a pipe" },
+    OptionRow {
+        name: "b",
+        has_value: false,
+        description: "Print one picture after the other, for a file or a pipe",
+    },
 ]);
 
-/// Shows the ensemble until the user presses a key. Without a terminal it prints one picture, or as many as the option `-n` says.
-/// `properties` say how AdminServers are reached that take TLS alone.
+/// Shows the ensemble until the user presses a key. Without a terminal it prints one picture, or as
+/// many as the option `-n` says. `properties` say how AdminServers are reached that take TLS alone.
 ///
 /// # Errors
-/// The options are invalid, the terminal cannot be set up, or no server answers while pictures are printed.
-pub fn run(servers: &str, words: &[String], properties: &Properties, is_terminal: bool) -> Result<(), Failure> {
+/// The options are invalid, the terminal cannot be set up, or no server answers while pictures are
+/// printed.
+pub fn run(
+    servers: &str,
+    words: &[String],
+    properties: &Properties,
+    is_terminal: bool,
+) -> Result<(), Failure> {
     let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
     let given = options::parse(&OPTIONS, words).map_err(Failure::refused)?;
     if !given.words.is_empty() {
@@ -51,23 +67,42 @@ pub fn run(servers: &str, words: &[String], properties: &Properties, is_terminal
     }
     let interval = Duration::from_secs_f64(interval);
     let is_batch = given.has("b") || !is_terminal;
-    let count: Option<u64> =
-        given.value("n").map(|count| text::java_number(count, 10)).transpose().map_err(|_| usage())?.or((!is_terminal).then_some(1));
-    let ports = given.value("a").map_or(Ok(vec![ask::ADMIN_PORT]), |ports| ports.split(',').map(str::parse).collect());
+    let count: Option<u64> = given
+        .value("n")
+        .map(|count| text::java_number(count, 10))
+        .transpose()
+        .map_err(|_| usage())?
+        .or((!is_terminal).then_some(1));
+    let ports = given
+        .value("a")
+        .map_or(Ok(vec![ask::ADMIN_PORT]), |ports| ports.split(',').map(str::parse).collect());
     let ports: Vec<u16> = ports.map_err(|_| usage())?;
     // The last port counts for all further servers.
     let security = security_of_admin_servers(properties.clone())?;
-    let admin =
-        |at: usize| AdminPort { port: ports.get(at).or(ports.last()).copied().unwrap_or(ask::ADMIN_PORT), security: security.clone() };
-    let mut servers: Vec<Server> =
-        question::servers(servers).into_iter().enumerate().map(|(at, name)| Server::new(name, admin(at))).collect();
+    let admin = |at: usize| AdminPort {
+        port: ports.get(at).or(ports.last()).copied().unwrap_or(ask::ADMIN_PORT),
+        security: security.clone(),
+    };
+    let mut servers: Vec<Server> = question::servers(servers)
+        .into_iter()
+        .enumerate()
+        .map(|(at, name)| Server::new(name, admin(at)))
+        .collect();
     if servers.is_empty() {
         return Err(Failure::refused("top: no server is named"));
     }
-    if is_batch { print_pictures(&mut servers, interval, count) } else { show(&mut servers, interval, count) }
+    if is_batch {
+        print_pictures(&mut servers, interval, count)
+    } else {
+        show(&mut servers, interval, count)
+    }
 }
 
-fn print_pictures(servers: &mut [Server], interval: Duration, count: Option<u64>) -> Result<(), Failure> {
+fn print_pictures(
+    servers: &mut [Server],
+    interval: Duration,
+    count: Option<u64>,
+) -> Result<(), Failure> {
     let mut printed = 0;
     while count.is_none_or(|count| printed < count) {
         if printed > 0 {
@@ -77,9 +112,21 @@ fn print_pictures(servers: &mut [Server], interval: Duration, count: Option<u64>
         if let Some(reason) = nobody_answers(servers) {
             return Err(Failure::refused(reason));
         }
-        let picture = Picture { servers, width: usize::MAX, height: usize::MAX, interval, has_colours: false };
+        let picture = Picture {
+            servers,
+            width: usize::MAX,
+            height: usize::MAX,
+            interval,
+            has_colours: false,
+        };
         let mut out = std::io::stdout().lock();
-        if picture.lines().iter().try_for_each(|line| writeln!(out, "{line}")).and_then(|()| out.flush()).is_err() {
+        if picture
+            .lines()
+            .iter()
+            .try_for_each(|line| writeln!(out, "{line}"))
+            .and_then(|()| out.flush())
+            .is_err()
+        {
             // The reader of the output has finished.
             return Ok(());
         }
@@ -92,13 +139,16 @@ fn print_pictures(servers: &mut [Server], interval: Duration, count: Option<u64>
 fn nobody_answers(servers: &[Server]) -> Option<String> {
     let reasons: Vec<String> = servers
         .iter()
-        .map(|server| server.answer.as_ref().err().map(|reason| format!("{}: {reason}", server.name)))
+        .map(|server| {
+            server.answer.as_ref().err().map(|reason| format!("{}: {reason}", server.name))
+        })
         .collect::<Option<_>>()?;
     Some(format!("top: no server answers ({})", reasons.join("; ")))
 }
 
 fn show(servers: &mut [Server], interval: Duration, count: Option<u64>) -> Result<(), Failure> {
-    let _screen = Screen::enter().map_err(|error| Failure::refused(format!("top: no terminal: {error}")))?;
+    let _screen =
+        Screen::enter().map_err(|error| Failure::refused(format!("top: no terminal: {error}")))?;
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;
@@ -120,8 +170,10 @@ fn show(servers: &mut [Server], interval: Duration, count: Option<u64>) -> Resul
 }
 
 fn draw(servers: &[Server], interval: Duration) {
-    let size = tcgetwinsize(std::io::stdout()).map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
-    let (width, height) = (if size.0 == 0 { 80 } else { size.0 }, if size.1 == 0 { 24 } else { size.1 });
+    let size = tcgetwinsize(std::io::stdout())
+        .map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
+    let (width, height) =
+        (if size.0 == 0 { 80 } else { size.0 }, if size.1 == 0 { 24 } else { size.1 });
     let lines = Picture { servers, width, height, interval, has_colours: true }.lines();
     let mut text = String::from("\x1b[H");
     for line in lines.iter().take(height) {
@@ -139,12 +191,18 @@ fn draw(servers: &[Server], interval: Duration) {
 /// Waits for a key. The end of the input counts as `q`.
 fn wait_for_key(at_most: Duration) -> Option<u8> {
     let input = std::io::stdin();
-    let limit = Timespec { tv_sec: at_most.as_secs() as i64, tv_nsec: i64::from(at_most.subsec_nanos()) };
-    let is_ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)).is_ok_and(|ready| ready > 0);
+    let limit =
+        Timespec { tv_sec: at_most.as_secs() as i64, tv_nsec: i64::from(at_most.subsec_nanos()) };
+    let is_ready =
+        poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)).is_ok_and(|ready| ready > 0);
     let mut keys = [0; 64];
     let length = if is_ready { input.lock().read(&mut keys).unwrap_or(0) } else { return None };
     // Arrow keys and the like send an escape and further bytes.
-    if length > 1 && keys[0] == 27 { Some(b'.') } else { Some(if length == 0 { b'q' } else { keys[0] }) }
+    if length > 1 && keys[0] == 27 {
+        Some(b'.')
+    } else {
+        Some(if length == 0 { b'q' } else { keys[0] })
+    }
 }
 
 /// The terminal during the live view: the alternate screen without a cursor, in raw mode.

@@ -1,4 +1,5 @@
-//! Asks servers with four-letter words, or their AdminServers for what these do not tell, and computes rates from two answers.
+//! Asks servers with four-letter words, or their AdminServers for what these do not tell, and
+//! computes rates from two answers.
 
 use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::Finding;
@@ -22,7 +23,8 @@ pub struct Server {
     pub change: Option<Change>,
 }
 
-/// The combined answers to several words. Optional values are missing if the server does not allow the word.
+/// The combined answers to several words. Optional values are missing if the server does not allow
+/// the word.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     at: Option<Instant>,
@@ -111,7 +113,9 @@ pub struct Change {
 pub fn servers(list: &str) -> Vec<String> {
     let hosts = list.split('/').next().unwrap_or_default();
     let with_port = |host: &str| {
-        let has_port = host.rsplit_once(':').is_some_and(|(before, _)| !before.starts_with('[') || before.ends_with(']'));
+        let has_port = host
+            .rsplit_once(':')
+            .is_some_and(|(before, _)| !before.starts_with('[') || before.ends_with(']'));
         if has_port { host.to_owned() } else { format!("{host}:2181") }
     };
     hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(with_port).collect()
@@ -129,7 +133,8 @@ pub fn ask_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
             scope.spawn(|| {
-                let answer = ask(&server.name, &server.admin).map_err(|error| crate::failure::system_text(&error));
+                let answer = ask(&server.name, &server.admin)
+                    .map_err(|error| crate::failure::system_text(&error));
                 server.change = match (&server.answer, &answer) {
                     (Ok(before), Ok(after)) => change(before, after),
                     _ => None,
@@ -149,7 +154,10 @@ fn ask(name: &str, admin: &AdminPort) -> io::Result<Answer> {
         if !srvr.contains(ask::NOT_SERVING) {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
-        return Err(io::Error::other(ask::health(name).map_or_else(|| "is up, has no leader".to_owned(), |health| health.summary)));
+        return Err(io::Error::other(
+            ask::health(name)
+                .map_or_else(|| "is up, has no leader".to_owned(), |health| health.summary),
+        ));
     }
     if answer.version.ends_with(OURS)
         && let Some(health) = ask::health(name)
@@ -168,13 +176,18 @@ fn ask(name: &str, admin: &AdminPort) -> io::Result<Answer> {
             continue;
         }
         let text = word(name, four)?;
-        if text.contains("is not executed because") { answer.refused.push(four) } else { read(&mut answer, &text) }
+        if text.contains("is not executed because") {
+            answer.refused.push(four)
+        } else {
+            read(&mut answer, &text)
+        }
     }
     if !answer.refused.is_empty()
         && let Ok(admin) = AdminServer::of(name, admin)
     {
         let refused = std::mem::take(&mut answer.refused);
-        answer.refused = refused.into_iter().filter(|four| answer.read_admin(&admin, four).is_err()).collect();
+        answer.refused =
+            refused.into_iter().filter(|four| answer.read_admin(&admin, four).is_err()).collect();
     }
     Ok(answer)
 }
@@ -206,12 +219,18 @@ impl Answer {
         match four {
             "mntr" => {
                 let figures = admin.command("monitor")?;
-                let lines = figures.as_object().into_iter().flatten().map(|(key, value)| format!("zk_{key}\t{value}\n"));
+                let lines = figures
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(key, value)| format!("zk_{key}\t{value}\n"));
                 self.read_mntr(&lines.collect::<String>());
             }
             "cons" => {
                 let told = admin.command("connections")?;
-                let lists = ["connections", "secure_connections"].into_iter().filter_map(|key| told[key].as_array());
+                let lists = ["connections", "secure_connections"]
+                    .into_iter()
+                    .filter_map(|key| told[key].as_array());
                 self.clients.extend(lists.flatten().map(client_of_json));
             }
             "wchs" => {
@@ -221,10 +240,16 @@ impl Answer {
             }
             _ => {
                 let told = admin.json("/api/overview")?;
-                let paths = told["busy_paths"].as_array().ok_or_else(|| io::Error::other("the console is off"))?;
+                let paths = told["busy_paths"]
+                    .as_array()
+                    .ok_or_else(|| io::Error::other("the console is off"))?;
                 let rate = |path: &Value, key: &str| path[key].as_f64().unwrap_or(0.0);
                 self.paths.extend(paths.iter().filter_map(|path| {
-                    Some(Busy { path: path["path"].as_str()?.to_owned(), reads: rate(path, "reads"), writes: rate(path, "writes") })
+                    Some(Busy {
+                        path: path["path"].as_str()?.to_owned(),
+                        reads: rate(path, "reads"),
+                        writes: rate(path, "writes"),
+                    })
                 }));
             }
         }
@@ -274,14 +299,23 @@ fn busy(line: &str) -> Option<Busy> {
     let mut fields = line.splitn(3, '\t');
     let mut rate = || fields.next()?.parse::<f64>().ok();
     let (reads, writes) = (rate()?, rate()?);
-    Some(Busy { path: fields.next().filter(|path| path.starts_with('/'))?.to_owned(), reads, writes })
+    Some(Busy {
+        path: fields.next().filter(|path| path.starts_with('/'))?.to_owned(),
+        reads,
+        writes,
+    })
 }
 
 /// Parses a line of `cons`: ` /127.0.0.1:53306[1](queued=0,recved=10,...)`.
 fn client(line: &str) -> Option<Client> {
-    let (address, rest) = line.trim_start().strip_prefix('/')?.rsplit_once('[').filter(|(_, rest)| rest.contains("]("))?;
+    let (address, rest) = line
+        .trim_start()
+        .strip_prefix('/')?
+        .rsplit_once('[')
+        .filter(|(_, rest)| rest.contains("]("))?;
     let (_, fields) = rest.split_once("](")?;
-    let fields: HashMap<&str, &str> = fields.trim_end_matches(')').split(',').filter_map(|field| field.split_once('=')).collect();
+    let fields: HashMap<&str, &str> =
+        fields.trim_end_matches(')').split(',').filter_map(|field| field.split_once('=')).collect();
     let text = |key: &str| fields.get(key).copied().unwrap_or("").to_owned();
     Some(Client {
         address: address.to_owned(),
@@ -325,7 +359,8 @@ fn change(before: &Answer, after: &Answer) -> Option<Change> {
     let seconds = after.at?.duration_since(before.at?).as_secs_f64();
     // If a counter has decreased, it was reset, or the server was restarted.
     let rate = |before: u64, after: u64| after.saturating_sub(before) as f64 / seconds;
-    let known: HashMap<&str, u64> = before.clients.iter().map(|client| (client.address.as_str(), client.received)).collect();
+    let known: HashMap<&str, u64> =
+        before.clients.iter().map(|client| (client.address.as_str(), client.received)).collect();
     let clients = after.clients.iter().map(|client| {
         let received = known.get(client.address.as_str()).copied().unwrap_or(0);
         (client.address.clone(), rate(received, client.received))
@@ -341,17 +376,19 @@ fn change(before: &Answer, after: &Answer) -> Option<Change> {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::top) const SRVR: &str = "Zookeeper version: 3.9.5-oxkeeper-0.1.0, built on 2026-11-23 00:00 UTC\n\
-        Latency min/avg/max: 0/0.5/12\nReceived: 100\nSent: 90\nConnections: 2\nOutstanding: 1\nZxid: 0x100000003\nMode: leader\n\
-        Node count: 5\nProposal sizes last/min/max: 32/32/32\n";
-    pub(in crate::top) const CONS: &str = " /127.0.0.1:5000[1](queued=2,recved=40,sent=40,sid=0x1000,lop=GETD,est=1,to=30000,lcxid=0x1,\
-        lzxid=0x3,lresp=1,llat=0,minlat=0,avglat=1,maxlat=7)\n /0:0:0:0:0:0:0:1:5001[0](queued=0,recved=1,sent=0)\n\nnonsense\n";
+    pub(in crate::top) const SRVR: &str = "Zookeeper version: 3.9.5-oxkeeper-0.1.0, built on 2026-11-23 00:00 UTC\nLatency \
+         min/avg/max: 0/0.5/12\nReceived: 100\nSent: 90\nConnections: 2\nOutstanding: 1\nZxid: \
+         0x100000003\nMode: leader\nNode count: 5\nProposal sizes last/min/max: 32/32/32\n";
+    pub(in crate::top) const CONS: &str = " /127.0.0.1:5000[1](queued=2,recved=40,sent=40,sid=0x1000,lop=GETD,est=1,to=30000,\
+         lcxid=0x1,lzxid=0x3,lresp=1,llat=0,minlat=0,avglat=1,maxlat=7)\n \
+         /0:0:0:0:0:0:0:1:5001[0](queued=0,recved=1,sent=0)\n\nnonsense\n";
 
     pub(in crate::top) fn answer() -> Answer {
         let mut answer = Answer::default();
         answer.read_srvr(SRVR);
         answer.read_mntr(
-            "zk_version\t3.9.5\nzk_followers\t2\nzk_synced_followers\t1\nzk_ephemerals_count\t7\nzk_approximate_data_size\t99\n",
+            "zk_version\t3.9.5\nzk_followers\t2\nzk_synced_followers\t1\nzk_ephemerals_count\t7\n\
+             zk_approximate_data_size\t99\n",
         );
         answer.read_cons(CONS);
         answer.read_wchs("3 connections watching 4 paths\nTotal watches:9\n");
@@ -368,13 +405,25 @@ pub(super) mod tests {
     #[test]
     fn answers_are_read() {
         let answer = answer();
-        assert_eq!((answer.role.as_str(), answer.version.as_str(), answer.zxid.as_str()), ("leader", "3.9.5 ox", "0x100000003"));
+        assert_eq!(
+            (answer.role.as_str(), answer.version.as_str(), answer.zxid.as_str()),
+            ("leader", "3.9.5 ox", "0x100000003")
+        );
         assert_eq!(answer.latency, ["0", "0.5", "12"]);
-        assert_eq!((answer.received, answer.sent, answer.connections, answer.outstanding, answer.znodes), (100, 90, 2, 1, 5));
-        assert_eq!((answer.watches, answer.watched_paths, answer.ephemerals), (Some(9), Some(4), Some(7)));
+        assert_eq!(
+            (answer.received, answer.sent, answer.connections, answer.outstanding, answer.znodes),
+            (100, 90, 2, 1, 5)
+        );
+        assert_eq!(
+            (answer.watches, answer.watched_paths, answer.ephemerals),
+            (Some(9), Some(4), Some(7))
+        );
         assert_eq!((answer.data_bytes, answer.followers), (Some(99), Some((2, 1))));
         let mut decimals = Answer::default();
-        decimals.read_mntr("zk_quorum_size\t5.0\nzk_learners\t3.0\nzk_synced_followers\t3.0\nzk_approximate_data_size\t1.2E7\n");
+        decimals.read_mntr(
+            "zk_quorum_size\t5.0\nzk_learners\t3.0\nzk_synced_followers\t3.0\n\
+             zk_approximate_data_size\t1.2E7\n",
+        );
         assert_eq!((decimals.data_bytes, decimals.followers), (Some(12_000_000), Some((4, 3))));
         let busiest = Busy { path: "/a b\tc".into(), reads: 12.5, writes: 0.5 };
         assert_eq!((answer.paths.len(), &answer.paths[0]), (2, &busiest));
@@ -390,19 +439,30 @@ pub(super) mod tests {
                 maximum_latency: "7".into()
             }
         );
-        assert_eq!((answer.clients.len(), answer.clients[1].address.as_str()), (2, "0:0:0:0:0:0:0:1:5001"));
+        assert_eq!(
+            (answer.clients.len(), answer.clients[1].address.as_str()),
+            (2, "0:0:0:0:0:0:0:1:5001")
+        );
     }
 
     #[test]
     fn rates_are_differences() {
         let at = Instant::now();
         let before = Answer { at: Some(at), ..answer() };
-        let mut after = Answer { at: Some(at + Duration::from_secs(2)), received: 300, sent: 10, ..answer() };
+        let mut after =
+            Answer { at: Some(at + Duration::from_secs(2)), received: 300, sent: 10, ..answer() };
         after.clients[0].received = 60;
-        after.clients.push(Client { address: "10.0.0.1:9".into(), received: 4, ..Client::default() });
+        after.clients.push(Client {
+            address: "10.0.0.1:9".into(),
+            received: 4,
+            ..Client::default()
+        });
         let change = change(&before, &after).expect("time has passed");
         assert!((change.received_rate - 100.0).abs() < 1e-9 && change.sent_rate == 0.0);
-        assert!((change.clients["127.0.0.1:5000"] - 10.0).abs() < 1e-9 && (change.clients["10.0.0.1:9"] - 2.0).abs() < 1e-9);
+        assert!(
+            (change.clients["127.0.0.1:5000"] - 10.0).abs() < 1e-9
+                && (change.clients["10.0.0.1:9"] - 2.0).abs() < 1e-9
+        );
     }
 
     #[test]
@@ -413,8 +473,14 @@ pub(super) mod tests {
 
     #[test]
     fn a_server_that_is_not_there_has_a_reason() {
-        let mut servers = [Server::new("127.0.0.1:1".to_owned(), AdminPort { port: 1, security: oxkeeper_driver::Security::default() })];
+        let mut servers = [Server::new(
+            "127.0.0.1:1".to_owned(),
+            AdminPort { port: 1, security: oxkeeper_driver::Security::default() },
+        )];
         ask_all(&mut servers);
-        assert_eq!(servers[0].answer.as_ref().err().map(String::as_str), Some("Connection refused"));
+        assert_eq!(
+            servers[0].answer.as_ref().err().map(String::as_str),
+            Some("Connection refused")
+        );
     }
 }

@@ -7,8 +7,8 @@ use crate::{Level, SaslStep, State, SubmitError};
 use core::net::SocketAddr;
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 
-/// Intervals between two questions of a read-only client for a read-write server: they double from the first to the
-/// longest, as in the C client.
+/// Intervals between two questions of a read-only client for a read-write server: they double from
+/// the first to the longest, as in the C client.
 const FIRST_PROBE_MS: u64 = 200;
 const LONGEST_PROBE_MS: u64 = 60_000;
 
@@ -34,11 +34,14 @@ impl Probe {
 
 /// Timers.
 impl Client {
-    /// Returns when [`crate::Input::Tick`] is due next. `None` if only an input or a request can change anything.
+    /// Returns when [`crate::Input::Tick`] is due next. `None` if only an input or a request can
+    /// change anything.
     pub fn next_timer_ms(&self) -> Option<u64> {
         let timer = match self.phase {
             Phase::Waiting { until_ms } | Phase::Resolving { until_ms } => until_ms,
-            Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } => self.silence_ends_ms(),
+            Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } => {
+                self.silence_ends_ms()
+            }
             Phase::Open => self.next_timer_of_open_ms(),
             Phase::Over => NEVER_MS,
         };
@@ -106,7 +109,9 @@ impl Client {
         if self.requests.is_empty() && self.now_ms >= self.ping_due_ms() {
             self.ping();
         }
-        if self.state == State::ReadOnly && self.probe.next_ms().is_some_and(|due_ms| self.now_ms >= due_ms) {
+        if self.state == State::ReadOnly
+            && self.probe.next_ms().is_some_and(|due_ms| self.now_ms >= due_ms)
+        {
             self.probe_next();
         }
         if self.next_lookup_ms().is_some_and(|due_ms| self.now_ms >= due_ms) {
@@ -130,7 +135,10 @@ impl Client {
     /// Drops a connection whose server has been silent for too long.
     fn time_out(&mut self) {
         let late_ms = self.now_ms - self.silence_ends_ms();
-        let text = format!("connection to {} timed out (exceeded timeout by {late_ms}ms)", self.server_text());
+        let text = format!(
+            "connection to {} timed out (exceeded timeout by {late_ms}ms)",
+            self.server_text()
+        );
         self.log_failure(ErrorCode::OPERATION_TIMEOUT, (110, "Connection timed out"), &text);
         self.disconnect(ErrorCode::OPERATION_TIMEOUT);
     }
@@ -142,7 +150,11 @@ impl Client {
         let Some(address) = self.servers.advance() else {
             // SYSTEM_ERROR is what the C client gives without any host.
             let has_hosts = !self.options.hosts.is_empty();
-            self.fail_all(if has_hosts { ErrorCode::CONNECTION_LOSS } else { ErrorCode::SYSTEM_ERROR });
+            self.fail_all(if has_hosts {
+                ErrorCode::CONNECTION_LOSS
+            } else {
+                ErrorCode::SYSTEM_ERROR
+            });
             self.pause();
             return;
         };
@@ -175,7 +187,11 @@ impl Client {
     pub(super) fn connect_answered(&mut self, response: ConnectResponse) {
         let expected = self.session.to_resume();
         if expected != SessionId::NONE && expected != response.session {
-            self.log_failure(ErrorCode::SESSION_EXPIRED, (116, "Stale file handle"), &format!("sessionId={:#x} has expired.", expected.0));
+            self.log_failure(
+                ErrorCode::SESSION_EXPIRED,
+                (116, "Stale file handle"),
+                &format!("sessionId={:#x} has expired.", expected.0),
+            );
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
             return;
         }
@@ -221,7 +237,9 @@ impl Client {
         if error != ErrorCode::OK {
             self.log(
                 Level::Error,
-                "SASL authentication failed: the server refuses the user or the ticket; its log has the reason".to_owned(),
+                "SASL authentication failed: the server refuses the user or the ticket; its log \
+                 has the reason"
+                    .to_owned(),
             );
             self.end(State::AuthFailed, ErrorCode::AUTH_FAILED);
         } else if is_last {
@@ -238,7 +256,8 @@ impl Client {
         self.state = if self.session.is_read_only { State::ReadOnly } else { State::Connected };
         self.servers.succeeded();
         let text = format!(
-            "session establishment complete on server {}, sessionId={:#x}, negotiated timeout={} {}",
+            "session establishment complete on server {}, sessionId={:#x}, negotiated timeout={} \
+             {}",
             self.server_text(),
             self.session.id.0,
             self.session.timeout_ms,
@@ -262,7 +281,10 @@ impl Client {
             self.log(Level::Info, format!("Authentication scheme {scheme} succeeded"));
             self.end_auth(ErrorCode::OK);
         } else {
-            self.log(Level::Error, format!("Authentication scheme {scheme} failed. Connection closed."));
+            self.log(
+                Level::Error,
+                format!("Authentication scheme {scheme} failed. Connection closed."),
+            );
             self.end_auth(error);
             self.end(State::AuthFailed, ErrorCode::AUTH_FAILED);
         }
@@ -306,7 +328,9 @@ impl Client {
         let text = match self.phase {
             Phase::Connecting => "server refused to accept the client",
             Phase::Tls => "error in ssl connect",
-            Phase::Handshake | Phase::Sasl { .. } | Phase::Open => "failed while receiving a server response",
+            Phase::Handshake | Phase::Sasl { .. } | Phase::Open => {
+                "failed while receiving a server response"
+            }
             Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over => return,
         };
         let error = if tls { SubmitError::TLS } else { ErrorCode::CONNECTION_LOSS };
@@ -316,7 +340,11 @@ impl Client {
 
     /// Disconnects from a server that has broken the protocol.
     pub(super) fn protocol_error(&mut self, what: &str) {
-        self.log_failure(ErrorCode::CONNECTION_LOSS, (0, "Success"), &format!("the server sent {what}"));
+        self.log_failure(
+            ErrorCode::CONNECTION_LOSS,
+            (0, "Success"),
+            &format!("the server sent {what}"),
+        );
         self.disconnect(ErrorCode::CONNECTION_LOSS);
     }
 
@@ -347,17 +375,22 @@ impl Client {
     /// Waits before the next round, since all servers have failed.
     fn pause(&mut self) {
         self.lookup.is_due = true;
-        let hosts = self.options.hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let hosts =
+            self.options.hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         if hosts.is_empty() {
             // Ends with other servers, or with a request, which then fails.
             self.phase = Phase::Waiting { until_ms: NEVER_MS };
             return;
         }
-        self.log(Level::Warn, format!("Delaying connection after exhaustively trying all servers [{hosts}]"));
+        self.log(
+            Level::Warn,
+            format!("Delaying connection after exhaustively trying all servers [{hosts}]"),
+        );
         self.phase = Phase::Waiting { until_ms: self.now_ms + self.session.retry_pause_ms() };
     }
 
-    /// Ends a pause for a new request, so that it soon gets a server or an error (as in the C client).
+    /// Ends a pause for a new request, so that it soon gets a server or an error (as in the C
+    /// client).
     pub(super) fn end_pause(&mut self) {
         if let Phase::Waiting { until_ms } = &mut self.phase {
             *until_ms = (*until_ms).min(self.now_ms);
@@ -429,8 +462,16 @@ impl Client {
         self.outputs.push(Queued::Log(level, text));
     }
 
-    pub(super) fn log_failure(&mut self, code: ErrorCode, (errno, reason): (i32, &str), what: &str) {
+    pub(super) fn log_failure(
+        &mut self,
+        code: ErrorCode,
+        (errno, reason): (i32, &str),
+        what: &str,
+    ) {
         let server = self.server_text();
-        self.log(Level::Error, format!("Socket {server} zk retcode={}, errno={errno}({reason}): {what}", code.0));
+        self.log(
+            Level::Error,
+            format!("Socket {server} zk retcode={}, errno={errno}({reason}): {what}", code.0),
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the frames that a server sends: replies, events, and the answers of a connection that is still opening.
+//! Reads the frames that a server sends: replies, events, and the answers of a connection that is
+//! still opening.
 
 use super::session::ConnectResponse;
 use super::{AUTH_XID, Client, EVENT_XID, PING_XID, Phase, SET_WATCHES_XID};
@@ -32,7 +33,8 @@ pub(super) enum Frame {
 }
 
 impl Client {
-    /// Turns the next frame into an output, which borrows from the received bytes. `None` without a whole frame.
+    /// Turns the next frame into an output, which borrows from the received bytes. `None` without a
+    /// whole frame.
     #[inline]
     pub(super) fn poll_frames(&mut self) -> Option<Output<'_>> {
         loop {
@@ -46,17 +48,28 @@ impl Client {
                         xid: pending.xid,
                         error,
                         zxid,
-                        body: &self.link.received.bytes[start + PREFIX + REPLY_HEADER..start + length],
+                        body: &self.link.received.bytes
+                            [start + PREFIX + REPLY_HEADER..start + length],
                     }));
                 }
                 Frame::Event { length, path, kind, state, zxid } => {
                     let start = self.link.received.start;
                     self.link.received.start += length;
                     let path = start + path.start..start + path.end;
-                    self.watches.fire(kind, &self.link.received.bytes[path.clone()], &mut self.outputs.watchers);
+                    self.watches.fire(
+                        kind,
+                        &self.link.received.bytes[path.clone()],
+                        &mut self.outputs.watchers,
+                    );
                     if !self.outputs.watchers.is_empty() {
                         let path = self.options.chroot.cut_or_keep(&self.link.received.bytes[path]);
-                        return Some(Output::Watch(WatchEvent { kind, state, path, zxid, watchers: &self.outputs.watchers }));
+                        return Some(Output::Watch(WatchEvent {
+                            kind,
+                            state,
+                            path,
+                            zxid,
+                            watchers: &self.outputs.watchers,
+                        }));
                     }
                 }
                 Frame::Done => {}
@@ -78,7 +91,10 @@ impl Client {
             return None;
         };
         let announced = i32::from_be_bytes(*prefix);
-        let Some(length) = usize::try_from(announced).ok().filter(|length| *length <= self.options.max_frame_bytes) else {
+        let Some(length) = usize::try_from(announced)
+            .ok()
+            .filter(|length| *length <= self.options.max_frame_bytes)
+        else {
             self.protocol_error(&format!("a frame of {announced} bytes"));
             return Some(Frame::Done);
         };
@@ -133,7 +149,9 @@ impl Client {
         if expected != Some(xid) {
             // The received xid comes first, as in the C client's message.
             let expected = expected.unwrap_or(0);
-            let text = format!("unexpected server response: expected {xid:#x}, but received {expected:#x}");
+            let text = format!(
+                "unexpected server response: expected {xid:#x}, but received {expected:#x}"
+            );
             self.log_failure(ErrorCode::RUNTIME_INCONSISTENCY, (0, "Success"), &text);
             self.disconnect(ErrorCode::RUNTIME_INCONSISTENCY);
             return Frame::Done;
@@ -144,8 +162,12 @@ impl Client {
         }
         if let Some(effect) = pending.effect.take() {
             match *effect {
-                Effect::Arm { rule, path, watcher } => self.watches.arm(rule, error, &path, watcher),
-                Effect::Disarm { which, path, watcher } if error == ErrorCode::OK => self.watches.disarm(&path, which, watcher),
+                Effect::Arm { rule, path, watcher } => {
+                    self.watches.arm(rule, error, &path, watcher)
+                }
+                Effect::Disarm { which, path, watcher } if error == ErrorCode::OK => {
+                    self.watches.disarm(&path, which, watcher)
+                }
                 Effect::Disarm { .. } => {}
             }
         }

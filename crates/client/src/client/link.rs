@@ -17,7 +17,12 @@ pub(super) struct Link {
 
 impl Link {
     pub fn new(now_ms: u64) -> Self {
-        Self { unsent: Buffer::default(), received: Buffer::default(), last_sent_ms: now_ms, last_received_ms: now_ms }
+        Self {
+            unsent: Buffer::default(),
+            received: Buffer::default(),
+            last_sent_ms: now_ms,
+            last_received_ms: now_ms,
+        }
     }
 
     /// Starts the timers of a new connection.

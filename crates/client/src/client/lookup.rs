@@ -1,4 +1,5 @@
-//! Looks up the names of the hosts: before a round of attempts, and again from time to time while connected.
+//! Looks up the names of the hosts: before a round of attempts, and again from time to time while
+//! connected.
 
 use super::{Client, NEVER_MS, Phase, Queued};
 use crate::servers::Update;
@@ -33,7 +34,8 @@ impl HostLookup {
         Self { is_due: true, last_asked_ms: now_ms, unanswered: 0, outdated: 0 }
     }
 
-    /// Begins the interval after which names are looked up again, and has them looked up after the next loss.
+    /// Begins the interval after which names are looked up again, and has them looked up after the
+    /// next loss.
     pub fn connected(&mut self, now_ms: u64) {
         self.last_asked_ms = now_ms;
         self.is_due = true;
@@ -55,8 +57,8 @@ impl HostLookup {
 }
 
 impl Client {
-    /// Replaces the servers. Once their names are resolved, the client may move to another one, so that the load stays
-    /// even.
+    /// Replaces the servers. Once their names are resolved, the client may move to another one, so
+    /// that the load stays even.
     pub fn set_servers(&mut self, now_ms: u64, hosts: Vec<HostPort>) {
         self.advance_time(now_ms);
         self.options.hosts = hosts;
@@ -71,14 +73,20 @@ impl Client {
     }
 
     /// Replaces the servers by others whose addresses are known: one list for each host.
-    pub fn set_resolved_servers(&mut self, now_ms: u64, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
+    pub fn set_resolved_servers(
+        &mut self,
+        now_ms: u64,
+        hosts: Vec<HostPort>,
+        addresses: Vec<Vec<SocketAddr>>,
+    ) {
         self.advance_time(now_ms);
         self.options.hosts = hosts;
         self.lookup.outdate();
         self.take_addresses(addresses.into_iter().flatten().collect());
     }
 
-    /// Makes sure that there are addresses to connect to. Returns false while names are being looked up.
+    /// Makes sure that there are addresses to connect to. Returns false while names are being
+    /// looked up.
     pub(super) fn prepare_addresses(&mut self) -> bool {
         if !self.lookup.is_due {
             return true;
@@ -89,7 +97,11 @@ impl Client {
             return true;
         }
         // With known addresses, do not wait for a resolver that hangs.
-        let until_ms = if self.servers.is_empty() { NEVER_MS } else { self.now_ms + self.session.ping_interval_ms().max(1) };
+        let until_ms = if self.servers.is_empty() {
+            NEVER_MS
+        } else {
+            self.now_ms + self.session.ping_interval_ms().max(1)
+        };
         self.phase = Phase::Resolving { until_ms };
         if self.lookup.unanswered == 0 {
             self.look_up_hosts();
@@ -106,7 +118,9 @@ impl Client {
     /// Returns when names are looked up again while connected.
     pub(super) fn next_lookup_ms(&self) -> Option<u64> {
         let delay_ms = u64::try_from(self.options.resolution_delay_ms).ok()?;
-        if self.lookup.unanswered > 0 || self.options.hosts.iter().all(|host| literal_address(host).is_some()) {
+        if self.lookup.unanswered > 0
+            || self.options.hosts.iter().all(|host| literal_address(host).is_some())
+        {
             return None;
         }
         Some(self.lookup.last_asked_ms + delay_ms.max(self.session.ping_interval_ms()).max(1))
@@ -138,19 +152,27 @@ impl Client {
         let update = self.servers.update(addresses);
         match self.phase {
             Phase::Resolving { .. } => self.connect_next(),
-            Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } | Phase::Open
+            Phase::Connecting
+            | Phase::Tls
+            | Phase::Handshake
+            | Phase::Sasl { .. }
+            | Phase::Open
                 if update == Update::Move && self.closing.is_none() =>
             {
                 self.move_to_another_server();
             }
             Phase::Open => self.lookup.is_due = true,
             Phase::Waiting { .. } => self.end_pause(),
-            Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } | Phase::Over => {}
+            Phase::Connecting
+            | Phase::Tls
+            | Phase::Handshake
+            | Phase::Sasl { .. }
+            | Phase::Over => {}
         }
     }
 
-    /// Leaves the present server for another one of the new list. As in C there is no session event: the user sees the
-    /// next CONNECTED.
+    /// Leaves the present server for another one of the new list. As in C there is no session
+    /// event: the user sees the next CONNECTED.
     fn move_to_another_server(&mut self) {
         self.drop_link();
         self.fail_all(ErrorCode::CONNECTION_LOSS);

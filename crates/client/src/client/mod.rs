@@ -1,4 +1,5 @@
-//! The state machine of one client: its connections, one after the other, and the session that outlives them.
+//! The state machine of one client: its connections, one after the other, and the session that
+//! outlives them.
 //!
 //! [`Client`] explains what to call when. The parts:
 //!
@@ -26,8 +27,8 @@ use crate::operation::{Effect, RequestBatch, server_path};
 use crate::servers::Servers;
 use crate::watches::Watches;
 use crate::{
-    Chroot, Input, Level, NotedRequest, Operation, Options, Output, Password, PendingRequests, State, SubmitError, TableKind, WatcherId,
-    WatchesToRemove, path,
+    Chroot, Input, Level, NotedRequest, Operation, Options, Output, Password, PendingRequests,
+    State, SubmitError, TableKind, WatcherId, WatchesToRemove, path,
 };
 use connection::Probe;
 use core::net::SocketAddr;
@@ -45,8 +46,8 @@ const PING_XID: i32 = -2;
 const AUTH_XID: i32 = -4;
 const SET_WATCHES_XID: i32 = -8;
 
-/// How long a closing client waits for its last bytes to be written, and then for the answer to closeSession. Both are the
-/// C client's.
+/// How long a closing client waits for its last bytes to be written, and then for the answer to
+/// closeSession. Both are the C client's.
 const CLOSE_FLUSH_MS: u64 = 3000;
 const CLOSE_ANSWER_MS: u64 = 1500;
 
@@ -58,7 +59,8 @@ const NEVER_MS: u64 = u64::MAX;
 enum Phase {
     /// No connection. The next attempt begins at that time.
     Waiting { until_ms: u64 },
-    /// Names are being looked up for the next attempt, which begins at that time even without an answer.
+    /// Names are being looked up for the next attempt, which begins at that time even without an
+    /// answer.
     Resolving { until_ms: u64 },
     /// The TCP connection is being made.
     Connecting,
@@ -66,7 +68,8 @@ enum Phase {
     Tls,
     /// The connect request has been sent.
     Handshake,
-    /// `awaits` is the xid of our token if the server has to answer one. After `is_last` the connection is open.
+    /// `awaits` is the xid of our token if the server has to answer one. After `is_last` the
+    /// connection is open.
     Sasl { awaits: Option<i32>, is_last: bool },
     /// Requests and replies flow.
     Open,
@@ -87,18 +90,19 @@ struct Closing {
 ///
 /// # What to call when
 ///
-/// Create it with [`Client::new`] and pass [`Input::Tick`] to [`Client::handle`], which starts the first attempt to connect.
-/// From then on there are three reasons to call it:
+/// Create it with [`Client::new`] and pass [`Input::Tick`] to [`Client::handle`], which starts the
+/// first attempt to connect. From then on there are three reasons to call it:
 ///
-/// - Something has happened outside, such as bytes that arrived or a timer that is due: [`Client::handle`].
+/// - Something has happened outside, such as bytes that arrived or a timer that is due:
+///   [`Client::handle`].
 /// - The user wants something: [`Client::submit`], [`Client::submit_batch`], [`Client::add_auth`],
 ///   [`Client::remove_watches`], [`Client::set_servers`], [`Client::close`].
 /// - The socket has taken bytes: [`Client::sent`].
 ///
 /// After each of these calls, or after several of them:
 ///
-/// 1. Call [`Client::poll`] until it returns `None`, and carry out each [`Output`]. Some ask for an answer, which is an
-///    [`Input`] at any later time.
+/// 1. Call [`Client::poll`] until it returns `None`, and carry out each [`Output`]. Some ask for an
+///    answer, which is an [`Input`] at any later time.
 /// 2. Write [`Client::unsent`] to the socket, and report the count with [`Client::sent`].
 /// 3. Set a timer for [`Client::next_timer_ms`], and pass [`Input::Tick`] when it is due.
 ///
@@ -106,9 +110,10 @@ struct Closing {
 ///
 /// # What comes out
 ///
-/// Each request that was taken completes exactly once, in the order of submission: with the server's reply, or with an error
-/// when its connection is lost. The client then connects again by itself, until [`State::is_over`]. Requests that are submitted
-/// without an open connection wait for the next one, and fail if it cannot be made.
+/// Each request that was taken completes exactly once, in the order of submission: with the
+/// server's reply, or with an error when its connection is lost. The client then connects again by
+/// itself, until [`State::is_over`]. Requests that are submitted without an open connection wait
+/// for the next one, and fail if it cannot be made.
 #[derive(Debug)]
 pub struct Client {
     options: Options,
@@ -173,7 +178,8 @@ impl Client {
         }
     }
 
-    /// Returns the next thing to do or to know. Replies are decoded here, one a call, and borrow from the received bytes.
+    /// Returns the next thing to do or to know. Replies are decoded here, one a call, and borrow
+    /// from the received bytes.
     #[inline]
     pub fn poll(&mut self) -> Option<Output<'_>> {
         if self.outputs.is_empty() { self.poll_frames() } else { self.poll_queue() }
@@ -192,7 +198,8 @@ impl Client {
         if count > 0 {
             self.link.last_sent_ms = self.now_ms;
             self.link.unsent.consume(count);
-            if let Some(closing) = self.closing.as_mut().filter(|closing| closing.pending == PendingRequests::Fail)
+            if let Some(closing) =
+                self.closing.as_mut().filter(|closing| closing.pending == PendingRequests::Fail)
                 && self.link.unsent.is_empty()
             {
                 closing.deadline_ms = self.now_ms + CLOSE_ANSWER_MS;
@@ -213,7 +220,12 @@ impl Client {
     /// # Errors
     /// The arguments are bad, or the session is over or closing. Nothing follows then.
     #[inline]
-    pub fn submit(&mut self, now_ms: u64, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
+    pub fn submit(
+        &mut self,
+        now_ms: u64,
+        tag: u64,
+        operation: &Operation<'_>,
+    ) -> Result<(), SubmitError> {
         self.advance_time(now_ms);
         self.check_usable()?;
         let is_open = self.phase == Phase::Open;
@@ -225,8 +237,9 @@ impl Client {
         Ok(())
     }
 
-    /// Submits requests that were encoded before, and empties the batch. If the session is over or closing they complete
-    /// with that error, ahead of requests whose replies a closing client still awaits.
+    /// Submits requests that were encoded before, and empties the batch. If the session is over or
+    /// closing they complete with that error, ahead of requests whose replies a closing client
+    /// still awaits.
     pub fn submit_batch(&mut self, now_ms: u64, batch: &mut RequestBatch) {
         self.advance_time(now_ms);
         if batch.is_empty() {
@@ -246,12 +259,13 @@ impl Client {
         }
     }
 
-    /// Removes watches of a path: one watcher's, or all with `None`. The server is asked first, with checkWatches for one
-    /// watcher and removeWatches for all. With `is_local` they are only forgotten here, and nothing completes.
+    /// Removes watches of a path: one watcher's, or all with `None`. The server is asked first,
+    /// with checkWatches for one watcher and removeWatches for all. With `is_local` they are only
+    /// forgotten here, and nothing completes.
     ///
     /// # Errors
-    /// As [`Self::submit`], and if this watcher has no such watch. As in C, `None` never fails for that reason; see
-    /// [`Self::watched`].
+    /// As [`Self::submit`], and if this watcher has no such watch. As in C, `None` never fails for
+    /// that reason; see [`Self::watched`].
     pub fn remove_watches(
         &mut self,
         now_ms: u64,
@@ -285,12 +299,19 @@ impl Client {
         Ok(())
     }
 
-    /// Adds credentials, which are sent at once and on each new connection. [`Output::Completed`] with op `AUTH` follows with
-    /// the server's next answer to any credentials, or with the loss of the connection.
+    /// Adds credentials, which are sent at once and on each new connection. [`Output::Completed`]
+    /// with op `AUTH` follows with the server's next answer to any credentials, or with the loss of
+    /// the connection.
     ///
     /// # Errors
     /// The session is over or closing, or the credentials are longer than a frame.
-    pub fn add_auth(&mut self, now_ms: u64, tag: u64, scheme: &[u8], secret: &[u8]) -> Result<(), SubmitError> {
+    pub fn add_auth(
+        &mut self,
+        now_ms: u64,
+        tag: u64,
+        scheme: &[u8],
+        secret: &[u8],
+    ) -> Result<(), SubmitError> {
         self.advance_time(now_ms);
         self.check_usable()?;
         let credentials = Credentials::new(scheme, secret, tag)?;
@@ -301,10 +322,12 @@ impl Client {
         Ok(())
     }
 
-    /// Closes the session. [`Output::Closed`] follows with the server's answer or the end of the connection, and at once
-    /// without a connection; the server then keeps the session until it times out.
+    /// Closes the session. [`Output::Closed`] follows with the server's answer or the end of the
+    /// connection, and at once without a connection; the server then keeps the session until it
+    /// times out.
     ///
-    /// With [`PendingRequests::Fail`] the wait is limited: 3 s for the last bytes to be written, then 1.5 s for the answer.
+    /// With [`PendingRequests::Fail`] the wait is limited: 3 s for the last bytes to be written,
+    /// then 1.5 s for the answer.
     pub fn close(&mut self, now_ms: u64, pending: PendingRequests) {
         self.advance_time(now_ms);
         if self.closing.is_some() || self.state == State::Closed {
@@ -314,7 +337,14 @@ impl Client {
             self.abandon();
             return;
         }
-        self.log(Level::Info, format!("Closing zookeeper sessionId={:#x} to {}\n", self.session.id.0, self.server_text()));
+        self.log(
+            Level::Info,
+            format!(
+                "Closing zookeeper sessionId={:#x} to {}\n",
+                self.session.id.0,
+                self.server_text()
+            ),
+        );
         if pending == PendingRequests::Fail {
             self.fail_all(SubmitError::CLOSING);
         }
@@ -331,8 +361,9 @@ impl Client {
         self.closing = Some(Closing { xid, pending, deadline_ms });
     }
 
-    /// Ends the client without closing the session, which the server keeps until it times out. Requests in flight complete
-    /// with [`SubmitError::CLOSING`], and [`Output::Closed`] follows at once.
+    /// Ends the client without closing the session, which the server keeps until it times out.
+    /// Requests in flight complete with [`SubmitError::CLOSING`], and [`Output::Closed`] follows at
+    /// once.
     pub fn abandon(&mut self) {
         if self.state != State::Closed {
             self.fail_all(SubmitError::CLOSING);
@@ -351,7 +382,8 @@ impl Client {
 
 /// Settings that may change while the client runs. The list of servers is in `lookup`.
 impl Client {
-    /// Sets how often names are looked up again while connected, see [`Options::resolution_delay_ms`].
+    /// Sets how often names are looked up again while connected, see
+    /// [`Options::resolution_delay_ms`].
     pub fn set_resolution_delay_ms(&mut self, delay_ms: i64) {
         self.options.resolution_delay_ms = delay_ms;
     }

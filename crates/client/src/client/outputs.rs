@@ -1,4 +1,5 @@
-//! The queue of outputs. Replies and watch events are not in it: [`Client::poll`] reads them from the received bytes.
+//! The queue of outputs. Replies and watch events are not in it: [`Client::poll`] reads them from
+//! the received bytes.
 
 use super::Client;
 use crate::operation::Pending;
@@ -95,7 +96,9 @@ impl Client {
                 })
             }
             Queued::Failed { .. } => unreachable!("failed requests were taken above"),
-            Queued::AuthDone { tag, error } => Output::Completed(ended(tag, OpCode::AUTH, 0, error)),
+            Queued::AuthDone { tag, error } => {
+                Output::Completed(ended(tag, OpCode::AUTH, 0, error))
+            }
             Queued::Closed => Output::Closed,
             Queued::Log(level, text) => Output::Log(level, text),
         })

@@ -20,12 +20,24 @@ pub(super) struct Requests {
 
 impl Requests {
     pub fn new(first_xid: i32) -> Self {
-        Self { next_xid: first_xid.max(1), in_flight: VecDeque::new(), held: Vec::new(), noted: None }
+        Self {
+            next_xid: first_xid.max(1),
+            in_flight: VecDeque::new(),
+            held: Vec::new(),
+            noted: None,
+        }
     }
 
-    /// Encodes a request into `open`, the bytes for an open connection, or holds it back where that is `None`.
+    /// Encodes a request into `open`, the bytes for an open connection, or holds it back where that
+    /// is `None`.
     #[inline]
-    pub fn add(&mut self, open: Option<&mut Vec<u8>>, chroot: &Chroot, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
+    pub fn add(
+        &mut self,
+        open: Option<&mut Vec<u8>>,
+        chroot: &Chroot,
+        tag: u64,
+        operation: &Operation<'_>,
+    ) -> Result<(), SubmitError> {
         let xid = self.next_xid;
         let out = open.unwrap_or(&mut self.held);
         let start = out.len();
@@ -130,7 +142,11 @@ impl Requests {
 #[cold]
 fn note(frame: &[u8], xid: i32, op: OpCode) -> NotedRequest {
     let body = frame.get(XID_OFFSET + 8..).unwrap_or_default();
-    let path = if op.has_path() { Reader::new(body).buffer().ok().flatten().unwrap_or_default() } else { &[] };
+    let path = if op.has_path() {
+        Reader::new(body).buffer().ok().flatten().unwrap_or_default()
+    } else {
+        &[]
+    };
     NotedRequest { xid, op, path: path.to_vec() }
 }
 

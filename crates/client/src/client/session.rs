@@ -1,13 +1,15 @@
 //! The session: what a new connection resumes it with, and the times that follow from its timeout.
 //!
-//! The times are those of the C client: 2/3 of the timeout without a byte from the server end a connection, 1/3 without
-//! sending calls for a ping, and 1/60 is the pause after all servers have failed.
+//! The times are those of the C client: 2/3 of the timeout without a byte from the server end a
+//! connection, 1/3 without sending calls for a ping, and 1/60 is the pause after all servers have
+//! failed.
 
 use crate::operation::finish_frame;
 use crate::{Options, Password};
 use oxkeeper_proto::{Reader, SessionId, Write};
 
-/// The shortest pause after all servers have failed: a session timeout of 0 is allowed and must not make a busy loop.
+/// The shortest pause after all servers have failed: a session timeout of 0 is allowed and must not
+/// make a busy loop.
 const SHORTEST_PAUSE_MS: u64 = 10;
 
 #[derive(Debug)]
@@ -16,7 +18,8 @@ pub(super) struct Session {
     pub password: Password,
     /// Asked for, and from the first handshake on as negotiated.
     pub timeout_ms: u64,
-    /// Whether a read-write server has confirmed the session. Read-only servers make up ids that no other one knows.
+    /// Whether a read-write server has confirmed the session. Read-only servers make up ids that no
+    /// other one knows.
     is_confirmed: bool,
     /// Whether the present server is read-only.
     pub is_read_only: bool,

@@ -1,8 +1,11 @@
-//! A client whose server is the test. [`World`] records the outputs of the client and splits sent bytes into frames.
+//! A client whose server is the test. [`World`] records the outputs of the client and splits sent
+//! bytes into frames.
 
 #![allow(dead_code, reason = "each test file uses its own part")]
 
-use oxkeeper_client::{Chroot, Client, ConnectString, Input, Operation, Options, Output, State, SubmitError, WatcherId};
+use oxkeeper_client::{
+    Chroot, Client, ConnectString, Input, Operation, Options, Output, State, SubmitError, WatcherId,
+};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -43,7 +46,12 @@ pub fn options(connect_string: &str) -> Options {
 
 impl World {
     pub fn new(options: Options) -> Self {
-        let mut world = Self { client: Client::new(0, options), now_ms: 0, seen: VecDeque::new(), log: Vec::new() };
+        let mut world = Self {
+            client: Client::new(0, options),
+            now_ms: 0,
+            seen: VecDeque::new(),
+            log: Vec::new(),
+        };
         world.input(Input::Tick);
         world
     }
@@ -74,8 +82,12 @@ impl World {
                 Output::SaslStart(_) => Seen::SaslStart,
                 Output::SaslToken(token) => Seen::SaslToken(token.to_vec()),
                 Output::Completed(c) => Seen::Completed(c.tag, c.error.0, c.body.to_vec()),
-                Output::Watch(e) => Seen::Watch(e.kind, text(e.path), e.watchers.iter().map(|w| w.0).collect()),
-                Output::Session(e) => Seen::Session(e.state, e.watchers.iter().map(|w| w.0).collect()),
+                Output::Watch(e) => {
+                    Seen::Watch(e.kind, text(e.path), e.watchers.iter().map(|w| w.0).collect())
+                }
+                Output::Session(e) => {
+                    Seen::Session(e.state, e.watchers.iter().map(|w| w.0).collect())
+                }
                 Output::Closed => Seen::Closed,
                 Output::Log(_, text) => {
                     self.log.push(text);

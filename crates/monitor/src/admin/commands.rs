@@ -8,7 +8,10 @@ use std::convert::Infallible;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::{SessionId, Zxid};
 
-use crate::four_letter::{ConnectionView, Entry, JavaAddress, Listing, Mode, Needs, ServerView, SessionsView, WatchSummary};
+use crate::four_letter::{
+    ConnectionView, Entry, JavaAddress, Listing, Mode, Needs, ServerView, SessionsView,
+    WatchSummary,
+};
 use crate::json::Json;
 use crate::metrics::{Lasting, ResponseSizes, Value, report, report_own};
 
@@ -83,7 +86,15 @@ impl AdminCommand {
     /// Whether the command needs a server that answers requests.
     #[must_use]
     pub const fn needs_service(self) -> bool {
-        !matches!(self, C::Environment | C::GetTraceMask | C::Monitor | C::SetTraceMask | C::SystemProperties | C::ZabState)
+        !matches!(
+            self,
+            C::Environment
+                | C::GetTraceMask
+                | C::Monitor
+                | C::SetTraceMask
+                | C::SystemProperties
+                | C::ZabState
+        )
     }
 
     /// Whether the user needs all permissions on `/`.
@@ -101,7 +112,15 @@ impl AdminCommand {
     /// Whether the command changes anything, at least a counter.
     #[must_use]
     pub const fn acts(self) -> bool {
-        matches!(self, C::ConnectionStatReset | C::ObserverConnectionStatReset | C::Restore | C::SetTraceMask | C::Snapshot | C::StatReset)
+        matches!(
+            self,
+            C::ConnectionStatReset
+                | C::ObserverConnectionStatReset
+                | C::Restore
+                | C::SetTraceMask
+                | C::Snapshot
+                | C::StatReset
+        )
     }
 
     /// Returns the parts of the view that the command prints.
@@ -141,7 +160,8 @@ pub struct AdminView<'a> {
     pub last_snapshot: Option<(Zxid, i64)>,
     /// Time since the server began to answer requests.
     pub uptime_ms: u64,
-    /// Difference between the monotonic clock, in which Java prints expiry times, and the wall clock.
+    /// Difference between the monotonic clock, in which Java prints expiry times, and the wall
+    /// clock.
     pub monotonic_less_wall_ms: i64,
 }
 
@@ -215,10 +235,15 @@ pub struct ObserverView {
     pub traffic: Traffic,
 }
 
-/// Returns the complete answer: the fields that `fill` writes, the command's name and the error. An error that belongs to the
-/// command's own fields comes first, as in Java.
+/// Returns the complete answer: the fields that `fill` writes, the command's name and the error. An
+/// error that belongs to the command's own fields comes first, as in Java.
 #[must_use]
-pub fn answer(name: &str, own_error: Option<&str>, error: Option<&str>, fill: impl FnOnce(&mut Json)) -> String {
+pub fn answer(
+    name: &str,
+    own_error: Option<&str>,
+    error: Option<&str>,
+    fill: impl FnOnce(&mut Json),
+) -> String {
     let mut json = Json::default();
     json.object(|json| {
         if let Some(error) = own_error {
@@ -245,7 +270,12 @@ pub fn own_error(command: AdminCommand, view: &AdminView<'_>) -> Option<&'static
 pub fn data(command: AdminCommand, view: &AdminView<'_>, json: &mut Json) {
     let server = view.server;
     match command {
-        C::ConnectionStatReset | C::ObserverConnectionStatReset | C::Ruok | C::StatReset | C::Snapshot | C::Restore => {}
+        C::ConnectionStatReset
+        | C::ObserverConnectionStatReset
+        | C::Ruok
+        | C::StatReset
+        | C::Snapshot
+        | C::Restore => {}
         C::Configuration => configuration(server, json),
         C::Connections => connections(server, false, json),
         C::Dirs => {
@@ -253,7 +283,9 @@ pub fn data(command: AdminCommand, view: &AdminView<'_>, json: &mut Json) {
             json.key("logdir_size").integer(server.log_dir_size_bytes);
         }
         C::Dump => dump(view, json),
-        C::Environment => server.environment.iter().for_each(|(key, value)| json.key(key).text(value)),
+        C::Environment => {
+            server.environment.iter().for_each(|(key, value)| json.key(key).text(value))
+        }
         C::GetTraceMask | C::SetTraceMask => json.key("tracemask").integer(server.trace_mask),
         C::Hash => json.key("digests").array(|json| {
             for entry in &server.digests {
@@ -288,14 +320,20 @@ pub fn data(command: AdminCommand, view: &AdminView<'_>, json: &mut Json) {
             statistics(view, json);
             connections(server, true, json);
         }
-        C::SystemProperties => view.properties.iter().for_each(|(key, value)| json.key(key).text(value)),
+        C::SystemProperties => {
+            view.properties.iter().for_each(|(key, value)| json.key(key).text(value))
+        }
         C::VotingView => json.key("current_config").object(|json| {
             for member in view.quorum.map_or(&[][..], |quorum| &quorum.voters) {
                 json.key(member.sid).object(|json| {
                     texts(json, "server_addresses", &member.server_addresses);
                     texts(json, "election_addresses", &member.election_addresses);
                     json.key("client_address").text(&member.client_address);
-                    json.key("learner_type").text(if member.is_observer { "observer" } else { "participant" });
+                    json.key("learner_type").text(if member.is_observer {
+                        "observer"
+                    } else {
+                        "participant"
+                    });
                 });
             }
         }),
@@ -335,7 +373,11 @@ fn configuration(server: &ServerView<'_>, json: &mut Json) {
 fn connections(server: &ServerView<'_>, is_brief: bool, json: &mut Json) {
     for (key, is_by_secure_port) in [("connections", false), ("secure_connections", true)] {
         json.key(key).array(|json| {
-            for connection in server.connections.iter().filter(|connection| connection.is_by_secure_port == is_by_secure_port) {
+            for connection in server
+                .connections
+                .iter()
+                .filter(|connection| connection.is_by_secure_port == is_by_secure_port)
+            {
                 json.object(|json| self::connection(connection, is_brief, json));
             }
         });
@@ -343,7 +385,8 @@ fn connections(server: &ServerView<'_>, is_brief: bool, json: &mut Json) {
 }
 
 fn connection(connection: &ConnectionView, is_brief: bool, json: &mut Json) {
-    json.key("remote_socket_address").text(JavaAddress(connection.address).to_string().trim_start_matches('/'));
+    json.key("remote_socket_address")
+        .text(JavaAddress(connection.address).to_string().trim_start_matches('/'));
     json.key("interest_ops").integer(connection.interest_ops);
     json.key("outstanding_requests").integer(connection.queued);
     json.key("packets_received").integer(connection.received);
@@ -374,7 +417,8 @@ fn dump(view: &AdminView<'_>, json: &mut Json) {
             buckets.entry(bucket.expires_ms).or_default().extend(&bucket.sessions);
         }
         for (expires_ms, sessions) in buckets {
-            json.key(expires_ms + view.monotonic_less_wall_ms).array(|json| sessions.iter().for_each(|session| json.integer(session.0)));
+            json.key(expires_ms + view.monotonic_less_wall_ms)
+                .array(|json| sessions.iter().for_each(|session| json.integer(session.0)));
         }
     });
     listing(json, "session_id_to_ephemeral_paths", view.server.ephemerals);
@@ -392,9 +436,12 @@ fn listing(json: &mut Json, key: &str, listing: Option<&dyn Listing>) {
         match members {
             Members::None => {}
             Members::Sessions(path, sessions) => {
-                json.key(path).array(|json| sessions.iter().for_each(|session| json.integer(session.0)));
+                json.key(path)
+                    .array(|json| sessions.iter().for_each(|session| json.integer(session.0)));
             }
-            Members::Paths(session, paths) => json.key(session.0).array(|json| paths.iter().for_each(|path| json.text(path))),
+            Members::Paths(session, paths) => {
+                json.key(session.0).array(|json| paths.iter().for_each(|path| json.text(path)))
+            }
         }
     }
     json.key(key).object(|json| {
@@ -404,8 +451,14 @@ fn listing(json: &mut Json, key: &str, listing: Option<&dyn Listing>) {
             match (entry, &mut members) {
                 (Entry::Session(session), Members::Sessions(_, sessions)) => sessions.push(session),
                 (Entry::Path(path), Members::Paths(_, paths)) => paths.push(path.to_owned()),
-                (Entry::Session(session), _) => write(std::mem::replace(&mut members, Members::Paths(session, Vec::new())), json),
-                (Entry::Path(path), _) => write(std::mem::replace(&mut members, Members::Sessions(path.to_owned(), Vec::new())), json),
+                (Entry::Session(session), _) => write(
+                    std::mem::replace(&mut members, Members::Paths(session, Vec::new())),
+                    json,
+                ),
+                (Entry::Path(path), _) => write(
+                    std::mem::replace(&mut members, Members::Sessions(path.to_owned(), Vec::new())),
+                    json,
+                ),
             }
             Ok(())
         });
@@ -424,7 +477,8 @@ fn response_sizes(json: &mut Json, key: &str, [last, min, max]: [i64; 3]) {
 
 fn statistics(view: &AdminView<'_>, json: &mut Json) {
     let (server, statistics) = (view.server, &view.server.statistics);
-    let sizes = server.metrics.map_or(ResponseSizes::NONE, |metrics| metrics.reading.response_sizes);
+    let sizes =
+        server.metrics.map_or(ResponseSizes::NONE, |metrics| metrics.reading.response_sizes);
     let sizes = [sizes.last, sizes.min, sizes.max];
     let lasting = |what| server.metrics.map_or(0, |metrics| metrics.reading.lasting(what));
     json.key("version").text(server.version);
@@ -468,7 +522,10 @@ fn monitor(view: &AdminView<'_>, json: &mut Json) {
         json.key("observer_master_id").integer(id);
     }
     if let Some(families) = metrics.families {
-        families.iter().filter(|family| !family.is_own()).for_each(|family| family.each_key(|key, value| json.key(key).decimal(value)));
+        families
+            .iter()
+            .filter(|family| !family.is_own())
+            .for_each(|family| family.each_key(|key, value| json.key(key).decimal(value)));
     } else {
         let Ok(()) = report(metrics.reading, metrics.gauges, |key, value| {
             let json = json.key(key);
@@ -526,17 +583,20 @@ fn zab_state(view: &AdminView<'_>, json: &mut Json) {
     json.key("zabstate").text(&quorum.zab_state);
 }
 
-/// Prints a set of addresses as Jackson does. All count as reachable, as a single address does in Java.
+/// Prints a set of addresses as Jackson does. All count as reachable, as a single address does in
+/// Java.
 fn addresses(json: &mut Json, key: &str, addresses: &[(String, u16)]) {
     let all: Vec<String> = addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect();
-    let wildcards: Vec<String> = addresses.iter().map(|(_, port)| format!("0.0.0.0:{port}")).collect();
+    let wildcards: Vec<String> =
+        addresses.iter().map(|(_, port)| format!("0.0.0.0:{port}")).collect();
     let hosts: Vec<String> = addresses.iter().map(|(host, _)| host.clone()).collect();
     let one = all.first().cloned().unwrap_or_default();
     json.key(key).object(|json| {
         json.key("empty").boolean(addresses.is_empty());
         texts(json, "all_addresses", &all);
         texts(json, "wildcard_addresses", &wildcards);
-        json.key("all_ports").array(|json| addresses.iter().for_each(|(_, port)| json.integer(*port)));
+        json.key("all_ports")
+            .array(|json| addresses.iter().for_each(|(_, port)| json.integer(*port)));
         texts(json, "all_host_strings", &hosts);
         json.key("reachable_address").text(&one);
         texts(json, "all_reachable_addresses", &all);

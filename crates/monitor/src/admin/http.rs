@@ -1,9 +1,10 @@
-//! A small HTTP/1.1 server: connections, with TLS or without, limits, deadlines, and the framing of requests and answers. A
-//! [`Handler`] answers the requests.
+//! A small HTTP/1.1 server: connections, with TLS or without, limits, deadlines, and the framing of
+//! requests and answers. A [`Handler`] answers the requests.
 //!
-//! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`]. A new connection replaces the one that has been idle
-//! longest. The head of a request has [`HEAD_TIME`] in all, and bodies and answers have a minimum rate. If the system has no
-//! thread for us, the accepting thread answers requests itself, so that health checks still work.
+//! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`]. A new connection
+//! replaces the one that has been idle longest. The head of a request has [`HEAD_TIME`] in all, and
+//! bodies and answers have a minimum rate. If the system has no thread for us, the accepting thread
+//! answers requests itself, so that health checks still work.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -94,7 +95,11 @@ pub struct Response {
 impl Response {
     /// Returns a text of this content type.
     pub fn text(status: u16, content_type: &str, text: impl Into<Vec<u8>>) -> Self {
-        Self { status, fields: vec![("Content-Type", content_type.to_owned())], content: Content::Bytes(text.into()) }
+        Self {
+            status,
+            fields: vec![("Content-Type", content_type.to_owned())],
+            content: Content::Bytes(text.into()),
+        }
     }
 
     /// Returns an answer without a body.
@@ -102,11 +107,14 @@ impl Response {
         Self { status, fields: Vec::new(), content: Content::Bytes(Vec::new()) }
     }
 
-    /// Returns a page with an error. `message` is not escaped, so it must not come from the request.
+    /// Returns a page with an error. `message` is not escaped, so it must not come from the
+    /// request.
     pub fn failure(status: u16, message: &str) -> Self {
         let reason = reason(status);
-        let page =
-            format!("<!doctype html><html lang=\"en\"><title>{status} {reason}</title><h1>{status} {reason}</h1><p>{message}</p></html>\n");
+        let page = format!(
+            "<!doctype html><html lang=\"en\"><title>{status} {reason}</title><h1>{status} \
+             {reason}</h1><p>{message}</p></html>\n"
+        );
         Self::text(status, "text/html;charset=utf-8", page)
     }
 
@@ -114,7 +122,8 @@ impl Response {
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         let value: String = value.into();
-        self.fields.push((name, value.chars().filter(|character| !character.is_control()).collect()));
+        self.fields
+            .push((name, value.chars().filter(|character| !character.is_control()).collect()));
         self
     }
 }
@@ -135,10 +144,15 @@ pub trait Handler: Send + Sync + 'static {
 pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
     match address {
         Some(address) => TcpListener::bind(SocketAddr::new(address, port)),
-        None if oxkeeper_net::is_ipv4_only() => TcpListener::bind(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port)),
+        None if oxkeeper_net::is_ipv4_only() => {
+            TcpListener::bind(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))
+        }
         // As in Java, one socket for IPv6 and IPv4, or IPv4 alone on a machine without IPv6.
         None => match TcpListener::bind(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port)) {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse && error.kind() != io::ErrorKind::PermissionDenied => {
+            Err(error)
+                if error.kind() != io::ErrorKind::AddrInUse
+                    && error.kind() != io::ErrorKind::PermissionDenied =>
+            {
                 TcpListener::bind(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))
             }
             bound => bound,
@@ -156,7 +170,12 @@ pub struct TlsPort {
 }
 
 /// Serves connections until the process ends.
-pub fn serve(listener: &TcpListener, idle_time: Duration, handler: &Arc<dyn Handler>, tls: Option<&TlsPort>) {
+pub fn serve(
+    listener: &TcpListener,
+    idle_time: Duration,
+    handler: &Arc<dyn Handler>,
+    tls: Option<&TlsPort>,
+) {
     let places = Arc::new(Places::default());
     let (mut no_connection, mut no_thread) = (Seldom::default(), Seldom::default());
     loop {
@@ -178,14 +197,24 @@ pub fn serve(listener: &TcpListener, idle_time: Duration, handler: &Arc<dyn Hand
             continue;
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let connection = Arc::new(Connection { stream, peer, place, handler: handler.clone(), tls: tls.cloned() });
+        let connection = Arc::new(Connection {
+            stream,
+            peer,
+            place,
+            handler: handler.clone(),
+            tls: tls.cloned(),
+        });
         let of_thread = connection.clone();
         let spawned = std::thread::Builder::new()
             .name("admin".to_owned())
             .stack_size(1 << 20)
             .spawn(move || of_thread.serve(idle_time, MOST_REQUESTS));
         if let Err(error) = spawned {
-            no_thread.tell(|| format!("HTTP: no thread for a connection, requests are answered one by one: {error}"));
+            no_thread.tell(|| {
+                format!(
+                    "HTTP: no thread for a connection, requests are answered one by one: {error}"
+                )
+            });
             connection.serve(idle_time.min(HURRIED_TIME), 1);
         }
     }
@@ -217,8 +246,17 @@ struct Connection {
 
 impl Connection {
     fn serve(&self, idle_time: Duration, most_requests: usize) {
-        let tls = self.tls.as_ref().map(|tls| tls.context.accept(tls.mode, &[&self.peer.ip().to_string()]));
-        let mut wire = Wire { stream: &self.stream, buffer: Vec::new(), idle_time, tls, handler: &*self.handler };
+        let tls = self
+            .tls
+            .as_ref()
+            .map(|tls| tls.context.accept(tls.mode, &[&self.peer.ip().to_string()]));
+        let mut wire = Wire {
+            stream: &self.stream,
+            buffer: Vec::new(),
+            idle_time,
+            tls,
+            handler: &*self.handler,
+        };
         if let Err(error) = converse(&mut wire, self, most_requests) {
             debug!("HTTP: the connection of {} ends: {error}", self.peer);
         }
@@ -252,7 +290,11 @@ impl Place {
     fn take(places: &Arc<Places>, stream: &Arc<TcpStream>) -> Option<Self> {
         let mut table = places.table();
         if table.taken.len() >= MOST_CONNECTIONS {
-            let idle = table.taken.iter().filter_map(|(number, (_, since))| Some((*since.as_ref()?, *number))).min();
+            let idle = table
+                .taken
+                .iter()
+                .filter_map(|(number, (_, since))| Some((*since.as_ref()?, *number)))
+                .min();
             let (_, number) = idle?;
             if let Some((stream, _)) = table.taken.remove(&number) {
                 let _ = stream.shutdown(Shutdown::Both);
@@ -312,7 +354,9 @@ impl Wire<'_> {
                     return Ok(true);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(io::ErrorKind::TimedOut.into()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -412,7 +456,12 @@ fn converse(wire: &mut Wire<'_>, connection: &Connection, most_requests: usize) 
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
             Err(HeadError::Refused(status)) => {
-                answer(wire, Response::failure(status, "The request cannot be understood."), false, false)?;
+                answer(
+                    wire,
+                    Response::failure(status, "The request cannot be understood."),
+                    false,
+                    false,
+                )?;
                 return hang_up(wire);
             }
         };
@@ -435,7 +484,8 @@ fn converse(wire: &mut Wire<'_>, connection: &Connection, most_requests: usize) 
     Ok(())
 }
 
-/// Closes the connection after the peer has had time to read the answer. Unread input would cause a reset, which destroys it.
+/// Closes the connection after the peer has had time to read the answer. Unread input would cause a
+/// reset, which destroys it.
 fn hang_up(wire: &mut Wire<'_>) -> io::Result<()> {
     if let Some(session) = &mut wire.tls {
         let mut farewell = Vec::new();
@@ -469,57 +519,86 @@ fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result
                 head.request.certificate = wire.certificate();
                 return Ok(head);
             }
-            Ok(None) if wire.buffer.len() >= LONGEST_HEAD_BYTES => return Err(HeadError::Refused(431)),
+            Ok(None) if wire.buffer.len() >= LONGEST_HEAD_BYTES => {
+                return Err(HeadError::Refused(431));
+            }
             Ok(None) => {}
             Err(status) => return Err(HeadError::Refused(status)),
         }
         match wire.fill(deadline) {
             Ok(true) => {}
             Ok(false) => return Err(HeadError::Broken(io::ErrorKind::UnexpectedEof.into())),
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(HeadError::Refused(408)),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                return Err(HeadError::Refused(408));
+            }
             Err(error) => return Err(HeadError::Broken(error)),
         }
     }
 }
 
-/// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a refusal.
+/// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
+/// refusal.
 fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
     let mut fields = [httparse::EMPTY_HEADER; MOST_FIELDS];
     let mut parsed = httparse::Request::new(&mut fields);
     let length = match parsed.parse(bytes) {
         Ok(httparse::Status::Complete(length)) if length <= LONGEST_HEAD_BYTES => length,
-        Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => return Err(431),
+        Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => {
+            return Err(431);
+        }
         Ok(httparse::Status::Partial) => return Ok(None),
         Err(httparse::Error::Version) => return Err(505),
         Err(_) => return Err(400),
     };
-    let (Some(method), Some(target), Some(version)) = (parsed.method, parsed.path, parsed.version) else { return Err(400) };
+    let (Some(method), Some(target), Some(version)) = (parsed.method, parsed.path, parsed.version)
+    else {
+        return Err(400);
+    };
     let fields: Vec<(String, String)> = parsed
         .headers
         .iter()
-        .map(|field| (field.name.to_ascii_lowercase(), String::from_utf8_lossy(field.value).trim().to_owned()))
+        .map(|field| {
+            (
+                field.name.to_ascii_lowercase(),
+                String::from_utf8_lossy(field.value).trim().to_owned(),
+            )
+        })
         .collect();
-    let all = |name: &'static str| fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str());
+    let all = |name: &'static str| {
+        fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    };
     // Two lengths, or a length beside chunks, are a sign of request smuggling.
-    let framing = match (all("content-length").collect::<Vec<_>>().as_slice(), all("transfer-encoding").collect::<Vec<_>>().as_slice()) {
+    let framing = match (
+        all("content-length").collect::<Vec<_>>().as_slice(),
+        all("transfer-encoding").collect::<Vec<_>>().as_slice(),
+    ) {
         ([], []) => Framing::Done,
-        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => match length.parse::<u64>() {
-            Ok(0) => Framing::Done,
-            Ok(length) => Framing::Length(length),
-            Err(_) => return Err(400),
-        },
-        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => Framing::ChunkSize { after_chunk: false },
+        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => {
+            match length.parse::<u64>() {
+                Ok(0) => Framing::Done,
+                Ok(length) => Framing::Length(length),
+                Err(_) => return Err(400),
+            }
+        }
+        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => {
+            Framing::ChunkSize { after_chunk: false }
+        }
         ([], [_]) => return Err(501),
         _ => return Err(400),
     };
     if version == 1 && all("host").count() != 1 {
         return Err(400);
     }
-    let says = |word: &str| all("connection").any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word)));
+    let says = |word: &str| {
+        all("connection")
+            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word)))
+    };
     let keep_alive = if version == 1 { !says("close") } else { says("keep-alive") };
-    let expects_continue = version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
+    let expects_continue =
+        version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
     let (path, query) = split_target(target).ok_or(400u16)?;
-    let request = Request { method: method.to_owned(), path, query, fields, peer, certificate: None };
+    let request =
+        Request { method: method.to_owned(), path, query, fields, peer, certificate: None };
     Ok(Some((Head { request, framing, keep_alive, expects_continue }, length)))
 }
 
@@ -527,7 +606,8 @@ type Query = Vec<(String, String)>;
 
 /// Returns the decoded path and query of a target.
 fn split_target(target: &str) -> Option<(String, Query)> {
-    let relative = match target.strip_prefix("http://").or_else(|| target.strip_prefix("https://")) {
+    let relative = match target.strip_prefix("http://").or_else(|| target.strip_prefix("https://"))
+    {
         // The absolute form, which proxies receive.
         Some(rest) => rest.find('/').map_or("/", |slash| &rest[slash..]),
         None => target,
@@ -585,7 +665,8 @@ impl Body<'_, '_> {
         self.deadline = Instant::now() + time;
     }
 
-    /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It can be repeated.
+    /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It
+    /// can be repeated.
     pub fn look_up_after(&mut self, patience: Duration) {
         self.patience = Some(patience);
     }
@@ -600,7 +681,8 @@ impl Body<'_, '_> {
         if bytes.len() > most_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
     }
 
-    /// Discards the rest of the body. Returns false if it is too long, and the connection has to end.
+    /// Discards the rest of the body. Returns false if it is too long, and the connection has to
+    /// end.
     fn drain(&mut self) -> bool {
         // A client that waits for `100 Continue` has not sent its body.
         if self.is_empty() || self.expects_continue {
@@ -629,7 +711,9 @@ impl Body<'_, '_> {
         if Instant::now() >= self.deadline {
             return Err(io::Error::other("the request takes too long"));
         }
-        let deadline = self.patience.map_or(self.deadline, |patience| self.deadline.min(Instant::now() + patience));
+        let deadline = self
+            .patience
+            .map_or(self.deadline, |patience| self.deadline.min(Instant::now() + patience));
         if self.wire.fill(deadline)? { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
@@ -642,8 +726,13 @@ impl Body<'_, '_> {
         self.framing = Framing::ChunkSize { after_chunk: false };
         let line = self.line()?;
         let digits = line.split(|byte| *byte == b';').next().unwrap_or_default();
-        let size = std::str::from_utf8(digits).ok().map(str::trim).filter(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let size = size.and_then(|text| u64::from_str_radix(text, 16).ok()).ok_or(io::ErrorKind::InvalidData)?;
+        let size = std::str::from_utf8(digits)
+            .ok()
+            .map(str::trim)
+            .filter(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let size = size
+            .and_then(|text| u64::from_str_radix(text, 16).ok())
+            .ok_or(io::ErrorKind::InvalidData)?;
         if size > 0 {
             self.framing = Framing::Chunk(size);
             return Ok(());
@@ -676,7 +765,12 @@ impl Read for Body<'_, '_> {
                     if self.wire.buffer.is_empty() {
                         self.fill()?;
                     }
-                    let count = self.wire.buffer.len().min(out.len()).min(usize::try_from(left).unwrap_or(usize::MAX));
+                    let count = self
+                        .wire
+                        .buffer
+                        .len()
+                        .min(out.len())
+                        .min(usize::try_from(left).unwrap_or(usize::MAX));
                     out[..count].copy_from_slice(&self.wire.buffer[..count]);
                     self.wire.buffer.drain(..count);
                     let left = left - count as u64;
@@ -693,26 +787,41 @@ impl Read for Body<'_, '_> {
     }
 }
 
-/// Fields for security, which every answer has: they forbid guessing the type, framing, caching and referrers.
+/// Fields for security, which every answer has: they forbid guessing the type, framing, caching and
+/// referrers.
 const SAFE_FIELDS: &[(&str, &str)] = &[
     ("X-Content-Type-Options", "nosniff"),
     ("X-Frame-Options", "DENY"),
     ("Referrer-Policy", "no-referrer"),
     ("Cache-Control", "no-store"),
     ("Cross-Origin-Resource-Policy", "same-origin"),
-    ("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'"),
+    (
+        "Content-Security-Policy",
+        "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
+    ),
 ];
 
-fn answer(wire: &mut Wire<'_>, response: Response, is_head: bool, keep_alive: bool) -> io::Result<()> {
+fn answer(
+    wire: &mut Wire<'_>,
+    response: Response,
+    is_head: bool,
+    keep_alive: bool,
+) -> io::Result<()> {
     let Response { status, fields, content } = response;
     let length = match &content {
         Content::Bytes(bytes) => bytes.len() as u64,
         Content::File(_, length) => *length,
     };
-    let mut head = format!("HTTP/1.1 {status} {}\r\nDate: {}\r\n", reason(status), http_date(SystemTime::now()));
+    let mut head = format!(
+        "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
+        reason(status),
+        http_date(SystemTime::now())
+    );
     let given = |name: &str| fields.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-    for (name, value) in
-        fields.iter().map(|(name, value)| (*name, value.as_str())).chain(SAFE_FIELDS.iter().filter(|(name, _)| !given(name)).copied())
+    for (name, value) in fields
+        .iter()
+        .map(|(name, value)| (*name, value.as_str()))
+        .chain(SAFE_FIELDS.iter().filter(|(name, _)| !given(name)).copied())
     {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -725,7 +834,8 @@ fn answer(wire: &mut Wire<'_>, response: Response, is_head: bool, keep_alive: bo
         head.push_str("Connection: close\r\n");
     }
     head.push_str("\r\n");
-    let deadline = Instant::now() + ANSWER_TIME + Duration::from_secs(length / LEAST_BYTES_PER_SECOND);
+    let deadline =
+        Instant::now() + ANSWER_TIME + Duration::from_secs(length / LEAST_BYTES_PER_SECOND);
     let mut head = head.into_bytes();
     match content {
         _ if is_head => wire.send(&head, deadline),
@@ -777,7 +887,8 @@ fn reason(status: u16) -> &'static str {
 /// Shows a time as `Mon, 23 Nov 2026 04:43:36 GMT`.
 fn http_date(at: SystemTime) -> String {
     let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-    let Civil { year, month, day, weekday, hour, minute, second } = Civil::from_epoch_seconds(seconds);
+    let Civil { year, month, day, weekday, hour, minute, second } =
+        Civil::from_epoch_seconds(seconds);
     let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }

@@ -27,8 +27,8 @@ impl Page {
             STANDARD.encode(Sha256::digest(&PAGE.as_bytes()[begin..end]))
         };
         let policy = format!(
-            "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; connect-src 'self'; img-src data:; frame-ancestors 'none'; \
-             base-uri 'none'; form-action 'none'",
+            "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; connect-src \
+             'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
             hash("script"),
             hash("style")
         );
@@ -38,7 +38,8 @@ impl Page {
     /// The answer that carries it.
     #[must_use]
     pub fn response(&self) -> Response {
-        Response::text(200, "text/html;charset=utf-8", PAGE).with("Content-Security-Policy", self.policy.as_str())
+        Response::text(200, "text/html;charset=utf-8", PAGE)
+            .with("Content-Security-Policy", self.policy.as_str())
     }
 }
 

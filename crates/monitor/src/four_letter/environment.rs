@@ -1,8 +1,8 @@
 //! The answer to `envi`: ZooKeeper's eighteen keys about the process and the machine, in its order.
 //!
-//! Scripts look up keys by name, so all are there. What only a JVM has is `<NA>`, which ZooKeeper prints for unset properties, too.
-//! Scripts compute used = total - free memory: total and max are the memory that the process may use, and free is that without the
-//! resident set.
+//! Scripts look up keys by name, so all are there. What only a JVM has is `<NA>`, which ZooKeeper
+//! prints for unset properties, too. Scripts compute used = total - free memory: total and max are
+//! the memory that the process may use, and free is that without the resident set.
 
 use std::fs;
 use std::path::Path;
@@ -10,8 +10,8 @@ use std::path::Path;
 /// ZooKeeper's text for a property without a value.
 const ABSENT: &str = "<NA>";
 
-/// Returns keys and values in the order of the answer. It reads some small files of the system; unknown values are `<NA>`, or 0 for
-/// memory.
+/// Returns keys and values in the order of the answer. It reads some small files of the system;
+/// unknown values are `<NA>`, or 0 for memory.
 pub fn gather(version: &str) -> Vec<(&'static str, String)> {
     let absent = || ABSENT.to_owned();
     let user = User::current();
@@ -27,7 +27,14 @@ pub fn gather(version: &str) -> Vec<(&'static str, String)> {
         ("java.library.path", absent()),
         ("java.io.tmpdir", std::env::temp_dir().display().to_string()),
         ("java.compiler", absent()),
-        ("os.name", if cfg!(target_os = "linux") { "Linux".to_owned() } else { std::env::consts::OS.to_owned() }),
+        (
+            "os.name",
+            if cfg!(target_os = "linux") {
+                "Linux".to_owned()
+            } else {
+                std::env::consts::OS.to_owned()
+            },
+        ),
         ("os.arch", java_architecture(std::env::consts::ARCH).to_owned()),
         ("os.version", line("/proc/sys/kernel/osrelease").unwrap_or_else(absent)),
         ("user.name", user.name.unwrap_or_else(absent)),
@@ -62,8 +69,8 @@ pub fn host_name() -> Option<String> {
     Some(canonical(&name, &hosts).to_owned())
 }
 
-/// Returns the name of this host as Java's resolver finds it: the first one with its address in the hosts file. The network is not
-/// asked.
+/// Returns the name of this host as Java's resolver finds it: the first one with its address in the
+/// hosts file. The network is not asked.
 fn canonical<'a>(name: &'a str, hosts: &'a str) -> &'a str {
     let entries = || {
         hosts.lines().filter_map(|line| {
@@ -71,8 +78,14 @@ fn canonical<'a>(name: &'a str, hosts: &'a str) -> &'a str {
             Some((words.next()?, words))
         })
     };
-    let Some((address, _)) = entries().find(|(_, names)| names.clone().any(|found| found == name)) else { return name };
-    entries().find(|(found, _)| *found == address).and_then(|(_, mut names)| names.next()).unwrap_or(name)
+    let Some((address, _)) = entries().find(|(_, names)| names.clone().any(|found| found == name))
+    else {
+        return name;
+    };
+    entries()
+        .find(|(found, _)| *found == address)
+        .and_then(|(_, mut names)| names.next())
+        .unwrap_or(name)
 }
 
 struct User {
@@ -83,7 +96,10 @@ struct User {
 impl User {
     fn current() -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let id = status.lines().find_map(|line| line.strip_prefix("Uid:")).and_then(|ids| ids.split_whitespace().nth(1));
+        let id = status
+            .lines()
+            .find_map(|line| line.strip_prefix("Uid:"))
+            .and_then(|ids| ids.split_whitespace().nth(1));
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let found = id.map(|id| Self::find(id, &users));
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -92,8 +108,13 @@ impl User {
     }
 
     fn find(id: &str, users: &str) -> Self {
-        let fields = users.lines().map(|line| line.split(':').collect::<Vec<_>>()).find(|fields| fields.get(2) == Some(&id));
-        let field = |index: usize| fields.as_ref().and_then(|fields| fields.get(index)).map(|field| (*field).to_owned());
+        let fields = users
+            .lines()
+            .map(|line| line.split(':').collect::<Vec<_>>())
+            .find(|fields| fields.get(2) == Some(&id));
+        let field = |index: usize| {
+            fields.as_ref().and_then(|fields| fields.get(index)).map(|field| (*field).to_owned())
+        };
         Self { name: field(0), home: field(5) }
     }
 }
@@ -105,8 +126,11 @@ struct Memory {
 
 impl Memory {
     fn current() -> Self {
-        let machine_mb = kilobytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") / 1024;
-        let resident_mb = kilobytes(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:") / 1024;
+        let machine_mb =
+            kilobytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") / 1024;
+        let resident_mb =
+            kilobytes(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:")
+                / 1024;
         let limit_mb = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
             .iter()
             .filter(|path| Path::new(path).exists())
@@ -128,8 +152,14 @@ mod tests {
 
     #[test]
     fn the_host_is_named_as_its_address_is() {
-        let hosts = "127.0.0.1 localhost\n# 10.0.0.9 wrong\n10.0.0.5\tkeeper.example.org keeper # this one\n::1 localhost ip6\n";
-        for (name, expected) in [("keeper", "keeper.example.org"), ("localhost", "localhost"), ("ip6", "localhost"), ("other", "other")] {
+        let hosts = "127.0.0.1 localhost\n# 10.0.0.9 wrong\n10.0.0.5\tkeeper.example.org keeper # \
+                     this one\n::1 localhost ip6\n";
+        for (name, expected) in [
+            ("keeper", "keeper.example.org"),
+            ("localhost", "localhost"),
+            ("ip6", "localhost"),
+            ("other", "other"),
+        ] {
             assert_eq!(canonical(name, hosts), expected);
         }
         assert_eq!(canonical("keeper", ""), "keeper");
@@ -137,9 +167,13 @@ mod tests {
 
     #[test]
     fn the_user_is_found_by_number() {
-        let users = "root:x:0:0:root:/root:/bin/sh\nzookeeper:x:104:110::/var/lib/zookeeper:/bin/false\nbroken\n";
+        let users = "root:x:0:0:root:/root:/bin/sh\nzookeeper:x:104:110::/var/lib/zookeeper:/bin/\
+                     false\nbroken\n";
         let user = User::find("104", users);
-        assert_eq!((user.name.as_deref(), user.home.as_deref()), (Some("zookeeper"), Some("/var/lib/zookeeper")));
+        assert_eq!(
+            (user.name.as_deref(), user.home.as_deref()),
+            (Some("zookeeper"), Some("/var/lib/zookeeper"))
+        );
         assert!(User::find("7", users).name.is_none());
     }
 
@@ -153,9 +187,12 @@ mod tests {
     fn no_value_is_empty_and_the_process_uses_memory() {
         let environment = gather("3.9.5-x, built on y");
         assert!(environment.iter().all(|(_, value)| !value.is_empty() && !value.contains('\n')));
-        let of = |key| &environment.iter().find(|(found, _)| *found == key).expect("every key is there").1;
+        let of = |key| {
+            &environment.iter().find(|(found, _)| *found == key).expect("every key is there").1
+        };
         assert_eq!(of("zookeeper.version"), "3.9.5-x, built on y");
-        let megabytes = |key| of(key).strip_suffix("MB").expect("a unit").parse::<u64>().expect("a number");
+        let megabytes =
+            |key| of(key).strip_suffix("MB").expect("a unit").parse::<u64>().expect("a number");
         assert!(megabytes("os.memory.total") >= megabytes("os.memory.free"));
         assert!(megabytes("os.memory.total") > 0);
     }

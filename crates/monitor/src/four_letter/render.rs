@@ -1,6 +1,7 @@
 //! Prints the answers to four-letter words, which are those of ZooKeeper 3.9.5.
 //!
-//! Paths are printed as [`Field`]s: that of a watch or of a failed request may contain any character.
+//! Paths are printed as [`Field`]s: that of a watch or of a failed request may contain any
+//! character.
 
 use std::fmt::{self, Write};
 
@@ -14,34 +15,45 @@ use crate::metrics::{JavaDouble, PathRate, Value, report, report_own};
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
-/// Writes the answer to an allowed word into a `String`, or into [`Chunks`] if it may be long. The caller has carried out `srst`,
-/// `crst` and `stmk` already. [`Command::TelnetClose`] has no answer.
+/// Writes the answer to an allowed word into a `String`, or into [`Chunks`] if it may be long. The
+/// caller has carried out `srst`, `crst` and `stmk` already. [`Command::TelnetClose`] has no
+/// answer.
 pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     match command {
         Command::Ruok => return out.write_str("imok"),
         Command::Envi => return environment(view, out),
         Command::Gtmk | Command::Stmk => return write!(out, "{}", view.trace_mask),
         Command::TelnetClose => return Ok(()),
-        Command::Hlth => return view.health.iter().try_for_each(|health| writeln!(out, "{}", health.json())),
+        Command::Hlth => {
+            return view.health.iter().try_for_each(|health| writeln!(out, "{}", health.json()));
+        }
         Command::Isro if !view.serving => return out.write_str("null"),
         Command::Hash if !view.serving => return out.write_str(NOT_SERVING),
         _ if !view.serving => return writeln!(out, "{NOT_SERVING}"),
         _ => {}
     }
     match command {
-        Command::Busy => view
-            .busy_paths
-            .iter()
-            .try_for_each(|PathRate { path, reads, writes }| writeln!(out, "{reads:.1}\t{writes:.1}\t{}", Field(path))),
+        Command::Busy => view.busy_paths.iter().try_for_each(|PathRate { path, reads, writes }| {
+            writeln!(out, "{reads:.1}\t{writes:.1}\t{}", Field(path))
+        }),
         Command::Conf => configuration(view, out),
         Command::Cons => {
-            view.connections.iter().try_for_each(|connection| self::connection(connection, false, out))?;
+            view.connections
+                .iter()
+                .try_for_each(|connection| self::connection(connection, false, out))?;
             writeln!(out)
         }
         Command::Crst => writeln!(out, "Connection stats reset."),
-        Command::Dirs => writeln!(out, "datadir_size: {}\nlogdir_size: {}", view.data_dir_size_bytes, view.log_dir_size_bytes),
+        Command::Dirs => writeln!(
+            out,
+            "datadir_size: {}\nlogdir_size: {}",
+            view.data_dir_size_bytes, view.log_dir_size_bytes
+        ),
         Command::Dump => dump(view, out),
-        Command::Hash => view.digests.iter().try_for_each(|entry| writeln!(out, "{:x}: {}", entry.zxid, entry.digest)),
+        Command::Hash => view
+            .digests
+            .iter()
+            .try_for_each(|entry| writeln!(out, "{:x}: {}", entry.zxid, entry.digest)),
         // The runtime answers whether the leader was asked.
         Command::Rqld | Command::Ydld => Ok(()),
         Command::Isro => out.write_str(if view.mode == Mode::ReadOnly { "ro" } else { "rw" }),
@@ -53,9 +65,17 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
         Command::Wchp => watches(view.watches_by_path, true, out),
         Command::Wchs => {
             let WatchSummary { connections, paths, watches } = view.watch_summary;
-            writeln!(out, "{connections} connections watching {paths} paths\nTotal watches:{watches}")
+            writeln!(
+                out,
+                "{connections} connections watching {paths} paths\nTotal watches:{watches}"
+            )
         }
-        Command::Ruok | Command::Envi | Command::Gtmk | Command::Stmk | Command::TelnetClose | Command::Hlth => {
+        Command::Ruok
+        | Command::Envi
+        | Command::Gtmk
+        | Command::Stmk
+        | Command::TelnetClose
+        | Command::Hlth => {
             unreachable!("answered before the server's state was asked for")
         }
     }
@@ -97,8 +117,14 @@ fn configuration(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
 
 fn connection(view: &ConnectionView, brief: bool, out: &mut impl Write) -> fmt::Result {
     let ConnectionView { address, interest_ops, queued, received, sent, .. } = view;
-    write!(out, " {}[{interest_ops:x}](queued={queued},recved={received},sent={sent}", JavaAddress(*address))?;
-    if let Some(session) = view.session.as_ref().filter(|session| !brief && session.id != SessionId::NONE) {
+    write!(
+        out,
+        " {}[{interest_ops:x}](queued={queued},recved={received},sent={sent}",
+        JavaAddress(*address)
+    )?;
+    if let Some(session) =
+        view.session.as_ref().filter(|session| !brief && session.id != SessionId::NONE)
+    {
         let ConnectionSession { id, last_operation, established_ms, timeout_ms, .. } = session;
         write!(out, ",sid={id},lop={last_operation},est={established_ms},to={timeout_ms}")?;
         if session.last_cxid >= 0 {
@@ -106,7 +132,11 @@ fn connection(view: &ConnectionView, brief: bool, out: &mut impl Write) -> fmt::
         }
         write!(out, ",lzxid={:#x},lresp={}", session.last_zxid, session.last_response_ms)?;
         let (last, min) = (session.last_latency_ms, session.min_latency_ms);
-        write!(out, ",llat={last},minlat={min},avglat={},maxlat={}", session.average_latency_ms, session.max_latency_ms)?;
+        write!(
+            out,
+            ",llat={last},minlat={min},avglat={},maxlat={}",
+            session.average_latency_ms, session.max_latency_ms
+        )?;
     }
     out.write_str(")\n")
 }
@@ -119,10 +149,16 @@ fn statistics(view: &ServerView<'_>, with_clients: bool, out: &mut impl Write) -
     }
     if with_clients {
         writeln!(out, "Clients:")?;
-        view.connections.iter().try_for_each(|connection| self::connection(connection, true, out))?;
+        view.connections
+            .iter()
+            .try_for_each(|connection| self::connection(connection, true, out))?;
         writeln!(out)?;
     }
-    let (min, average, max) = (statistics.latency_min_ms, JavaDouble(statistics.latency_average_ms), statistics.latency_max_ms);
+    let (min, average, max) = (
+        statistics.latency_min_ms,
+        JavaDouble(statistics.latency_average_ms),
+        statistics.latency_max_ms,
+    );
     writeln!(out, "Latency min/avg/max: {min}/{average}/{max}")?;
     writeln!(out, "Received: {}", statistics.packets_received)?;
     writeln!(out, "Sent: {}", statistics.packets_sent)?;
@@ -165,7 +201,9 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
             writeln!(out, "Global Sessions({}):", global.len())?;
             let mut sorted = global.clone();
             sorted.sort_unstable();
-            sorted.iter().try_for_each(|(session, timeout_ms)| writeln!(out, "{session}\t{timeout_ms}ms"))?;
+            sorted
+                .iter()
+                .try_for_each(|(session, timeout_ms)| writeln!(out, "{session}\t{timeout_ms}ms"))?;
         }
     }
     writeln!(out, "ephemeral nodes dump:")?;
@@ -177,13 +215,16 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
         })?;
     }
     writeln!(out, "Connections dump:")?;
-    let connections: usize = view.connection_buckets.iter().map(|bucket| bucket.connections.len()).sum();
+    let connections: usize =
+        view.connection_buckets.iter().map(|bucket| bucket.connections.len()).sum();
     writeln!(out, "Connections Sets ({})/({connections}):", view.connection_buckets.len())?;
     let mut buckets: Vec<&ConnectionBucket> = view.connection_buckets.iter().collect();
     buckets.sort_by_key(|bucket| bucket.expires_ms);
     buckets.iter().try_for_each(|bucket| {
         bucket_head(bucket.connections.len(), bucket.expires_ms, zone, out)?;
-        bucket.connections.iter().try_for_each(|(address, session)| writeln!(out, "\tip: {} sessionId: {session}", JavaAddress(*address)))
+        bucket.connections.iter().try_for_each(|(address, session)| {
+            writeln!(out, "\tip: {} sessionId: {session}", JavaAddress(*address))
+        })
     })
 }
 
@@ -228,14 +269,15 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     if metrics.families.is_some_and(<[_]>::is_empty) {
         return Ok(());
     }
-    // Collectors parse this text, also beside the Prometheus provider, whose spelling Java then uses here.
+    // Collectors parse this text, also beside the Prometheus provider, whose spelling Java then
+    // uses here.
     report(metrics.reading, metrics.gauges, &mut line)?;
     let Some(health) = &view.health else { return Ok(()) };
     report_own(health, view.elections.as_ref(), |key, value| line(key, Value::Integer(value)))
 }
 
-/// Collects text and passes it on in chunks, so that a long answer needs little memory here. The receiver ends the answer with an
-/// error if it is too long.
+/// Collects text and passes it on in chunks, so that a long answer needs little memory here. The
+/// receiver ends the answer with an error if it is too long.
 pub struct Chunks<F: FnMut(&[u8]) -> fmt::Result> {
     buffer: String,
     take: F,

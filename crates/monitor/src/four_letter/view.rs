@@ -1,4 +1,5 @@
-//! The data of an answer to a four-letter word. The runtime gathers the parts in [`super::Command::needs`].
+//! The data of an answer to a four-letter word. The runtime gathers the parts in
+//! [`super::Command::needs`].
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -142,7 +143,8 @@ impl Statistics {
 pub struct ConnectionView {
     /// The client's end.
     pub address: SocketAddr,
-    /// What Java's selector waits for: 0 nothing (as for a four-letter word), 1 read, 4 write, 5 both.
+    /// What Java's selector waits for: 0 nothing (as for a four-letter word), 1 read, 4 write, 5
+    /// both.
     pub interest_ops: u32,
     /// Whether it has come by `secureClientPort`.
     pub is_by_secure_port: bool,
@@ -214,7 +216,8 @@ impl ConfigurationView {
     /// Of a standalone server that listens on this port.
     pub fn of(config: &ServerConfig, client_port: u16) -> Self {
         // Java prints absolute paths and resolves nothing in them.
-        let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path).display().to_string();
+        let absolute =
+            |path: PathBuf| std::path::absolute(&path).unwrap_or(path).display().to_string();
         Self {
             client_port: i32::from(client_port),
             secure_client_port: -1,
@@ -231,8 +234,16 @@ impl ConfigurationView {
                 init_limit: ensemble.options.init_limit as i32,
                 sync_limit: ensemble.options.sync_limit as i32,
                 election_algorithm: 3,
-                election_ports: ensemble.own_addresses().iter().map(|address| address.election_port).collect(),
-                quorum_ports: ensemble.own_addresses().iter().map(|address| address.quorum_port).collect(),
+                election_ports: ensemble
+                    .own_addresses()
+                    .iter()
+                    .map(|address| address.election_port)
+                    .collect(),
+                quorum_ports: ensemble
+                    .own_addresses()
+                    .iter()
+                    .map(|address| address.quorum_port)
+                    .collect(),
                 observer: ensemble.is_observer,
                 membership: None,
             }),
@@ -264,7 +275,8 @@ impl QuorumConfigurationView {
     pub fn show(&mut self, peer: &Peer) {
         let config = peer.config();
         if let Some(own) = config.members.get(&peer.me()) {
-            self.election_ports = own.addresses.iter().map(|address| address.election_port).collect();
+            self.election_ports =
+                own.addresses.iter().map(|address| address.election_port).collect();
             self.quorum_ports = own.addresses.iter().map(|address| address.quorum_port).collect();
             self.observer = own.role == MemberRole::Observer;
         }
@@ -275,7 +287,8 @@ impl QuorumConfigurationView {
 /// Sessions as `dump` prints them.
 #[derive(Clone, Debug)]
 pub enum SessionsView {
-    /// A standalone server or a leader: `(local, global)` buckets, local ones only if the server has them.
+    /// A standalone server or a leader: `(local, global)` buckets, local ones only if the server
+    /// has them.
     Tracked {
         /// Sessions of this server only, where `localSessionsEnabled` is set.
         local: Option<Vec<SessionBucket>>,
@@ -342,8 +355,8 @@ pub struct MetricsView<'a> {
     pub reading: &'a Reading,
     /// What the runtime knows.
     pub gauges: &'a GaugeValues,
-    /// The same in the spelling of a provider other than the default one, for the AdminServer. The provider without metrics has
-    /// none.
+    /// The same in the spelling of a provider other than the default one, for the AdminServer. The
+    /// provider without metrics has none.
     pub families: Option<&'a [Family]>,
     /// On a member of an ensemble, for example `following - broadcast`.
     pub peer_state: Option<&'a str>,

@@ -9,8 +9,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// What to do about a member's certificate that does not name its host.
-pub const MISFIT_REMEDY: &str = "issue it again with this host in its subjectAltName, then set ssl.quorum.hostnameVerification=true: \
-    ZooKeeper 3.9.6 refuses it. ssl.quorum.hostnameVerification=false accepts every certificate that the trust store trusts";
+pub const MISFIT_REMEDY: &str = "issue it again with this host in its subjectAltName, then set \
+                                 ssl.quorum.hostnameVerification=true: ZooKeeper 3.9.6 refuses \
+                                 it. ssl.quorum.hostnameVerification=false accepts every \
+                                 certificate that the trust store trusts";
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
@@ -18,7 +20,8 @@ pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
     format!("the certificate {subject:?} of the member at {host} does not name that host")
 }
 
-/// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal. Two ticks if that is longer.
+/// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal.
+/// Two ticks if that is longer.
 const PATIENCE_MS: u64 = 3_000;
 /// An election, a sync of the log, or a turn of a reactor that takes longer is critical.
 const LONG_MS: u64 = 10_000;
@@ -28,7 +31,8 @@ const LONG_CATCH_UP_MS: u64 = 60_000;
 const SYNCS_LAST_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
-/// A transaction may take so long to come here, so a clock may be that far ahead without being noticed.
+/// A transaction may take so long to come here, so a clock may be that far ahead without being
+/// noticed.
 const LONGEST_WAY_MS: i64 = 10_000;
 /// A transaction from the future by so much proves that the clocks differ.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
@@ -58,8 +62,20 @@ struct Draft {
 }
 
 impl Draft {
-    fn new(kind: Kind, severity: Severity, what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { kind, severity, member: None, since_ms: None, what: what.into(), remedy: remedy.into() }
+    fn new(
+        kind: Kind,
+        severity: Severity,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            kind,
+            severity,
+            member: None,
+            since_ms: None,
+            what: what.into(),
+            remedy: remedy.into(),
+        }
     }
 
     fn since(self, since_ms: u64) -> Self {
@@ -77,7 +93,12 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     let now = facts.now;
     let wall = |mono_ms: u64| now.wall_ms - now.mono_ms.saturating_sub(mono_ms) as i64;
     let members: Vec<MemberHealth> = match &facts.ensemble {
-        Some(ensemble) => ensemble.config.members.iter().map(|(sid, member)| describe(facts, ensemble, (*sid, member), past)).collect(),
+        Some(ensemble) => ensemble
+            .config
+            .members
+            .iter()
+            .map(|(sid, member)| describe(facts, ensemble, (*sid, member), past))
+            .collect(),
         None => Vec::new(),
     };
     let mut drafts: Vec<Draft> = service(facts, &members).into_iter().collect();
@@ -85,17 +106,28 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(reactors(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
-    drafts.extend(facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)));
-    drafts.extend(facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)));
-    drafts.extend(facts.dropped.iter().map(|wish| Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())));
+    drafts.extend(
+        facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)),
+    );
+    drafts.extend(
+        facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)),
+    );
+    drafts.extend(
+        facts.dropped.iter().map(|wish| {
+            Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())
+        }),
+    );
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
-    drafts.extend(facts.ensemble.iter().flat_map(|ensemble| others(facts, ensemble, &members, has_quorum)));
+    drafts.extend(
+        facts.ensemble.iter().flat_map(|ensemble| others(facts, ensemble, &members, has_quorum)),
+    );
     let seen = std::mem::take(&mut past.findings);
     let mut findings: Vec<Finding> = drafts
         .into_iter()
         .map(|Draft { kind, severity, member, since_ms, what, remedy }| {
-            let since_ms = since_ms.or_else(|| seen.get(&(kind, member)).copied()).unwrap_or(now.mono_ms);
+            let since_ms =
+                since_ms.or_else(|| seen.get(&(kind, member)).copied()).unwrap_or(now.mono_ms);
             past.findings.insert((kind, member), since_ms);
             Finding { kind, severity, member, since_ms: wall(since_ms), what, remedy }
         })
@@ -143,7 +175,12 @@ fn age_ms(facts: &Facts, at_ms: u64) -> u64 {
 }
 
 /// Describes a member, and notes since when its state lasts.
-fn describe(facts: &Facts, ensemble: &EnsembleFacts, (sid, member): (Sid, &Member), past: &mut Past) -> MemberHealth {
+fn describe(
+    facts: &Facts,
+    ensemble: &EnsembleFacts,
+    (sid, member): (Sid, &Member),
+    past: &mut Past,
+) -> MemberHealth {
     let is_self = sid == ensemble.me;
     let contact = ensemble.contacts.get(&sid);
     let learner = ensemble.learners.iter().find(|learner| learner.sid == sid);
@@ -152,12 +189,22 @@ fn describe(facts: &Facts, ensemble: &EnsembleFacts, (sid, member): (Sid, &Membe
         true => (Presence::Joining, Some(facts.service.since_ms)),
         false => presence(facts, ensemble, sid, learner),
     };
-    let known = past.members.get(&sid).filter(|(before, _)| *before == presence).map(|(_, since_ms)| *since_ms);
+    let known = past
+        .members
+        .get(&sid)
+        .filter(|(before, _)| *before == presence)
+        .map(|(_, since_ms)| *since_ms);
     let since_ms = began_ms.or(known).unwrap_or(facts.now.mono_ms);
     past.members.insert(sid, (presence, since_ms));
     let is_upstream = ensemble.leader == Some(sid) && !is_self;
-    let by_link = learner.map(|learner| learner.heard_ms).or_else(|| ensemble.leader_heard_ms.filter(|_| is_upstream));
-    let heard_ms = if is_self { Some(facts.now.mono_ms) } else { by_link.max(contact.and_then(|contact| contact.heard_ms)) };
+    let by_link = learner
+        .map(|learner| learner.heard_ms)
+        .or_else(|| ensemble.leader_heard_ms.filter(|_| is_upstream));
+    let heard_ms = if is_self {
+        Some(facts.now.mono_ms)
+    } else {
+        by_link.max(contact.and_then(|contact| contact.heard_ms))
+    };
     let wall = |mono_ms: u64| facts.now.wall_ms - age_ms(facts, mono_ms) as i64;
     MemberHealth {
         sid,
@@ -165,24 +212,44 @@ fn describe(facts: &Facts, ensemble: &EnsembleFacts, (sid, member): (Sid, &Membe
         presence,
         role: match member.role {
             MemberRole::Observer => ShownRole::Observer,
-            MemberRole::Participant if ensemble.leader == Some(sid) && presence != Presence::Missing => ShownRole::Leader,
+            MemberRole::Participant
+                if ensemble.leader == Some(sid) && presence != Presence::Missing =>
+            {
+                ShownRole::Leader
+            }
             MemberRole::Participant => ShownRole::Follower,
         },
         since_ms: wall(since_ms),
         heard_ms: heard_ms.map(wall),
-        behind: learner.filter(|learner| !learner.is_observer).map(|learner| behind(learner, ensemble.last_proposed)),
-        agrees: if is_self { Some(true) } else { contact.and_then(|contact| agrees(contact, ensemble)) },
-        address: member.addresses.first().map_or_else(String::new, |address| address.quorum().to_string()),
+        behind: learner
+            .filter(|learner| !learner.is_observer)
+            .map(|learner| behind(learner, ensemble.last_proposed)),
+        agrees: if is_self {
+            Some(true)
+        } else {
+            contact.and_then(|contact| agrees(contact, ensemble))
+        },
+        address: member
+            .addresses
+            .first()
+            .map_or_else(String::new, |address| address.quorum().to_string()),
         client: member.client.as_ref().map_or_else(String::new, ToString::to_string),
     }
 }
 
 /// Returns the state of another member, and when it began if the facts say so.
-fn presence(facts: &Facts, ensemble: &EnsembleFacts, sid: Sid, learner: Option<&LearnerView>) -> (Presence, Option<u64>) {
+fn presence(
+    facts: &Facts,
+    ensemble: &EnsembleFacts,
+    sid: Sid,
+    learner: Option<&LearnerView>,
+) -> (Presence, Option<u64>) {
     let patience_ms = patience_ms(facts);
     if let Some(learner) = learner {
         return match learner {
-            _ if age_ms(facts, learner.heard_ms) > patience_ms => (Presence::Missing, Some(learner.heard_ms)),
+            _ if age_ms(facts, learner.heard_ms) > patience_ms => {
+                (Presence::Missing, Some(learner.heard_ms))
+            }
             _ if learner.is_synced => (Presence::Up, None),
             _ => (Presence::Joining, None),
         };
@@ -193,13 +260,16 @@ fn presence(facts: &Facts, ensemble: &EnsembleFacts, sid: Sid, learner: Option<&
     match contact {
         Some(contact) if !contact.is_connected => (Presence::Missing, Some(contact.changed_ms)),
         // It has time to connect after an election. Observers may learn from another member.
-        Some(_) if is_leader && is_voter => match age_ms(facts, facts.service.since_ms) > patience_ms {
-            true => (Presence::Missing, None),
-            false => (Presence::Joining, None),
-        },
+        Some(_) if is_leader && is_voter => {
+            match age_ms(facts, facts.service.since_ms) > patience_ms {
+                true => (Presence::Missing, None),
+                false => (Presence::Joining, None),
+            }
+        }
         // A process that stands still keeps its connections, and answers no election.
         Some(contact) if ensemble.role == Role::Looking && is_voter => {
-            let is_silent = contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
+            let is_silent =
+                contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
             match is_silent && age_ms(facts, facts.service.since_ms) > patience_ms {
                 true => (Presence::Missing, contact.heard_ms),
                 false => (Presence::Up, None),
@@ -217,7 +287,9 @@ fn behind(learner: &LearnerView, last_proposed: Zxid) -> u64 {
     let is_same_epoch = learner.acknowledged.0 >> 32 == last_proposed.0 >> 32;
     match learner.lags_since_ms {
         None => 0,
-        Some(_) if is_same_epoch => (last_proposed.0 - learner.acknowledged.0).max(1).unsigned_abs(),
+        Some(_) if is_same_epoch => {
+            (last_proposed.0 - learner.acknowledged.0).max(1).unsigned_abs()
+        }
         Some(_) => u64::from(last_proposed.counter()).max(1),
     }
 }
@@ -225,7 +297,8 @@ fn behind(learner: &LearnerView, last_proposed: Zxid) -> u64 {
 /// Compares the voters. Another version is on its way to one of both sides.
 fn agrees(contact: &Contact, ensemble: &EnsembleFacts) -> Option<bool> {
     let (version, voters) = contact.voters.as_ref()?;
-    (*version == ensemble.config.version).then(|| voters.iter().copied().eq(ensemble.config.voters()))
+    (*version == ensemble.config.version)
+        .then(|| voters.iter().copied().eq(ensemble.config.voters()))
 }
 
 /// Finds why clients are not served.
@@ -233,17 +306,34 @@ fn service(facts: &Facts, members: &[MemberHealth]) -> Option<Draft> {
     let since_ms = facts.service.since_ms;
     let lasts_ms = age_ms(facts, since_ms);
     if facts.service.is_stopping {
-        return Some(Draft::new(Kind::Stopping, Severity::Note, "the server is being stopped", "start it again when it has ended"));
+        return Some(Draft::new(
+            Kind::Stopping,
+            Severity::Note,
+            "the server is being stopped",
+            "start it again when it has ended",
+        ));
     }
     let ensemble = facts.ensemble.as_ref().filter(|_| !facts.service.is_serving)?;
-    let is_missing = |sid: Sid| members.iter().any(|member| member.sid == sid && member.presence == Presence::Missing);
+    let is_missing = |sid: Sid| {
+        members.iter().any(|member| member.sid == sid && member.presence == Presence::Missing)
+    };
     let draft = if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
-        let severity = if lasts_ms > patience_ms(facts) { Severity::Critical } else { Severity::Note };
+        let severity =
+            if lasts_ms > patience_ms(facts) { Severity::Critical } else { Severity::Note };
         let what = format!("no quorum: {} missing", servers(&missing));
-        Draft::new(Kind::NoQuorum, severity, what, "start them, or repair the network between the members")
+        Draft::new(
+            Kind::NoQuorum,
+            severity,
+            what,
+            "start them, or repair the network between the members",
+        )
     } else if ensemble.role == Role::Looking {
-        let severity = if lasts_ms > LONG_MS.max(5 * facts.tick_ms) { Severity::Critical } else { Severity::Note };
+        let severity = if lasts_ms > LONG_MS.max(5 * facts.tick_ms) {
+            Severity::Critical
+        } else {
+            Severity::Note
+        };
         let remedy = "wait a moment; if it lasts, the log says what the election waits for";
         Draft::new(Kind::Electing, severity, "no leader is elected yet", remedy)
     } else {
@@ -255,7 +345,10 @@ fn service(facts: &Facts, members: &[MemberHealth]) -> Option<Draft> {
         Draft::new(Kind::CatchingUp, severity, what, "wait; a large snapshot takes minutes")
     };
     let reads = facts.service.is_read_only.then_some(Kind::ReadOnly);
-    let draft = Draft { kind: reads.filter(|_| draft.kind != Kind::NoQuorum).unwrap_or(draft.kind), ..draft };
+    let draft = Draft {
+        kind: reads.filter(|_| draft.kind != Kind::NoQuorum).unwrap_or(draft.kind),
+        ..draft
+    };
     Some(draft.since(since_ms))
 }
 
@@ -272,8 +365,14 @@ fn servers(sids: &[Sid]) -> String {
 fn reactors(facts: &Facts) -> Option<Draft> {
     let turn_ms = Some(facts.longest_turn_ms).filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
     let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-    let remedy = "see whether the server's log can be written; kill -3 shows what the threads wait for; restart the server if it lasts";
-    let draft = Draft::new(Kind::ReactorStalled, severity, "a reactor takes no turns, so its clients get no answers", remedy);
+    let remedy = "see whether the server's log can be written; kill -3 shows what the threads \
+                  wait for; restart the server if it lasts";
+    let draft = Draft::new(
+        Kind::ReactorStalled,
+        severity,
+        "a reactor takes no turns, so its clients get no answers",
+        remedy,
+    );
     Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
 }
 
@@ -281,7 +380,10 @@ fn disk(facts: &Facts) -> Vec<Draft> {
     let mut drafts = Vec::new();
     if let Some(since_ms) = facts.disk_full_since_ms {
         let remedy = "make room on the disk of dataLogDir; the server goes on by itself";
-        drafts.push(Draft::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy).since(since_ms));
+        drafts.push(
+            Draft::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy)
+                .since(since_ms),
+        );
     }
     let syncs = &facts.syncs;
     let running_ms = syncs.running_since_ms.map_or(0, |since_ms| age_ms(facts, since_ms));
@@ -294,25 +396,35 @@ fn disk(facts: &Facts) -> Vec<Draft> {
     } else if syncs.slow > 0 && age_ms(facts, syncs.last_ms) < SYNCS_LAST_MS {
         let what = match syncs.slow {
             1 => format!("a sync of the transaction log took {} ms", syncs.longest_ms),
-            many => format!("{many} syncs of the transaction log took up to {} ms", syncs.longest_ms),
+            many => {
+                format!("{many} syncs of the transaction log took up to {} ms", syncs.longest_ms)
+            }
         };
-        drafts.push(Draft::new(Kind::SlowSyncs, Severity::Warning, what, remedy).since(syncs.first_ms));
+        drafts.push(
+            Draft::new(Kind::SlowSyncs, Severity::Warning, what, remedy).since(syncs.first_ms),
+        );
     }
     drafts
 }
 
 fn clock(facts: &Facts) -> Option<Draft> {
-    let draft = |what: String| Draft::new(Kind::Clock, Severity::Warning, what, "let NTP set the clocks of all members");
+    let draft = |what: String| {
+        Draft::new(Kind::Clock, Severity::Warning, what, "let NTP set the clocks of all members")
+    };
     let seconds = |ms: i64| format!("{:.1} s", ms.unsigned_abs() as f64 / 1000.0);
     if let Some(ahead_ms) = facts.clock.ahead_ms {
         if ahead_ms < -CLOCK_TOLERANCE_MS {
             return Some(draft(format!("the clock is {} behind the leader's", seconds(ahead_ms))));
         }
         if ahead_ms > LONGEST_WAY_MS {
-            return Some(draft(format!("the clock is {} ahead of the leader's", seconds(ahead_ms))));
+            return Some(draft(format!(
+                "the clock is {} ahead of the leader's",
+                seconds(ahead_ms)
+            )));
         }
     }
-    let (jump_ms, at_ms) = facts.clock.jump.filter(|(_, at_ms)| age_ms(facts, *at_ms) < JUMP_LASTS_MS)?;
+    let (jump_ms, at_ms) =
+        facts.clock.jump.filter(|(_, at_ms)| age_ms(facts, *at_ms) < JUMP_LASTS_MS)?;
     let direction = if jump_ms < 0 { "back" } else { "forward" };
     Some(draft(format!("the clock jumped {direction} by {}", seconds(jump_ms))).since(at_ms))
 }
@@ -321,36 +433,68 @@ fn ending(certificate: &Certificate, now_ms: i64) -> Option<Draft> {
     let (purpose, left_ms) = (&certificate.purpose, certificate.ends_ms - now_ms);
     let remedy = "renew it; changed files are read without a restart";
     match left_ms / DAY_MS {
-        _ if left_ms <= 0 => {
-            Some(Draft::new(Kind::Certificate, Severity::Critical, format!("the certificate of {purpose} has ended"), remedy))
-        }
-        0 => Some(Draft::new(Kind::Certificate, Severity::Critical, format!("the certificate of {purpose} ends within a day"), remedy)),
-        days if days < CERTIFICATE_DAYS => {
-            Some(Draft::new(Kind::Certificate, Severity::Warning, format!("the certificate of {purpose} ends in {days} days"), remedy))
-        }
+        _ if left_ms <= 0 => Some(Draft::new(
+            Kind::Certificate,
+            Severity::Critical,
+            format!("the certificate of {purpose} has ended"),
+            remedy,
+        )),
+        0 => Some(Draft::new(
+            Kind::Certificate,
+            Severity::Critical,
+            format!("the certificate of {purpose} ends within a day"),
+            remedy,
+        )),
+        days if days < CERTIFICATE_DAYS => Some(Draft::new(
+            Kind::Certificate,
+            Severity::Warning,
+            format!("the certificate of {purpose} ends in {days} days"),
+            remedy,
+        )),
         _ => None,
     }
 }
 
 /// Reports a certificate as long as its host is that of a member.
 fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
-    let mut members = ensemble.config.members.iter().filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
+    let mut members = ensemble
+        .config
+        .members
+        .iter()
+        .filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
     let (&sid, _) = members.next()?;
-    let draft = Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), MISFIT_REMEDY);
+    let draft =
+        Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), MISFIT_REMEDY);
     // The host does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
 }
 
 fn terms(facts: &Facts) -> Option<Draft> {
-    let recent: Vec<u64> = facts.service.terms_ms.iter().copied().filter(|at_ms| age_ms(facts, *at_ms) < TERMS_PERIOD_MS).collect();
-    let first_ms = *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
-    let what = format!("this member has had a new leader {} times in {} minutes", recent.len(), TERMS_PERIOD_MS / 60_000);
+    let recent: Vec<u64> = facts
+        .service
+        .terms_ms
+        .iter()
+        .copied()
+        .filter(|at_ms| age_ms(facts, *at_ms) < TERMS_PERIOD_MS)
+        .collect();
+    let first_ms =
+        *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
+    let what = format!(
+        "this member has had a new leader {} times in {} minutes",
+        recent.len(),
+        TERMS_PERIOD_MS / 60_000
+    );
     let remedy = "look at the leader's machine, disk and network; the logs say why each term ended";
     Some(Draft::new(Kind::Elections, Severity::Warning, what, remedy).since(first_ms))
 }
 
 /// Finds what is wrong with other members.
-fn others(facts: &Facts, ensemble: &EnsembleFacts, members: &[MemberHealth], has_quorum: bool) -> Vec<Draft> {
+fn others(
+    facts: &Facts,
+    ensemble: &EnsembleFacts,
+    members: &[MemberHealth],
+    has_quorum: bool,
+) -> Vec<Draft> {
     let mut drafts = Vec::new();
     for member in members.iter().filter(|member| !member.is_self) {
         let (sid, address) = (member.sid, &member.address);
@@ -359,26 +503,48 @@ fn others(facts: &Facts, ensemble: &EnsembleFacts, members: &[MemberHealth], has
             let remedy = format!("start it, or repair the network to {address}");
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
             drafts.push(
-                Draft::new(Kind::MemberMissing, Severity::Warning, format!("server {sid} is missing"), remedy).of(sid).since(since_ms),
+                Draft::new(
+                    Kind::MemberMissing,
+                    Severity::Warning,
+                    format!("server {sid} is missing"),
+                    remedy,
+                )
+                .of(sid)
+                .since(since_ms),
             );
         }
-        let learner = ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
-        let lags_since_ms =
-            learner.and_then(|learner| learner.lags_since_ms).filter(|since_ms| age_ms(facts, *since_ms) > patience_ms(facts));
+        let learner =
+            ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
+        let lags_since_ms = learner
+            .and_then(|learner| learner.lags_since_ms)
+            .filter(|since_ms| age_ms(facts, *since_ms) > patience_ms(facts));
         if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == Presence::Up) {
-            let what = format!("server {sid} has not acknowledged the last {} transactions", member.behind.unwrap_or(1));
-            let draft = Draft::new(Kind::MemberBehind, Severity::Warning, what, "look at its disk: it may be full or slow");
+            let what = format!(
+                "server {sid} has not acknowledged the last {} transactions",
+                member.behind.unwrap_or(1)
+            );
+            let draft = Draft::new(
+                Kind::MemberBehind,
+                Severity::Warning,
+                what,
+                "look at its disk: it may be full or slow",
+            );
             drafts.push(draft.of(sid).since(since_ms));
         }
         if ensemble.config.members[&sid].addresses.iter().all(MemberAddress::is_wildcard) {
-            let what =
-                format!("no address of server {sid} is known but the wildcard {address}, so it cannot be reached on another machine");
-            let remedy = format!("write its real address into server.{sid}, with reconfig if reconfigEnabled is set");
+            let what = format!(
+                "no address of server {sid} is known but the wildcard {address}, so it cannot be \
+                 reached on another machine"
+            );
+            let remedy = format!(
+                "write its real address into server.{sid}, with reconfig if reconfigEnabled is set"
+            );
             drafts.push(Draft::new(Kind::MemberAddress, Severity::Warning, what, remedy).of(sid));
         }
         if member.agrees == Some(false) {
             let what = format!("the configuration of server {sid} has other voters");
-            let remedy = "give all members the same server.N lines, and restart those that were wrong";
+            let remedy =
+                "give all members the same server.N lines, and restart those that were wrong";
             drafts.push(Draft::new(Kind::MemberDiffers, Severity::Warning, what, remedy).of(sid));
         }
     }
@@ -403,7 +569,11 @@ mod tests {
         Facts {
             now: NOW,
             tick_ms: 500,
-            service: ServiceFacts { is_serving: true, since_ms: LONG_AGO_MS, ..ServiceFacts::default() },
+            service: ServiceFacts {
+                is_serving: true,
+                since_ms: LONG_AGO_MS,
+                ..ServiceFacts::default()
+            },
             ensemble: None,
             longest_turn_ms: 0,
             disk_full_since_ms: None,
@@ -418,10 +588,18 @@ mod tests {
     /// Server 1 of three voters and an observer, all connected.
     fn member(role: Role) -> Facts {
         let sids = [Sid(1), Sid(2), Sid(3)];
-        let mut config = Config::majority(sids.map(|sid| (sid, Member::participant("localhost", 2888, 3888))).into());
-        let observer = Member { role: MemberRole::Observer, ..Member::participant("localhost", 2889, 3889) };
+        let mut config = Config::majority(
+            sids.map(|sid| (sid, Member::participant("localhost", 2888, 3888))).into(),
+        );
+        let observer =
+            Member { role: MemberRole::Observer, ..Member::participant("localhost", 2889, 3889) };
         config.members.insert(Sid(4), observer);
-        let contact = Contact { is_connected: true, changed_ms: LONG_AGO_MS, heard_ms: Some(LONG_AGO_MS), voters: Some((0, sids.into())) };
+        let contact = Contact {
+            is_connected: true,
+            changed_ms: LONG_AGO_MS,
+            heard_ms: Some(LONG_AGO_MS),
+            voters: Some((0, sids.into())),
+        };
         let learner = |sid: i64| LearnerView {
             link: LinkId(sid.unsigned_abs()),
             sid: Sid(sid),
@@ -439,16 +617,28 @@ mod tests {
             config,
             leader_heard_ms: None,
             contacts: [2, 3, 4].map(|sid| (Sid(sid), contact.clone())).into(),
-            learners: if role == Role::Leading { vec![learner(2), learner(3), learner(4)] } else { Vec::new() },
+            learners: if role == Role::Leading {
+                vec![learner(2), learner(3), learner(4)]
+            } else {
+                Vec::new()
+            },
             last_proposed: Zxid::new(1, 7),
         };
-        let service = ServiceFacts { is_serving: role != Role::Looking, since_ms: LONG_AGO_MS, ..ServiceFacts::default() };
+        let service = ServiceFacts {
+            is_serving: role != Role::Looking,
+            since_ms: LONG_AGO_MS,
+            ..ServiceFacts::default()
+        };
         Facts { ensemble: Some(ensemble), service, ..alone() }
     }
 
     fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
         let health = assess(facts, &mut Past::default());
-        health.findings.iter().map(|finding| (finding.kind, finding.severity, finding.member.map(|sid| sid.0))).collect()
+        health
+            .findings
+            .iter()
+            .map(|finding| (finding.kind, finding.severity, finding.member.map(|sid| sid.0)))
+            .collect()
     }
 
     fn changed(mut facts: Facts, change: impl FnOnce(&mut Facts, &mut EnsembleFacts)) -> Facts {
@@ -467,50 +657,113 @@ mod tests {
         ] {
             let health = assess(&facts, &mut Past::default());
             assert_eq!(health.findings, []);
-            assert_eq!((health.summary().as_str(), health.worst(), health.is_ready()), (summary, Severity::Note, true));
-            assert!(health.members.iter().all(|member| member.presence == Presence::Up && member.agrees == Some(true)));
+            assert_eq!(
+                (health.summary().as_str(), health.worst(), health.is_ready()),
+                (summary, Severity::Note, true)
+            );
+            assert!(
+                health
+                    .members
+                    .iter()
+                    .all(|member| member.presence == Presence::Up && member.agrees == Some(true))
+            );
         }
     }
 
     #[test]
     fn a_server_alone_is_judged_by_reactors_disk_clock_and_certificates() {
-        let certificate = |days: i64| Certificate { purpose: "the port for clients".to_owned(), ends_ms: NOW.wall_ms + days * DAY_MS + 1 };
+        let certificate = |days: i64| Certificate {
+            purpose: "the port for clients".to_owned(),
+            ends_ms: NOW.wall_ms + days * DAY_MS + 1,
+        };
         let cases: [(Facts, Option<(Kind, Severity)>); 16] = [
             (Facts { longest_turn_ms: 3_000, ..alone() }, None),
-            (Facts { longest_turn_ms: 3_001, ..alone() }, Some((Kind::ReactorStalled, Severity::Warning))),
-            (Facts { longest_turn_ms: 10_001, ..alone() }, Some((Kind::ReactorStalled, Severity::Critical))),
-            (Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() }, Some((Kind::DiskFull, Severity::Critical))),
             (
-                Facts { syncs: SyncFacts { running_since_ms: Some(seconds_ago(2)), ..alone().syncs }, ..alone() },
+                Facts { longest_turn_ms: 3_001, ..alone() },
+                Some((Kind::ReactorStalled, Severity::Warning)),
+            ),
+            (
+                Facts { longest_turn_ms: 10_001, ..alone() },
+                Some((Kind::ReactorStalled, Severity::Critical)),
+            ),
+            (
+                Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
+                Some((Kind::DiskFull, Severity::Critical)),
+            ),
+            (
+                Facts {
+                    syncs: SyncFacts { running_since_ms: Some(seconds_ago(2)), ..alone().syncs },
+                    ..alone()
+                },
                 Some((Kind::SlowSyncs, Severity::Warning)),
             ),
             (
-                Facts { syncs: SyncFacts { running_since_ms: Some(seconds_ago(11)), ..alone().syncs }, ..alone() },
+                Facts {
+                    syncs: SyncFacts { running_since_ms: Some(seconds_ago(11)), ..alone().syncs },
+                    ..alone()
+                },
                 Some((Kind::SlowSyncs, Severity::Critical)),
             ),
             (
-                Facts { syncs: SyncFacts { slow: 1, last_ms: seconds_ago(59), ..alone().syncs }, ..alone() },
+                Facts {
+                    syncs: SyncFacts { slow: 1, last_ms: seconds_ago(59), ..alone().syncs },
+                    ..alone()
+                },
                 Some((Kind::SlowSyncs, Severity::Warning)),
             ),
-            (Facts { syncs: SyncFacts { slow: 1, last_ms: seconds_ago(61), ..alone().syncs }, ..alone() }, None),
             (
-                Facts { clock: ClockFacts { jump: Some((-60_000, seconds_ago(9))), ahead_ms: None }, ..alone() },
+                Facts {
+                    syncs: SyncFacts { slow: 1, last_ms: seconds_ago(61), ..alone().syncs },
+                    ..alone()
+                },
+                None,
+            ),
+            (
+                Facts {
+                    clock: ClockFacts { jump: Some((-60_000, seconds_ago(9))), ahead_ms: None },
+                    ..alone()
+                },
                 Some((Kind::Clock, Severity::Warning)),
             ),
-            (Facts { clock: ClockFacts { jump: Some((-60_000, seconds_ago(601))), ahead_ms: None }, ..alone() }, None),
-            (Facts { clock: ClockFacts { jump: None, ahead_ms: Some(-1_001) }, ..alone() }, Some((Kind::Clock, Severity::Warning))),
+            (
+                Facts {
+                    clock: ClockFacts { jump: Some((-60_000, seconds_ago(601))), ahead_ms: None },
+                    ..alone()
+                },
+                None,
+            ),
+            (
+                Facts { clock: ClockFacts { jump: None, ahead_ms: Some(-1_001) }, ..alone() },
+                Some((Kind::Clock, Severity::Warning)),
+            ),
             (Facts { clock: ClockFacts { jump: None, ahead_ms: Some(9_000) }, ..alone() }, None),
-            (Facts { clock: ClockFacts { jump: None, ahead_ms: Some(10_001) }, ..alone() }, Some((Kind::Clock, Severity::Warning))),
+            (
+                Facts { clock: ClockFacts { jump: None, ahead_ms: Some(10_001) }, ..alone() },
+                Some((Kind::Clock, Severity::Warning)),
+            ),
             (Facts { certificates: vec![certificate(30)], ..alone() }, None),
-            (Facts { certificates: vec![certificate(29)], ..alone() }, Some((Kind::Certificate, Severity::Warning))),
-            (Facts { certificates: vec![certificate(-1)], ..alone() }, Some((Kind::Certificate, Severity::Critical))),
+            (
+                Facts { certificates: vec![certificate(29)], ..alone() },
+                Some((Kind::Certificate, Severity::Warning)),
+            ),
+            (
+                Facts { certificates: vec![certificate(-1)], ..alone() },
+                Some((Kind::Certificate, Severity::Critical)),
+            ),
         ];
         for (facts, expected) in cases {
-            let expected: Vec<_> = expected.into_iter().map(|(kind, severity)| (kind, severity, None)).collect();
+            let expected: Vec<_> =
+                expected.into_iter().map(|(kind, severity)| (kind, severity, None)).collect();
             assert_eq!(found(&facts), expected, "{facts:?}");
         }
-        let full = assess(&Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() }, &mut Past::default());
-        assert_eq!((full.serving, full.is_ready(), full.verdict_line().as_str()), (Serving::Reads, false, "the disk is full: reads only"));
+        let full = assess(
+            &Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
+            &mut Past::default(),
+        );
+        assert_eq!(
+            (full.serving, full.is_ready(), full.verdict_line().as_str()),
+            (Serving::Reads, false, "the disk is full: reads only")
+        );
         assert_eq!(full.findings[0].since_ms, NOW.wall_ms - 9_000);
     }
 
@@ -518,14 +771,22 @@ mod tests {
     fn a_leader_tells_who_is_missing_behind_or_of_another_mind() {
         let missing = changed(member(Role::Leading), |_, ensemble| {
             ensemble.learners.remove(0);
-            ensemble.contacts.insert(Sid(2), Contact { changed_ms: seconds_ago(20), ..Contact::default() });
+            ensemble
+                .contacts
+                .insert(Sid(2), Contact { changed_ms: seconds_ago(20), ..Contact::default() });
         });
         assert_eq!(found(&missing), [(Kind::MemberMissing, Severity::Warning, Some(2))]);
         let health = assess(&missing, &mut Past::default());
         assert_eq!((health.findings[0].since_ms, health.missing()), (NOW.wall_ms - 20_000, 1));
-        assert!(health.summary().starts_with("leader, but server 2 is missing since "), "{}", health.summary());
+        assert!(
+            health.summary().starts_with("leader, but server 2 is missing since "),
+            "{}",
+            health.summary()
+        );
         // A process that stands still keeps its link for a while.
-        let paused = changed(member(Role::Leading), |_, ensemble| ensemble.learners[1].heard_ms = seconds_ago(4));
+        let paused = changed(member(Role::Leading), |_, ensemble| {
+            ensemble.learners[1].heard_ms = seconds_ago(4)
+        });
         assert_eq!(found(&paused), [(Kind::MemberMissing, Severity::Warning, Some(3))]);
         let behind = changed(member(Role::Leading), |_, ensemble| {
             ensemble.last_proposed = Zxid::new(1, 12);
@@ -534,7 +795,8 @@ mod tests {
         assert_eq!(found(&behind), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
         assert_eq!(assess(&behind, &mut Past::default()).members[1].behind, Some(5));
         let differs = changed(member(Role::Leading), |_, ensemble| {
-            ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters = Some((0, vec![Sid(1), Sid(3)]));
+            ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters =
+                Some((0, vec![Sid(1), Sid(3)]));
             // This one has not heard of a reconfiguration yet.
             ensemble.contacts.get_mut(&Sid(2)).expect("connected").voters = Some((9, vec![Sid(2)]));
         });
@@ -544,7 +806,10 @@ mod tests {
     #[test]
     fn a_wildcard_is_a_finding_only_in_the_line_of_another_member() {
         let facts = changed(member(Role::Following), |_, ensemble| {
-            ensemble.config.members.extend([1, 2].map(|sid| (Sid(sid), Member::participant("::", 2888, 3888))));
+            ensemble
+                .config
+                .members
+                .extend([1, 2].map(|sid| (Sid(sid), Member::participant("::", 2888, 3888))));
         });
         assert_eq!(found(&facts), [(Kind::MemberAddress, Severity::Warning, Some(2))]);
     }
@@ -558,23 +823,39 @@ mod tests {
         });
         assert_eq!(found(&isolated), [(Kind::NoQuorum, Severity::Critical, None)]);
         let health = assess(&isolated, &mut Past::default());
-        assert!(health.summary().starts_with("not serving: no quorum: servers 2 and 3 are missing since "), "{}", health.summary());
-        assert_eq!((health.verdict_line().as_str(), health.is_ready()), ("not serving requests", false));
+        assert!(
+            health
+                .summary()
+                .starts_with("not serving: no quorum: servers 2 and 3 are missing since "),
+            "{}",
+            health.summary()
+        );
+        assert_eq!(
+            (health.verdict_line().as_str(), health.is_ready()),
+            ("not serving requests", false)
+        );
         let read_only = changed(isolated, |facts, _| facts.service.is_read_only = true);
         let health = assess(&read_only, &mut Past::default());
-        assert_eq!((health.serving, health.role, health.is_ready()), (Serving::Reads, ShownRole::ReadOnly, true));
+        assert_eq!(
+            (health.serving, health.role, health.is_ready()),
+            (Serving::Reads, ShownRole::ReadOnly, true)
+        );
 
         let electing = |seconds: u64| {
             changed(member(Role::Looking), |facts, ensemble| {
                 facts.service.since_ms = seconds_ago(seconds);
-                ensemble.contacts.values_mut().for_each(|contact| contact.heard_ms = Some(seconds_ago(0)));
+                ensemble
+                    .contacts
+                    .values_mut()
+                    .for_each(|contact| contact.heard_ms = Some(seconds_ago(0)));
             })
         };
         assert_eq!(found(&electing(2)), [(Kind::Electing, Severity::Note, None)]);
         assert_eq!(found(&electing(11)), [(Kind::Electing, Severity::Critical, None)]);
         // Processes that stand still do not vote.
-        let paused =
-            changed(electing(11), |_, ensemble| ensemble.contacts.values_mut().for_each(|contact| contact.heard_ms = Some(LONG_AGO_MS)));
+        let paused = changed(electing(11), |_, ensemble| {
+            ensemble.contacts.values_mut().for_each(|contact| contact.heard_ms = Some(LONG_AGO_MS))
+        });
         assert_eq!(found(&paused), [(Kind::NoQuorum, Severity::Critical, None)]);
         let joining = changed(member(Role::Following), |facts, _| {
             (facts.service.is_serving, facts.service.since_ms) = (false, seconds_ago(5));
@@ -589,7 +870,9 @@ mod tests {
         let first = assess(&sick, &mut past).findings[0].since_ms;
         let later = Now { mono_ms: NOW.mono_ms + 7_000, wall_ms: NOW.wall_ms + 7_000 };
         assert_eq!(assess(&Facts { now: later, ..sick }, &mut past).findings[0].since_ms, first);
-        let restless = changed(member(Role::Following), |facts, _| facts.service.terms_ms = [899, 600, 300, 60].map(seconds_ago).into());
+        let restless = changed(member(Role::Following), |facts, _| {
+            facts.service.terms_ms = [899, 600, 300, 60].map(seconds_ago).into()
+        });
         assert_eq!(found(&restless), [(Kind::Elections, Severity::Warning, None)]);
         let calm = changed(restless, |facts, _| facts.service.terms_ms[0] = seconds_ago(901));
         assert_eq!(found(&calm), []);

@@ -1,4 +1,5 @@
-//! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except for those of certificates.
+//! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except
+//! for those of certificates.
 
 use oxkeeper_config::wishes::Wish;
 use oxkeeper_proto::Zxid;
@@ -70,7 +71,8 @@ pub struct EnsembleFacts {
     pub last_proposed: Zxid,
 }
 
-/// What is known of another member by the connection for elections, which stays open between two elections.
+/// What is known of another member by the connection for elections, which stays open between two
+/// elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
     /// Whether it is connected.
@@ -105,7 +107,8 @@ pub struct SyncFacts {
 pub struct ClockFacts {
     /// The last jump, forward or back, and when it was noticed.
     pub jump: Option<(i64, u64)>,
-    /// By how much this clock is ahead of the leader's, at most: the shortest way of a transaction within the last minutes.
+    /// By how much this clock is ahead of the leader's, at most: the shortest way of a transaction
+    /// within the last minutes.
     pub ahead_ms: Option<i64>,
 }
 

@@ -141,7 +141,8 @@ pub struct MemberHealth {
     pub since_ms: i64,
     /// When it was last heard of, ms since 1970.
     pub heard_ms: Option<i64>,
-    /// Transactions that it has not acknowledged. Only the leader knows them, and only of followers.
+    /// Transactions that it has not acknowledged. Only the leader knows them, and only of
+    /// followers.
     pub behind: Option<u64>,
     /// Whether its configuration has the same voters; `None` if it has not said.
     pub agrees: Option<bool>,
@@ -183,7 +184,15 @@ impl Health {
             remedy: "wait; the log shows how far it is".to_owned(),
         };
         let findings = vec![finding];
-        Self { serving: Serving::None, role: ShownRole::Looking, leader: None, since_ms: now_ms, now_ms, findings, members: Vec::new() }
+        Self {
+            serving: Serving::None,
+            role: ShownRole::Looking,
+            leader: None,
+            since_ms: now_ms,
+            now_ms,
+            findings,
+            members: Vec::new(),
+        }
     }
 
     /// Returns a finding of this kind.
@@ -195,8 +204,14 @@ impl Health {
     /// Returns the severity of the worst finding; `Note` if there is none.
     #[must_use]
     pub fn worst(&self) -> Severity {
-        let of_service = if self.serving == Serving::All { Severity::Note } else { Severity::Warning };
-        self.findings.iter().map(|finding| finding.severity).chain([of_service]).max().unwrap_or(Severity::Note)
+        let of_service =
+            if self.serving == Serving::All { Severity::Note } else { Severity::Warning };
+        self.findings
+            .iter()
+            .map(|finding| finding.severity)
+            .chain([of_service])
+            .max()
+            .unwrap_or(Severity::Note)
     }
 
     /// Returns the number of members that are not heard of.
@@ -208,11 +223,14 @@ impl Health {
     /// Whether a load balancer should send clients here.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.serving != Serving::None && self.finding(Kind::DiskFull).is_none() && !self.is_stalled()
+        self.serving != Serving::None
+            && self.finding(Kind::DiskFull).is_none()
+            && !self.is_stalled()
     }
 
     /// Whether a reactor has left its clients without answers for long.
     fn is_stalled(&self) -> bool {
-        self.finding(Kind::ReactorStalled).is_some_and(|finding| finding.severity == Severity::Critical)
+        self.finding(Kind::ReactorStalled)
+            .is_some_and(|finding| finding.severity == Severity::Critical)
     }
 }

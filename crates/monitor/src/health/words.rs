@@ -66,7 +66,10 @@ impl Health {
     /// Returns the answer in one line, for the service manager and the console.
     #[must_use]
     pub fn summary(&self) -> String {
-        let worst = self.findings.iter().find(|finding| finding.severity > Severity::Note || self.serving != Serving::All);
+        let worst = self
+            .findings
+            .iter()
+            .find(|finding| finding.severity > Severity::Note || self.serving != Serving::All);
         let role = self.role.word();
         let Some(worst) = worst else {
             return match self.serving {
@@ -75,7 +78,12 @@ impl Health {
             };
         };
         let why = format!("{} since {}", worst.what, shown_time(worst.since_ms));
-        let more = match self.findings.iter().filter(|finding| finding.severity > Severity::Note).count() {
+        let more = match self
+            .findings
+            .iter()
+            .filter(|finding| finding.severity > Severity::Note)
+            .count()
+        {
             0 | 1 => String::new(),
             findings => format!(" (and {} more)", findings - 1),
         };
@@ -91,7 +99,9 @@ impl Health {
     pub fn verdict_line(&self) -> String {
         match self.serving {
             Serving::None => "not serving requests".to_owned(),
-            _ if self.finding(Kind::DiskFull).is_some() => "the disk is full: reads only".to_owned(),
+            _ if self.finding(Kind::DiskFull).is_some() => {
+                "the disk is full: reads only".to_owned()
+            }
             _ if self.is_stalled() => "a reactor takes no turns".to_owned(),
             Serving::Reads | Serving::All => format!("ok, {}", self.role.word()),
         }
@@ -143,7 +153,9 @@ impl Health {
                 });
             }
         });
-        json.key("members").array(|json| self.members.iter().for_each(|one| json.object(|json| member(json, one))));
+        json.key("members").array(|json| {
+            self.members.iter().for_each(|one| json.object(|json| member(json, one)))
+        });
     }
 }
 

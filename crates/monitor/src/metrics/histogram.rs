@@ -1,7 +1,7 @@
 //! The distribution behind a percentile: buckets of growing width, exact for small values.
 //!
-//! ZooKeeper keeps a random sample of 4,096 values; here every value counts, and a value of 32 or more
-//! is known to one part in 16. Written by one thread and read by any.
+//! ZooKeeper keeps a random sample of 4,096 values; here every value counts, and a value of 32 or
+//! more is known to one part in 16. Written by one thread and read by any.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -25,7 +25,8 @@ impl Histogram {
         Box::new(Self { counts: [const { AtomicU64::new(0) }; BUCKETS] })
     }
 
-    /// Counts a value so many times. Only the owning thread may call this: the addition is not atomic.
+    /// Counts a value so many times. Only the owning thread may call this: the addition is not
+    /// atomic.
     pub(super) fn observe(&self, value: i64, times: u64) {
         let cell = &self.counts[bucket(value)];
         cell.store(cell.load(Relaxed) + times, Relaxed);
@@ -121,7 +122,8 @@ impl Merged {
     }
 }
 
-/// Counts of values by bucket, without the empty ones: to be kept, and to be compared with a later one.
+/// Counts of values by bucket, without the empty ones: to be kept, and to be compared with a later
+/// one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Distribution(Vec<(u16, u64)>);
 
@@ -169,7 +171,11 @@ impl Distribution {
 
     /// How many values do not exceed a bound.
     pub fn up_to(&self, bound: i64) -> u64 {
-        self.0.iter().filter(|(bucket, _)| middle(usize::from(*bucket)) <= bound).map(|(_, count)| count).sum()
+        self.0
+            .iter()
+            .filter(|(bucket, _)| middle(usize::from(*bucket)) <= bound)
+            .map(|(_, count)| count)
+            .sum()
     }
 }
 

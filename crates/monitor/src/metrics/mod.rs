@@ -10,8 +10,8 @@
 //! | `paths` | the busiest paths |
 //! | `number` | numbers as Java prints them |
 //!
-//! Each thread gets a [`Recorder`] from [`Metrics::recorder`] and keeps it: recording needs no locked instruction. Rare events without
-//! a recorder go through [`Metrics::record`].
+//! Each thread gets a [`Recorder`] from [`Metrics::recorder`] and keeps it: recording needs no
+//! locked instruction. Rare events without a recorder go through [`Metrics::record`].
 
 pub mod histogram;
 pub mod number;
@@ -25,6 +25,9 @@ pub use histogram::Distribution;
 pub use number::JavaDouble;
 pub use paths::{BusyPaths, PathRate};
 pub use prometheus::{Exporter, Family};
-pub use registry::{Batch, Distributions, Lasting, Metrics, Reading, Recorder, RequestKind, ResponseSizes, Stage, SummaryReading};
+pub use registry::{
+    Batch, Distributions, Lasting, Metrics, Reading, Recorder, RequestKind, ResponseSizes, Stage,
+    SummaryReading,
+};
 pub use report::{GaugeValues, Value, report, report_own};
 pub use table::{Counter, CounterSet, Detail, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};

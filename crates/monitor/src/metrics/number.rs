@@ -94,7 +94,8 @@ mod tests {
             (1, 3, "0.3333"),
             (173, 270, "0.6407"),
             (214, 3, "71.3333"),
-            // Exact ties: 1/32 = 0.03125 and 3/32 = 0.09375, where half to even would differ on one.
+            // Exact ties: 1/32 = 0.03125 and 3/32 = 0.09375, where half to even would differ on
+            // one.
             (1, 32, "0.0313"),
             (3, 32, "0.0938"),
             (-1, 32, "-0.0313"),

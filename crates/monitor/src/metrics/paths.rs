@@ -1,9 +1,11 @@
 //! The busiest paths of the last seconds, in bounded memory.
 //!
-//! Each of two windows counts at most [`PLACES`] paths by the space-saving algorithm: a new path replaces the one with the lowest
-//! count and inherits that count as its error, which is subtracted again when it is shown. A path with more than its share of the
-//! requests is always found, and none is shown with more than it had. `/parent/*` stands for all children of a znode when no
-//! single child has most of them. Under load only one of several requests is sampled, so figures are accurate to a few percent.
+//! Each of two windows counts at most [`PLACES`] paths by the space-saving algorithm: a new path
+//! replaces the one with the lowest count and inherits that count as its error, which is subtracted
+//! again when it is shown. A path with more than its share of the requests is always found, and
+//! none is shown with more than it had. `/parent/*` stands for all children of a znode when no
+//! single child has most of them. Under load only one of several requests is sampled, so figures
+//! are accurate to a few percent.
 
 use oxkeeper_replica::meter::PathUse;
 use std::cmp::Reverse;
@@ -48,7 +50,9 @@ impl Counts {
 /// Returns `/parent/*`, except for children of the root.
 fn siblings(path: &str, name: &mut String) -> bool {
     name.clear();
-    let Some((parent, _)) = path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else { return false };
+    let Some((parent, _)) = path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else {
+        return false;
+    };
     name.push_str(parent);
     name.push_str("/*");
     true
@@ -89,7 +93,9 @@ impl Window {
     /// Removes the path with the lowest count, and returns that count.
     fn make_room(&mut self) -> u64 {
         let least = self.paths.iter().min_by_key(|(_, counts)| counts.inherited + counts.own());
-        let Some((path, counts)) = least.map(|(path, counts)| (path.clone(), *counts)) else { return 0 };
+        let Some((path, counts)) = least.map(|(path, counts)| (path.clone(), *counts)) else {
+            return 0;
+        };
         self.paths.remove(&path);
         counts.inherited + counts.own()
     }
@@ -131,7 +137,8 @@ impl BusyPaths {
         self.one_of.load(Ordering::Relaxed)
     }
 
-    /// Adds samples. `each` is called with a function that takes a path, its use and the number of requests.
+    /// Adds samples. `each` is called with a function that takes a path, its use and the number of
+    /// requests.
     pub fn note(&self, now_ms: u64, each: impl FnOnce(&mut dyn FnMut(&str, PathUse, u32))) {
         let mut windows = self.windows_at(now_ms);
         each(&mut |path, what, count| windows.now.note(path, what, count));
@@ -139,7 +146,8 @@ impl BusyPaths {
         let noted = windows.now.noted;
         if noted > NOTED_IN_WINDOW {
             windows.now.noted = NOTED_IN_WINDOW - NOTED_IN_WINDOW / u64::from(THINNER);
-            self.one_of.store(self.one_of().saturating_mul(THINNER).min(1 << 20), Ordering::Relaxed);
+            self.one_of
+                .store(self.one_of().saturating_mul(THINNER).min(1 << 20), Ordering::Relaxed);
         }
     }
 
@@ -163,12 +171,18 @@ impl BusyPaths {
                 *most = counts.own().max(*most);
             }
         }
-        let is_told = |path: &str, counts: &Counts| !path.ends_with("/*") || largest.get(path).is_none_or(|most| *most * 2 < counts.own());
-        let mut sorted: Vec<(&str, Counts)> = sums.into_iter().filter(|(path, counts)| is_told(path, counts)).collect();
+        let is_told = |path: &str, counts: &Counts| {
+            !path.ends_with("/*") || largest.get(path).is_none_or(|most| *most * 2 < counts.own())
+        };
+        let mut sorted: Vec<(&str, Counts)> =
+            sums.into_iter().filter(|(path, counts)| is_told(path, counts)).collect();
         sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.own()), *path));
         let rate = |count: u64| count as f64 * 1000.0 / lasted_ms.max(1000) as f64;
-        let row =
-            |(path, counts): (&str, Counts)| PathRate { path: path.to_owned(), reads: rate(counts.reads), writes: rate(counts.writes) };
+        let row = |(path, counts): (&str, Counts)| PathRate {
+            path: path.to_owned(),
+            reads: rate(counts.reads),
+            writes: rate(counts.writes),
+        };
         sorted.into_iter().take(most).map(row).collect()
     }
 
@@ -180,10 +194,15 @@ impl BusyPaths {
             let is_old = lasted_ms >= 2 * WINDOW_MS;
             let ended = std::mem::take(&mut windows.now);
             if self.is_on {
-                let one_of = if is_old { 1 } else { ended.stand_for.div_ceil(NOTED_IN_WINDOW).clamp(1, 1 << 20) };
+                let one_of = if is_old {
+                    1
+                } else {
+                    ended.stand_for.div_ceil(NOTED_IN_WINDOW).clamp(1, 1 << 20)
+                };
                 self.one_of.store(one_of as u32, Ordering::Relaxed);
             }
-            (windows.before, windows.before_ms) = if is_old { Default::default() } else { (ended, lasted_ms) };
+            (windows.before, windows.before_ms) =
+                if is_old { Default::default() } else { (ended, lasted_ms) };
             windows.began_ms = now_ms;
         }
         windows
@@ -212,9 +231,18 @@ mod tests {
         let busiest = paths.busiest(10_000 - 1, 3);
         let names: Vec<&str> = busiest.iter().map(|row| row.path.as_str()).collect();
         assert_eq!(names, ["/busy", "/once/*", "/deep/second"]);
-        assert!((busiest[0].reads - 1500.0).abs() < 1.0 && (busiest[0].writes - 500.0).abs() < 1.0, "{busiest:?}");
-        assert!(busiest[1].reads <= 500.1 && busiest[2].reads <= 450.1, "never more than they had: {busiest:?}");
-        assert!(paths.busiest(10_000 - 1, 500).iter().all(|row| row.path != "/deep/*"), "one child has all of it");
+        assert!(
+            (busiest[0].reads - 1500.0).abs() < 1.0 && (busiest[0].writes - 500.0).abs() < 1.0,
+            "{busiest:?}"
+        );
+        assert!(
+            busiest[1].reads <= 500.1 && busiest[2].reads <= 450.1,
+            "never more than they had: {busiest:?}"
+        );
+        assert!(
+            paths.busiest(10_000 - 1, 500).iter().all(|row| row.path != "/deep/*"),
+            "one child has all of it"
+        );
         assert!(paths.windows.lock().expect("not poisoned").now.paths.len() <= PLACES);
     }
 
@@ -225,7 +253,10 @@ mod tests {
         read(&paths, 12_000, "/late", 4);
         // 12 s of the first window, 4 of the second.
         let told = paths.busiest(16_000, 9);
-        assert_eq!(told.iter().map(|row| row.path.as_str()).collect::<Vec<_>>(), ["/late", "/early"]);
+        assert_eq!(
+            told.iter().map(|row| row.path.as_str()).collect::<Vec<_>>(),
+            ["/late", "/early"]
+        );
         assert!((told[0].reads - 0.25).abs() < 1e-9, "{told:?}");
         assert_eq!(paths.busiest(23_000, 9).len(), 1, "the window of the early one is over");
         assert!(paths.busiest(60_000, 9).is_empty());
@@ -241,7 +272,8 @@ mod tests {
         assert_eq!(paths.one_of(), THINNER * THINNER);
         read(&paths, 2, "/a", 20 * NOTED_IN_WINDOW as u32);
         read(&paths, 10_000, "/a", 1);
-        // The first noted, each of the second kind for four, and twenty: as much as that in one window.
+        // The first noted, each of the second kind for four, and twenty: as much as that in one
+        // window.
         assert_eq!(paths.one_of(), 23);
         read(&paths, 50_000, "/a", 1);
         assert_eq!(paths.one_of(), 1);

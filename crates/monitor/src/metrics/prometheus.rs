@@ -1,8 +1,9 @@
-//! Metrics with the names and types of ZooKeeper's Prometheus provider (3.9): for `/metrics`, and, with that provider, for `mntr` and
-//! the AdminServer's `monitor`.
+//! Metrics with the names and types of ZooKeeper's Prometheus provider (3.9): for `/metrics`, and,
+//! with that provider, for `mntr` and the AdminServer's `monitor`.
 //!
-//! A counter has its plain name without `_total`, a summary has quantiles, `_count` and `_sum`, and a set has the label `key`. Quantiles
-//! cover the last ten minutes, as in Java. Families that begin with `oxkeeper_` are ours.
+//! A counter has its plain name without `_total`, a summary has quantiles, `_count` and `_sum`, and
+//! a set has the label `key`. Quantiles cover the last ten minutes, as in Java. Families that begin
+//! with `oxkeeper_` are ours.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -23,8 +24,10 @@ const WINDOW: Duration = Duration::from_secs(600);
 const STEPS: u32 = 10;
 
 /// Bounds of our histograms in microseconds.
-const BOUNDS_US: [i64; 16] =
-    [100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000];
+const BOUNDS_US: [i64; 16] = [
+    100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
+    2_500_000, 5_000_000, 10_000_000,
+];
 
 /// A metric with all its samples.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,7 +80,11 @@ impl Family {
         for sample in &self.samples {
             let mut key = format!("{}{}", self.name, sample.suffix);
             if !sample.labels.is_empty() {
-                let labels: Vec<String> = sample.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")).collect();
+                let labels: Vec<String> = sample
+                    .labels
+                    .iter()
+                    .map(|(name, value)| format!("{name}=\"{value}\""))
+                    .collect();
                 let _ = write!(key, "{{{}}}", labels.join(","));
             }
             each(&key, sample.value);
@@ -112,7 +119,9 @@ pub fn text(families: &[Family]) -> String {
             let close = if labels.is_empty() { "" } else { "}" };
             // The format spells infinity as Go does.
             let _ = match value {
-                value if value.is_infinite() => writeln!(out, "{close} {}Inf", if *value > 0.0 { '+' } else { '-' }),
+                value if value.is_infinite() => {
+                    writeln!(out, "{close} {}Inf", if *value > 0.0 { '+' } else { '-' })
+                }
                 value => writeln!(out, "{close} {}", JavaDouble(*value)),
             };
         }
@@ -128,22 +137,36 @@ pub struct Exporter {
 
 impl Exporter {
     /// Returns all families but those of the process.
-    pub fn families(&self, metrics: &Metrics, reading: &Reading, gauges: &GaugeValues, now: Instant) -> Vec<Family> {
+    pub fn families(
+        &self,
+        metrics: &Metrics,
+        reading: &Reading,
+        gauges: &GaugeValues,
+        now: Instant,
+    ) -> Vec<Family> {
         let current = metrics.distributions();
         let earlier = self.earlier(&current, now);
         let mut families = Vec::new();
-        gauges.each_filled(reading, |gauge, value| families.push(Family::new(gauge.name(), "gauge", gauge.meaning()).plain(value)));
+        gauges.each_filled(reading, |gauge, value| {
+            families.push(Family::new(gauge.name(), "gauge", gauge.meaning()).plain(value))
+        });
         for (set, values) in gauges.each_set() {
             let mut family = Family::new(set.name(), "gauge", set.meaning());
             values.iter().for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
             families.push(family);
         }
         for counter in Counter::ALL {
-            families.push(Family::new(counter.name(), "counter", counter.meaning()).plain(reading.counter(*counter) as f64));
+            families.push(
+                Family::new(counter.name(), "counter", counter.meaning())
+                    .plain(reading.counter(*counter) as f64),
+            );
         }
         for set in CounterSet::ALL {
             let mut family = Family::new(set.name(), "counter", set.meaning());
-            reading.counter_set(*set).iter().for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
+            reading
+                .counter_set(*set)
+                .iter()
+                .for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
             families.push(family);
         }
         for summary in Summary::ALL {
@@ -164,7 +187,8 @@ impl Exporter {
         families
     }
 
-    /// Returns the distributions at the beginning of the present window, and keeps `current` for later ones.
+    /// Returns the distributions at the beginning of the present window, and keeps `current` for
+    /// later ones.
     fn earlier(&self, current: &Distributions, now: Instant) -> Distributions {
         let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
         // Of the outdated ones the latest stays, so that the window is never too short.
@@ -181,7 +205,13 @@ impl Exporter {
     }
 }
 
-fn push_summary(family: &mut Family, key: Option<&str>, detail: Detail, recent: &Distribution, summary: &SummaryReading) {
+fn push_summary(
+    family: &mut Family,
+    key: Option<&str>,
+    detail: Detail,
+    recent: &Distribution,
+    summary: &SummaryReading,
+) {
     let quantiles: &[(f64, &str)] = match detail {
         Detail::Basic => &[(0.5, "0.5")],
         Detail::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.99, "0.99")],
@@ -191,7 +221,11 @@ fn push_summary(family: &mut Family, key: Option<&str>, detail: Detail, recent: 
         let labels: Vec<_> = key.into_iter().chain([("quantile", *name)]).collect();
         // The middle of a bucket may lie outside of the observed values.
         let value = recent.quantile(*quantile);
-        let value = if value.is_nan() { value } else { value.clamp(summary.min as f64, summary.max.max(summary.min) as f64) };
+        let value = if value.is_nan() {
+            value
+        } else {
+            value.clamp(summary.min as f64, summary.max.max(summary.min) as f64)
+        };
         family.push("", &labels, value);
     }
     let labels: Vec<_> = key.into_iter().collect();
@@ -199,24 +233,40 @@ fn push_summary(family: &mut Family, key: Option<&str>, detail: Detail, recent: 
     family.push("_sum", &labels, summary.sum as f64);
 }
 
-/// Returns histograms of requests and their stages. Unlike quantiles they can be added up over an ensemble.
+/// Returns histograms of requests and their stages. Unlike quantiles they can be added up over an
+/// ensemble.
 fn own(current: &Distributions, reading: &Reading) -> Vec<Family> {
     let histogram = |name: &str, help: &str| Family::new(name, "histogram", help);
-    let mut requests =
-        histogram("oxkeeper_request_duration_seconds", "Time from receiving a request to its reply, in steps of a millisecond.");
+    let mut requests = histogram(
+        "oxkeeper_request_duration_seconds",
+        "Time from receiving a request to its reply, in steps of a millisecond.",
+    );
     for (kind, summary) in [("read", Summary::ReadLatency), ("update", Summary::UpdateLatency)] {
-        push_histogram(&mut requests, ("kind", kind), &current.summary(summary), 1000, reading.summary(summary).sum);
+        push_histogram(
+            &mut requests,
+            ("kind", kind),
+            &current.summary(summary),
+            1000,
+            reading.summary(summary).sum,
+        );
     }
     let mut stages = histogram(
         "oxkeeper_stage_duration_seconds",
-        "Time of a stage of a write; log_write and log_sync are measured in microseconds, all others in milliseconds.",
+        "Time of a stage of a write; log_write and log_sync are measured in microseconds, all \
+         others in milliseconds.",
     );
     for (stage, summary) in [
         ("prepare_queue", Summary::PrepProcessorQueueTime),
         ("log_queue", Summary::SyncProcessorQueueTime),
         ("log_queue_and_sync", Summary::SyncProcessorQueueAndFlushTime),
     ] {
-        push_histogram(&mut stages, ("stage", stage), &current.summary(summary), 1000, reading.summary(summary).sum);
+        push_histogram(
+            &mut stages,
+            ("stage", stage),
+            &current.summary(summary),
+            1000,
+            reading.summary(summary).sum,
+        );
     }
     for stage in Stage::ALL {
         let (distribution, sum) = current.stage(stage);
@@ -226,10 +276,20 @@ fn own(current: &Distributions, reading: &Reading) -> Vec<Family> {
 }
 
 /// `unit_us` is the unit of the distribution and of the sum, microseconds.
-fn push_histogram(family: &mut Family, label: (&'static str, &str), distribution: &Distribution, unit_us: i64, sum: i64) {
+fn push_histogram(
+    family: &mut Family,
+    label: (&'static str, &str),
+    distribution: &Distribution,
+    unit_us: i64,
+    sum: i64,
+) {
     for bound_us in BOUNDS_US {
         let bound = JavaDouble(bound_us as f64 / 1e6).to_string();
-        family.push("_bucket", &[label, ("le", &bound)], distribution.up_to(bound_us / unit_us) as f64);
+        family.push(
+            "_bucket",
+            &[label, ("le", &bound)],
+            distribution.up_to(bound_us / unit_us) as f64,
+        );
     }
     let count = distribution.count() as f64;
     family.push("_bucket", &[label, ("le", "+Inf")], count);
@@ -244,50 +304,86 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
     let flag = |is_set: bool| f64::from(u8::from(is_set));
     let mut findings = gauge(
         "oxkeeper_findings",
-        "What is wrong: the number of findings of this kind that somebody should look at. /api/health of the AdminServer explains them.",
+        "What is wrong: the number of findings of this kind that somebody should look at. \
+         /api/health of the AdminServer explains them.",
     );
     for kind in Kind::ALL {
-        let count = health.findings.iter().filter(|finding| finding.kind == *kind && finding.severity > Severity::Note).count();
+        let count = health
+            .findings
+            .iter()
+            .filter(|finding| finding.kind == *kind && finding.severity > Severity::Note)
+            .count();
         findings.push("", &[("kind", kind.name())], count as f64);
     }
-    let mut build = gauge("oxkeeper_build_info", "The version of the server; the value is always 1.");
+    let mut build =
+        gauge("oxkeeper_build_info", "The version of the server; the value is always 1.");
     build.push("", &[("version", version)], 1.0);
     vec![
         gauge("oxkeeper_serving", "1 if clients of this server can read and write, otherwise 0.")
             .plain(flag(health.serving == Serving::All)),
         gauge("oxkeeper_disk_full", "1 while the disk has no room for the transaction log.")
             .plain(flag(health.finding(Kind::DiskFull).is_some())),
-        gauge("oxkeeper_missing_members", "Members of the ensemble that this server does not hear of.").plain(health.missing() as f64),
+        gauge(
+            "oxkeeper_missing_members",
+            "Members of the ensemble that this server does not hear of.",
+        )
+        .plain(health.missing() as f64),
         findings,
         build,
     ]
 }
 
-/// Returns how often and for how long a member had no leader, and why, and what its clients have noticed.
+/// Returns how often and for how long a member had no leader, and why, and what its clients have
+/// noticed.
 #[must_use]
 pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     let CoreCounts { kept, handed_on, peer: counts, .. } = counts;
-    let mut found = Family::new("oxkeeper_leader_found_total", "counter", "Leaders found, by the reason why there was none before.");
+    let mut found = Family::new(
+        "oxkeeper_leader_found_total",
+        "counter",
+        "Leaders found, by the reason why there was none before.",
+    );
     for (cause, count) in ElectionCause::ALL.iter().zip(counts.found_after) {
         found.push("", &[("cause", cause.name())], count as f64);
     }
     let seconds = |ms: u64| ms as f64 / 1000.0;
     vec![
         found,
-        Family::new("oxkeeper_leaderless_seconds_total", "counter", "Time without a leader, from the loss of one to the next.")
-            .plain(seconds(counts.leaderless_ms)),
-        Family::new("oxkeeper_leaderless_last_seconds", "gauge", "Time without a leader before the present one was found.")
-            .plain(seconds(counts.last_leaderless_ms)),
-        Family::new("oxkeeper_election_last_seconds", "gauge", "Duration of the last election, a part of that time.")
-            .plain(seconds(counts.last_election_ms)),
-        Family::new("oxkeeper_kept_connections_total", "counter", "Connections of clients that were kept when the leader was lost.")
-            .plain(*kept as f64),
-        Family::new("oxkeeper_requests_handed_on_total", "counter", "Requests of such clients that the next leader was asked again.")
-            .plain(*handed_on as f64),
+        Family::new(
+            "oxkeeper_leaderless_seconds_total",
+            "counter",
+            "Time without a leader, from the loss of one to the next.",
+        )
+        .plain(seconds(counts.leaderless_ms)),
+        Family::new(
+            "oxkeeper_leaderless_last_seconds",
+            "gauge",
+            "Time without a leader before the present one was found.",
+        )
+        .plain(seconds(counts.last_leaderless_ms)),
+        Family::new(
+            "oxkeeper_election_last_seconds",
+            "gauge",
+            "Duration of the last election, a part of that time.",
+        )
+        .plain(seconds(counts.last_election_ms)),
+        Family::new(
+            "oxkeeper_kept_connections_total",
+            "counter",
+            "Connections of clients that were kept when the leader was lost.",
+        )
+        .plain(*kept as f64),
+        Family::new(
+            "oxkeeper_requests_handed_on_total",
+            "counter",
+            "Requests of such clients that the next leader was asked again.",
+        )
+        .plain(*handed_on as f64),
     ]
 }
 
-/// Returns what Prometheus' own collector shows of a process: processor time, start, files, memory. Empty without `/proc`.
+/// Returns what Prometheus' own collector shows of a process: processor time, start, files, memory.
+/// Empty without `/proc`.
 #[must_use]
 pub fn process() -> Vec<Family> {
     let read = |name: &str| std::fs::read_to_string(format!("/proc/{name}")).ok();
@@ -300,17 +396,33 @@ pub fn process() -> Vec<Family> {
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let stat = read("self/stat");
     // The second field is a name in parentheses, which may contain blanks.
-    let fields: Vec<&str> =
-        stat.as_deref().and_then(|stat| stat.rsplit_once(')')).map_or(Vec::new(), |(_, rest)| rest.split_whitespace().collect());
+    let fields: Vec<&str> = stat
+        .as_deref()
+        .and_then(|stat| stat.rsplit_once(')'))
+        .map_or(Vec::new(), |(_, rest)| rest.split_whitespace().collect());
     let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
-    add("process_cpu_seconds_total", "counter", "Total user and system CPU time spent in seconds.", cpu);
-    let boot = read("stat").and_then(|stat| stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok()));
+    add(
+        "process_cpu_seconds_total",
+        "counter",
+        "Total user and system CPU time spent in seconds.",
+        cpu,
+    );
+    let boot = read("stat").and_then(|stat| {
+        stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok())
+    });
     let start = boot.zip(field(22)).map(|(boot, start)| boot + start / ticks);
-    add("process_start_time_seconds", "gauge", "Start time of the process since unix epoch in seconds.", start);
+    add(
+        "process_start_time_seconds",
+        "gauge",
+        "Start time of the process since unix epoch in seconds.",
+        start,
+    );
     let open = std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
     add("process_open_fds", "gauge", "Number of open file descriptors.", open);
-    let most = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.map(|files| files as f64);
+    let most = rustix::process::getrlimit(rustix::process::Resource::Nofile)
+        .current
+        .map(|files| files as f64);
     add("process_max_fds", "gauge", "Maximum number of open file descriptors.", most);
     add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", field(23));
     let resident = field(24).map(|pages| pages * rustix::param::page_size() as f64);
@@ -325,7 +437,11 @@ mod tests {
 
     fn families(metrics: &Metrics) -> Vec<Family> {
         let mut gauges = GaugeValues::default();
-        gauges.set(Gauge::ZnodeCount, 5).set_for(GaugeSet::QuotaCountLimitPerNamespace, "a\"b\\c\nd", 7);
+        gauges.set(Gauge::ZnodeCount, 5).set_for(
+            GaugeSet::QuotaCountLimitPerNamespace,
+            "a\"b\\c\nd",
+            7,
+        );
         Exporter::default().families(metrics, &metrics.read(), &gauges, Instant::now())
     }
 
@@ -335,26 +451,34 @@ mod tests {
         metrics.keep_all_distributions();
         metrics.record(|recorder| {
             recorder.add(Counter::ResponseBytes, 12);
-            [0, 0, 1, 2].iter().for_each(|ms| recorder.request_done(super::super::RequestKind::Read, *ms));
+            [0, 0, 1, 2]
+                .iter()
+                .for_each(|ms| recorder.request_done(super::super::RequestKind::Read, *ms));
             recorder.observe(Summary::FsyncTime, 4);
             recorder.observe_for(SummarySet::ReadPerNamespace, "words", 75);
             recorder.batch().observe_stage(Stage::LogSync, 300);
         });
         let text = text(&families(&metrics));
         for lines in [
-            "# HELP znode_count Znodes, those of the server's own included.\n# TYPE znode_count gauge\nznode_count 5.0\n",
-            "# TYPE quota_count_limit_per_namespace gauge\nquota_count_limit_per_namespace{key=\"a\\\"b\\\\c\\nd\"} 7.0\n",
+            "# HELP znode_count Znodes, those of the server's own included.\n# TYPE znode_count \
+             gauge\nznode_count 5.0\n",
+            "# TYPE quota_count_limit_per_namespace \
+             gauge\nquota_count_limit_per_namespace{key=\"a\\\"b\\\\c\\nd\"} 7.0\n",
             "# TYPE response_bytes counter\nresponse_bytes 12.0\n",
             "# TYPE quota_exceeded_error_per_namespace counter\n# HELP",
-            "# TYPE readlatency summary\nreadlatency{quantile=\"0.5\"} 0.0\nreadlatency{quantile=\"0.9\"} 2.0\nreadlatency{quantile=\"0.99\"} 2.0\n\
-             readlatency_count 4.0\nreadlatency_sum 3.0\n",
-            "# TYPE snapshottime summary\nsnapshottime{quantile=\"0.5\"} NaN\nsnapshottime_count 0.0\nsnapshottime_sum 0.0\n",
-            "# TYPE fsynctime summary\nfsynctime{quantile=\"0.5\"} 4.0\nfsynctime_count 1.0\nfsynctime_sum 4.0\n",
-            "read_per_namespace{key=\"words\",quantile=\"0.5\"} 75.0\nread_per_namespace_count{key=\"words\"} 1.0\n",
-            "oxkeeper_request_duration_seconds_bucket{kind=\"read\",le=\"5.0E-4\"} 2.0\n\
-             oxkeeper_request_duration_seconds_bucket{kind=\"read\",le=\"0.001\"} 3.0\n",
-            "oxkeeper_stage_duration_seconds_bucket{stage=\"log_sync\",le=\"2.5E-4\"} 0.0\n\
-             oxkeeper_stage_duration_seconds_bucket{stage=\"log_sync\",le=\"5.0E-4\"} 1.0\n",
+            "# TYPE readlatency summary\nreadlatency{quantile=\"0.5\"} \
+             0.0\nreadlatency{quantile=\"0.9\"} 2.0\nreadlatency{quantile=\"0.99\"} \
+             2.0\nreadlatency_count 4.0\nreadlatency_sum 3.0\n",
+            "# TYPE snapshottime summary\nsnapshottime{quantile=\"0.5\"} NaN\nsnapshottime_count \
+             0.0\nsnapshottime_sum 0.0\n",
+            "# TYPE fsynctime summary\nfsynctime{quantile=\"0.5\"} 4.0\nfsynctime_count \
+             1.0\nfsynctime_sum 4.0\n",
+            "read_per_namespace{key=\"words\",quantile=\"0.5\"} \
+             75.0\nread_per_namespace_count{key=\"words\"} 1.0\n",
+            "oxkeeper_request_duration_seconds_bucket{kind=\"read\",le=\"5.0E-4\"} \
+             2.0\noxkeeper_request_duration_seconds_bucket{kind=\"read\",le=\"0.001\"} 3.0\n",
+            "oxkeeper_stage_duration_seconds_bucket{stage=\"log_sync\",le=\"2.5E-4\"} \
+             0.0\noxkeeper_stage_duration_seconds_bucket{stage=\"log_sync\",le=\"5.0E-4\"} 1.0\n",
             "oxkeeper_stage_duration_seconds_sum{stage=\"log_sync\"} 3.0E-4\n",
         ] {
             assert!(text.contains(lines), "{lines}\nis not in\n{text}");
@@ -381,10 +505,24 @@ mod tests {
         let exporter = Exporter::default();
         let begun = Instant::now();
         let p50_after = |minutes: u64| {
-            let families = exporter.families(&metrics, &metrics.read(), &GaugeValues::default(), begun + Duration::from_secs(60 * minutes));
-            families.iter().find(|family| family.name == "readlatency").expect("it is there").samples[0].value
+            let families = exporter.families(
+                &metrics,
+                &metrics.read(),
+                &GaugeValues::default(),
+                begun + Duration::from_secs(60 * minutes),
+            );
+            families
+                .iter()
+                .find(|family| family.name == "readlatency")
+                .expect("it is there")
+                .samples[0]
+                .value
         };
-        let observe = |ms| metrics.record(|recorder| (0..9).for_each(|_| recorder.request_done(super::super::RequestKind::Read, ms)));
+        let observe = |ms| {
+            metrics.record(|recorder| {
+                (0..9).for_each(|_| recorder.request_done(super::super::RequestKind::Read, ms))
+            })
+        };
         observe(3);
         assert_eq!(p50_after(0), 3.0);
         observe(9);
@@ -397,7 +535,12 @@ mod tests {
     #[test]
     fn the_process_is_shown() {
         let names: Vec<String> = process().into_iter().map(|family| family.name).collect();
-        for name in ["process_cpu_seconds_total", "process_start_time_seconds", "process_open_fds", "process_resident_memory_bytes"] {
+        for name in [
+            "process_cpu_seconds_total",
+            "process_start_time_seconds",
+            "process_open_fds",
+            "process_resident_memory_bytes",
+        ] {
             assert!(names.iter().any(|known| known == name), "{names:?}");
         }
     }

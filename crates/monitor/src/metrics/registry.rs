@@ -1,7 +1,8 @@
 //! Records metrics in memory of each thread, and merges them for readers.
 //!
-//! A thread's part (a shard) has one writer, its [`Recorder`], so that counting needs no atomic addition. `srst` raises a generation
-//! number: each writer clears its own part before it records again, and readers skip parts that are behind.
+//! A thread's part (a shard) has one writer, its [`Recorder`], so that counting needs no atomic
+//! addition. `srst` raises a generation number: each writer clears its own part before it records
+//! again, and readers skip parts that are behind.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -18,8 +19,8 @@ use Ordering::{Acquire, Relaxed, Release};
 /// Values below this are only counted, each apart: nearly all are some milliseconds.
 const SMALL: usize = 16;
 
-/// Bound on the keys of a set in one thread; further keys are not recorded. Without it, clients could fill the memory by creating
-/// top-level znodes.
+/// Bound on the keys of a set in one thread; further keys are not recorded. Without it, clients
+/// could fill the memory by creating top-level znodes.
 const KEYS_MAX: usize = 4096;
 
 /// All metrics of one server. Clones share them.
@@ -147,12 +148,14 @@ impl Metrics {
         }
     }
 
-    /// Resets latencies, packets and response sizes, as ZooKeeper does with each new term. Other counters continue.
+    /// Resets latencies, packets and response sizes, as ZooKeeper does with each new term. Other
+    /// counters continue.
     pub fn begin_server(&self) {
         self.shared.generation.fetch_add(1, Release);
     }
 
-    /// Lets every distribution keep the buckets of its larger values from now on, for Prometheus. That costs some hundred KB a thread.
+    /// Lets every distribution keep the buckets of its larger values from now on, for Prometheus.
+    /// That costs some hundred KB a thread.
     pub fn keep_all_distributions(&self) {
         self.shared.keeps_all.store(true, Relaxed);
     }
@@ -166,8 +169,11 @@ impl Metrics {
     pub fn distributions(&self) -> Distributions {
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
-        let current: Vec<&Shard> =
-            shards.iter().map(|shard| &**shard).filter(|shard| is_same_reset(shard.generation.load(Acquire), generation)).collect();
+        let current: Vec<&Shard> = shards
+            .iter()
+            .map(|shard| &**shard)
+            .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
+            .collect();
         let merge = |cells: &mut dyn Iterator<Item = &SummaryCell>| {
             let mut merged: Option<Merged> = None;
             for cell in cells.filter(|cell| cell.count() > 0) {
@@ -178,7 +184,9 @@ impl Metrics {
         Distributions {
             summaries: Summary::ALL
                 .iter()
-                .map(|summary| merge(&mut current.iter().map(|shard| &shard.summaries[summary.index()])))
+                .map(|summary| {
+                    merge(&mut current.iter().map(|shard| &shard.summaries[summary.index()]))
+                })
                 .collect(),
             stages: Stage::ALL.map(|stage| {
                 let cells = || current.iter().map(|shard| &shard.stages[stage as usize]);
@@ -193,7 +201,10 @@ impl Metrics {
                             by_key.entry(key.to_string()).or_default().push(cell.clone());
                         }
                     }
-                    by_key.into_iter().map(|(key, cells)| (key, merge(&mut cells.iter().map(|cell| &**cell)))).collect()
+                    by_key
+                        .into_iter()
+                        .map(|(key, cells)| (key, merge(&mut cells.iter().map(|cell| &**cell))))
+                        .collect()
                 })
                 .collect(),
         }
@@ -203,23 +214,53 @@ impl Metrics {
     pub fn read(&self) -> Reading {
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
-        let current: Vec<&Shard> =
-            shards.iter().map(|shard| &**shard).filter(|shard| is_same_reset(shard.generation.load(Acquire), generation)).collect();
-        let of_server: Vec<&Shard> = current.iter().copied().filter(|shard| shard.generation.load(Acquire) == generation).collect();
-        let sum = |cell: fn(&Shard) -> &AtomicU64| of_server.iter().map(|shard| cell(shard).load(Relaxed)).sum();
-        let merge = |detail, cell: &dyn Fn(&Shard) -> &SummaryCell| SummaryReading::merge(detail, current.iter().map(|shard| cell(shard)));
+        let current: Vec<&Shard> = shards
+            .iter()
+            .map(|shard| &**shard)
+            .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
+            .collect();
+        let of_server: Vec<&Shard> = current
+            .iter()
+            .copied()
+            .filter(|shard| shard.generation.load(Acquire) == generation)
+            .collect();
+        let sum = |cell: fn(&Shard) -> &AtomicU64| {
+            of_server.iter().map(|shard| cell(shard).load(Relaxed)).sum()
+        };
+        let merge = |detail, cell: &dyn Fn(&Shard) -> &SummaryCell| {
+            SummaryReading::merge(detail, current.iter().map(|shard| cell(shard)))
+        };
         Reading {
             counters: Counter::ALL
                 .iter()
-                .map(|counter| current.iter().map(|shard| shard.counters[counter.index()].load(Relaxed)).sum())
+                .map(|counter| {
+                    current.iter().map(|shard| shard.counters[counter.index()].load(Relaxed)).sum()
+                })
                 .collect(),
-            summaries: Summary::ALL.iter().map(|summary| merge(summary.detail(), &|shard| &shard.summaries[summary.index()])).collect(),
-            summary_sets: SummarySet::ALL.iter().map(|set| read_set(*set, &shards, generation)).collect(),
-            counter_sets: self.shared.counter_sets.iter().map(|counts| lock(counts).clone().into_iter().collect()).collect(),
-            latency: SummaryReading::merge(Detail::Basic, of_server.iter().map(|shard| &shard.latency)),
+            summaries: Summary::ALL
+                .iter()
+                .map(|summary| merge(summary.detail(), &|shard| &shard.summaries[summary.index()]))
+                .collect(),
+            summary_sets: SummarySet::ALL
+                .iter()
+                .map(|set| read_set(*set, &shards, generation))
+                .collect(),
+            counter_sets: self
+                .shared
+                .counter_sets
+                .iter()
+                .map(|counts| lock(counts).clone().into_iter().collect())
+                .collect(),
+            latency: SummaryReading::merge(
+                Detail::Basic,
+                of_server.iter().map(|shard| &shard.latency),
+            ),
             packets_received: sum(|shard| &shard.packets_received),
             packets_sent: sum(|shard| &shard.packets_sent),
-            response_sizes: of_server.iter().map(|shard| shard.response_sizes.load()).fold(ResponseSizes::NONE, ResponseSizes::merge),
+            response_sizes: of_server
+                .iter()
+                .map(|shard| shard.response_sizes.load())
+                .fold(ResponseSizes::NONE, ResponseSizes::merge),
             lasting: std::array::from_fn(|index| self.shared.lasting[index].load(Relaxed)),
         }
     }
@@ -231,7 +272,8 @@ impl Default for Metrics {
     }
 }
 
-/// Records the metrics of one thread. It is neither `Sync` nor cloned, since its additions are not atomic.
+/// Records the metrics of one thread. It is neither `Sync` nor cloned, since its additions are not
+/// atomic.
 pub struct Recorder {
     shared: Arc<Shared>,
     shard: Arc<Shard>,
@@ -248,7 +290,13 @@ impl Recorder {
             shard
         });
         let keys = std::array::from_fn(|set| {
-            RefCell::new(Keys { cells: lock(&shard.sets[set]).iter().map(|(key, cell)| (key.clone(), cell.clone())).collect(), last: None })
+            RefCell::new(Keys {
+                cells: lock(&shard.sets[set])
+                    .iter()
+                    .map(|(key, cell)| (key.clone(), cell.clone()))
+                    .collect(),
+                last: None,
+            })
         });
         Self { shared, shard, keys, one_thread: PhantomData }
     }
@@ -284,7 +332,11 @@ impl Recorder {
     /// Returns the buckets of a distribution that keeps them.
     #[inline]
     fn detail(&self, detail: Detail) -> Detail {
-        if detail == Detail::Basic && self.shared.keeps_all.load(Relaxed) { Detail::Advanced } else { detail }
+        if detail == Detail::Basic && self.shared.keeps_all.load(Relaxed) {
+            Detail::Advanced
+        } else {
+            detail
+        }
     }
 
     /// Adds a value to the distribution of a key.
@@ -292,7 +344,8 @@ impl Recorder {
         self.observe_times_for(set, key, value, 1);
     }
 
-    /// Adds a value so many times to the distribution of a key. The last key is found without a search.
+    /// Adds a value so many times to the distribution of a key. The last key is found without a
+    /// search.
     pub fn observe_times_for(&self, set: SummarySet, key: &str, value: i64, times: u64) {
         let shard = self.shard();
         let mut keys = self.keys[set.index()].borrow_mut();
@@ -321,7 +374,8 @@ impl Recorder {
         self.requests_done(kind, latency_ms, 1);
     }
 
-    /// Counts answered requests that had the same latency. A negative latency is ignored: the clock was set back.
+    /// Counts answered requests that had the same latency. A negative latency is ignored: the clock
+    /// was set back.
     #[inline]
     pub fn requests_done(&self, kind: RequestKind, latency_ms: i64, count: u64) {
         if latency_ms < 0 || count == 0 {
@@ -336,7 +390,11 @@ impl Recorder {
         shard.summaries[summary.index()].observe(|| Detail::Advanced, latency_ms, count);
         // A read waits for the earlier writes of its session, and for nothing else.
         if kind == RequestKind::Read && self.shared.is_member.load(Relaxed) {
-            shard.summaries[Summary::ReadCommitProcTime.index()].observe(|| Detail::Advanced, latency_ms, count);
+            shard.summaries[Summary::ReadCommitProcTime.index()].observe(
+                || Detail::Advanced,
+                latency_ms,
+                count,
+            );
         }
     }
 
@@ -376,11 +434,16 @@ impl Batch<'_> {
     #[inline]
     pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
-            self.shard.summaries[summary.index()].observe(|| self.recorder.detail(summary.detail()), value, times);
+            self.shard.summaries[summary.index()].observe(
+                || self.recorder.detail(summary.detail()),
+                value,
+                times,
+            );
         }
     }
 
-    /// Adds all values: equal ones in a row, which are usual for the requests of a batch, cost as much as one.
+    /// Adds all values: equal ones in a row, which are usual for the requests of a batch, cost as
+    /// much as one.
     #[inline]
     pub fn observe_all(&self, summary: Summary, mut values: impl Iterator<Item = i64>) {
         let Some(mut run) = values.next() else { return };
@@ -440,7 +503,8 @@ struct Keys {
     last: Option<(Arc<str>, Arc<SummaryCell>)>,
 }
 
-/// The part of one writer. Aligned so that two parts share no cache line, which x86 fetches in pairs.
+/// The part of one writer. Aligned so that two parts share no cache line, which x86 fetches in
+/// pairs.
 #[repr(align(128))]
 struct Shard {
     generation: AtomicU64,
@@ -460,7 +524,11 @@ impl Shard {
             generation: AtomicU64::new(generation),
             packets_received: AtomicU64::new(0),
             packets_sent: AtomicU64::new(0),
-            response_sizes: SizeCells { last: AtomicI64::new(-1), min: AtomicI64::new(-1), max: AtomicI64::new(-1) },
+            response_sizes: SizeCells {
+                last: AtomicI64::new(-1),
+                min: AtomicI64::new(-1),
+                max: AtomicI64::new(-1),
+            },
             latency: SummaryCell::new(),
             counters: [const { AtomicU64::new(0) }; Counter::ALL.len()],
             summaries: std::array::from_fn(|_| SummaryCell::new()),
@@ -469,12 +537,14 @@ impl Shard {
         }
     }
 
-    /// Clears the part, on its own thread. The generation is stored last, so that readers see it with the cleared values.
+    /// Clears the part, on its own thread. The generation is stored last, so that readers see it
+    /// with the cleared values.
     #[cold]
     fn clear(&self, generation: u64) {
         self.packets_received.store(0, Relaxed);
         self.packets_sent.store(0, Relaxed);
-        for size in [&self.response_sizes.last, &self.response_sizes.min, &self.response_sizes.max] {
+        for size in [&self.response_sizes.last, &self.response_sizes.min, &self.response_sizes.max]
+        {
             size.store(-1, Relaxed);
         }
         self.latency.clear();
@@ -500,7 +570,11 @@ struct SizeCells {
 
 impl SizeCells {
     fn load(&self) -> ResponseSizes {
-        ResponseSizes { last: self.last.load(Relaxed), min: self.min.load(Relaxed), max: self.max.load(Relaxed) }
+        ResponseSizes {
+            last: self.last.load(Relaxed),
+            min: self.min.load(Relaxed),
+            max: self.max.load(Relaxed),
+        }
     }
 }
 
@@ -539,7 +613,8 @@ impl SummaryCell {
     }
 
     fn observe_other(&self, detail: Detail, value: i64, times: u64) {
-        self.sum.store(self.sum.load(Relaxed).wrapping_add(value.wrapping_mul(times as i64)), Relaxed);
+        self.sum
+            .store(self.sum.load(Relaxed).wrapping_add(value.wrapping_mul(times as i64)), Relaxed);
         self.min.store(value.min(self.min.load(Relaxed)), Relaxed);
         self.max.store(value.max(self.max.load(Relaxed)), Relaxed);
         if detail == Detail::Advanced {
@@ -550,7 +625,11 @@ impl SummaryCell {
 
     /// The small values that were observed, and how often.
     fn small(&self) -> impl DoubleEndedIterator<Item = (i64, u64)> {
-        self.small.iter().enumerate().map(|(value, count)| (value as i64, count.load(Relaxed))).filter(|(_, count)| *count > 0)
+        self.small
+            .iter()
+            .enumerate()
+            .map(|(value, count)| (value as i64, count.load(Relaxed)))
+            .filter(|(_, count)| *count > 0)
     }
 
     fn count(&self) -> u64 {
@@ -558,7 +637,9 @@ impl SummaryCell {
     }
 
     fn sum(&self) -> i64 {
-        self.small().fold(self.sum.load(Relaxed), |sum, (value, count)| sum.wrapping_add(value.wrapping_mul(count as i64)))
+        self.small().fold(self.sum.load(Relaxed), |sum, (value, count)| {
+            sum.wrapping_add(value.wrapping_mul(count as i64))
+        })
     }
 
     fn min(&self) -> i64 {
@@ -600,7 +681,11 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 /// Sorts the keys, so that the output has a stable order.
-fn read_set(set: SummarySet, shards: &[Arc<Shard>], generation: u64) -> Vec<(String, SummaryReading)> {
+fn read_set(
+    set: SummarySet,
+    shards: &[Arc<Shard>],
+    generation: u64,
+) -> Vec<(String, SummaryReading)> {
     let mut by_key: BTreeMap<Arc<str>, Vec<Arc<SummaryCell>>> = BTreeMap::new();
     for shard in shards {
         let current = is_same_reset(shard.generation.load(Acquire), generation);
@@ -613,7 +698,9 @@ fn read_set(set: SummarySet, shards: &[Arc<Shard>], generation: u64) -> Vec<(Str
     }
     by_key
         .into_iter()
-        .map(|(key, cells)| (key.to_string(), SummaryReading::merge(set.detail(), cells.iter().map(|cell| &**cell))))
+        .map(|(key, cells)| {
+            (key.to_string(), SummaryReading::merge(set.detail(), cells.iter().map(|cell| &**cell)))
+        })
         .collect()
 }
 
@@ -721,7 +808,9 @@ impl SummaryReading {
             }
         }
         let (min, max) = if min > max { (0, 0) } else { (min, max) };
-        let percentiles = merged.map(|merged| [0.5, 0.95, 0.99, 0.999].map(|quantile| merged.quantile(quantile).clamp(min, max)));
+        let percentiles = merged.map(|merged| {
+            [0.5, 0.95, 0.99, 0.999].map(|quantile| merged.quantile(quantile).clamp(min, max))
+        });
         Self { count, sum, min, max, percentiles }
     }
 }
@@ -745,7 +834,9 @@ impl ResponseSizes {
         match (self.last < 0, other.last < 0) {
             (true, _) => other,
             (_, true) => self,
-            _ => Self { last: self.last, min: self.min.min(other.min), max: self.max.max(other.max) },
+            _ => {
+                Self { last: self.last, min: self.min.min(other.min), max: self.max.max(other.max) }
+            }
         }
     }
 }
@@ -769,7 +860,11 @@ mod tests {
                         recorder.add(Counter::ResponseBytes, 3);
                         recorder.observe(Summary::FsyncTime, thread * 1000 + value);
                         recorder.request_done(RequestKind::Read, value % 10);
-                        recorder.observe_for(SummarySet::ReadPerNamespace, ["a", "b"][value as usize % 2], 5);
+                        recorder.observe_for(
+                            SummarySet::ReadPerNamespace,
+                            ["a", "b"][value as usize % 2],
+                            5,
+                        );
                     }
                     recorder.request_done(RequestKind::Update, -1);
                 });
@@ -785,12 +880,27 @@ mod tests {
         assert_eq!(reading.summary(Summary::FsyncTime).average(), 1999.5);
         assert_eq!(
             *reading.summary(Summary::ReadLatency),
-            SummaryReading { count: 4000, sum: 18_000, min: 0, max: 9, percentiles: Some([5, 9, 9, 9]) }
+            SummaryReading {
+                count: 4000,
+                sum: 18_000,
+                min: 0,
+                max: 9,
+                percentiles: Some([5, 9, 9, 9])
+            }
         );
-        assert_eq!(reading.latency, SummaryReading { count: 4000, sum: 18_000, min: 0, max: 9, percentiles: None });
-        assert_eq!(*reading.summary(Summary::UpdateLatency), SummaryReading { percentiles: Some([0; 4]), ..Default::default() });
+        assert_eq!(
+            reading.latency,
+            SummaryReading { count: 4000, sum: 18_000, min: 0, max: 9, percentiles: None }
+        );
+        assert_eq!(
+            *reading.summary(Summary::UpdateLatency),
+            SummaryReading { percentiles: Some([0; 4]), ..Default::default() }
+        );
         let five = SummaryReading { count: 2000, sum: 10_000, min: 5, max: 5, percentiles: None };
-        assert_eq!(reading.summary_set(SummarySet::ReadPerNamespace), [("a".to_owned(), five), ("b".to_owned(), five)]);
+        assert_eq!(
+            reading.summary_set(SummarySet::ReadPerNamespace),
+            [("a".to_owned(), five), ("b".to_owned(), five)]
+        );
     }
 
     #[test]
@@ -809,7 +919,11 @@ mod tests {
         assert_eq!((reading.latency.count, reading.latency.max), (1, 4));
         assert_eq!((reading.packets_received, reading.packets_sent), (0, 0));
         assert_eq!(reading.response_sizes, ResponseSizes::NONE);
-        assert_eq!(reading.summary(Summary::UpdateLatency).count, 3, "the metrics of the process go on");
+        assert_eq!(
+            reading.summary(Summary::UpdateLatency).count,
+            3,
+            "the metrics of the process go on"
+        );
     }
 
     #[test]
@@ -842,7 +956,10 @@ mod tests {
             assert_eq!((reading.packets_received, reading.packets_sent), (0, 0));
             let size = if after > 0 { 12 } else { -1 };
             assert_eq!(reading.response_sizes, ResponseSizes { last: size, min: size, max: size });
-            assert_eq!(reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace), [("q".to_owned(), 0)]);
+            assert_eq!(
+                reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace),
+                [("q".to_owned(), 0)]
+            );
             assert_eq!(reading.lasting(Lasting::AuthFailed), 1);
         }
     }

@@ -1,7 +1,7 @@
 //! The list of keys and values that `mntr` (with `zk_` before each key) and the admin server print.
 //!
-//! Order: gauges, sets of gauges, counters, sets of counters, summaries, sets of summaries, each as in
-//! the table. ZooKeeper has the same groups and no defined order within one.
+//! Order: gauges, sets of gauges, counters, sets of counters, summaries, sets of summaries, each as
+//! in the table. ZooKeeper has the same groups and no defined order within one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,7 +45,11 @@ pub struct GaugeValues {
 
 impl Default for GaugeValues {
     fn default() -> Self {
-        Self { is_without_server: false, values: [None; Gauge::ALL.len()], sets: [const { BTreeMap::new() }; GaugeSet::ALL.len()] }
+        Self {
+            is_without_server: false,
+            values: [None; Gauge::ALL.len()],
+            sets: [const { BTreeMap::new() }; GaugeSet::ALL.len()],
+        }
     }
 }
 
@@ -119,7 +123,11 @@ impl GaugeValues {
 }
 
 /// Calls `each` with every key, without prefix, and its value. The first error ends it.
-pub fn report<E>(reading: &Reading, gauges: &GaugeValues, mut each: impl FnMut(&str, Value<'_>) -> Result<(), E>) -> Result<(), E> {
+pub fn report<E>(
+    reading: &Reading,
+    gauges: &GaugeValues,
+    mut each: impl FnMut(&str, Value<'_>) -> Result<(), E>,
+) -> Result<(), E> {
     let mut gauges = gauges.clone();
     gauges.fill(reading);
     for gauge in Gauge::ALL {
@@ -154,9 +162,15 @@ pub fn report<E>(reading: &Reading, gauges: &GaugeValues, mut each: impl FnMut(&
     Ok(())
 }
 
-/// Calls `each` with the keys that ZooKeeper does not have: whether the server is well, and what elections have cost.
-pub fn report_own<E>(health: &Health, elections: Option<&CoreCounts>, mut each: impl FnMut(&str, i64) -> Result<(), E>) -> Result<(), E> {
-    let findings = health.findings.iter().filter(|finding| finding.severity > Severity::Note).count();
+/// Calls `each` with the keys that ZooKeeper does not have: whether the server is well, and what
+/// elections have cost.
+pub fn report_own<E>(
+    health: &Health,
+    elections: Option<&CoreCounts>,
+    mut each: impl FnMut(&str, i64) -> Result<(), E>,
+) -> Result<(), E> {
+    let findings =
+        health.findings.iter().filter(|finding| finding.severity > Severity::Note).count();
     each("oxkeeper_serving", i64::from(health.serving == Serving::All))?;
     each("oxkeeper_disk_full", i64::from(health.finding(Kind::DiskFull).is_some()))?;
     each("oxkeeper_missing_members", health.missing() as i64)?;
@@ -172,13 +186,19 @@ pub fn report_own<E>(health: &Health, elections: Option<&CoreCounts>, mut each: 
     each("oxkeeper_requests_handed_on", *handed_on as i64)
 }
 
-fn report_summary<E>(name: &str, summary: &SummaryReading, each: &mut impl FnMut(&str, Value<'_>) -> Result<(), E>) -> Result<(), E> {
+fn report_summary<E>(
+    name: &str,
+    summary: &SummaryReading,
+    each: &mut impl FnMut(&str, Value<'_>) -> Result<(), E>,
+) -> Result<(), E> {
     each(&format!("avg_{name}"), Value::Decimal(summary.average()))?;
     each(&format!("min_{name}"), Value::Integer(summary.min))?;
     each(&format!("max_{name}"), Value::Integer(summary.max))?;
     each(&format!("cnt_{name}"), Value::Integer(summary.count as i64))?;
     each(&format!("sum_{name}"), Value::Integer(summary.sum))?;
-    for (prefix, value) in ["p50", "p95", "p99", "p999"].iter().zip(summary.percentiles.iter().flatten()) {
+    for (prefix, value) in
+        ["p50", "p95", "p99", "p999"].iter().zip(summary.percentiles.iter().flatten())
+    {
         each(&format!("{prefix}_{name}"), Value::Integer(*value))?;
     }
     Ok(())
@@ -204,13 +224,21 @@ mod tests {
         let metrics = Metrics::new();
         let mut gauges = GaugeValues::default();
         let fresh = lines(&metrics, &gauges);
-        for present in ["znode_count 0", "avg_latency 0.0", "connection_drop_probability 0.0", "last_client_response_size -1"] {
+        for present in [
+            "znode_count 0",
+            "avg_latency 0.0",
+            "connection_drop_probability 0.0",
+            "last_client_response_size -1",
+        ] {
             assert!(fresh.iter().any(|line| line == present), "{present}");
         }
         assert!(!fresh.iter().any(|line| line.starts_with("learners ")));
         metrics.count_lasting(Lasting::NonMtlsLocal);
         metrics.record(|recorder| recorder.request_done(super::super::RequestKind::Read, 3));
-        gauges.set(Gauge::ZnodeCount, 5).set(Gauge::Learners, 0).set(Gauge::ConnectionDropProbability, 1);
+        gauges
+            .set(Gauge::ZnodeCount, 5)
+            .set(Gauge::Learners, 0)
+            .set(Gauge::ConnectionDropProbability, 1);
         gauges.set_for(GaugeSet::QuotaCountLimitPerNamespace, "app", 10);
         let filled = lines(&metrics, &gauges);
         for present in [

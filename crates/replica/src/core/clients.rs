@@ -1,4 +1,5 @@
-//! The clients of a learner, and on a leader those that it has kept over an election until they write again.
+//! The clients of a learner, and on a leader those that it has kept over an election until they
+//! write again.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
@@ -10,7 +11,8 @@ struct Attached {
     connection: ConnId,
     /// The end of the log when the client came here.
     since: Zxid,
-    /// The timeout of the connection, milliseconds. That of a resumed session may differ from the one in the tree.
+    /// The timeout of the connection, milliseconds. That of a resumed session may differ from the
+    /// one in the tree.
     timeout_ms: i32,
 }
 
@@ -18,7 +20,8 @@ struct Attached {
 #[derive(Default)]
 pub(super) struct Clients {
     attached: HashMap<SessionId, Attached>,
-    /// Sessions heard from since the last report to the leader, with their timeouts in milliseconds.
+    /// Sessions heard from since the last report to the leader, with their timeouts in
+    /// milliseconds.
     pub touched: HashMap<SessionId, i32>,
     /// Sessions kept over an election that have not written since.
     pub unproven: HashSet<SessionId>,
@@ -42,7 +45,9 @@ impl Clients {
 
     /// Names all sessions with a connection in the next report.
     pub fn touch_all(&mut self) {
-        self.touched.extend(self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms)));
+        self.touched.extend(
+            self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms)),
+        );
     }
 
     pub fn len(&self) -> usize {
@@ -50,7 +55,13 @@ impl Clients {
     }
 
     /// Lets only this connection write for the session. Returns the previous one.
-    pub fn attach(&mut self, session: SessionId, connection: ConnId, since: Zxid, timeout_ms: i32) -> Option<ConnId> {
+    pub fn attach(
+        &mut self,
+        session: SessionId,
+        connection: ConnId,
+        since: Zxid,
+        timeout_ms: i32,
+    ) -> Option<ConnId> {
         let old = self.attached.insert(session, Attached { connection, since, timeout_ms });
         self.prove(session);
         old.map(|old| old.connection)

@@ -1,9 +1,12 @@
-//! The numbers by which a member recognises the transactions of its clients (`own-answer`, `done-once`).
+//! The numbers by which a member recognises the transactions of its clients (`own-answer`,
+//! `done-once`).
 //!
-//! A transaction names a session and a cxid, and no connection. ZooKeeper takes the client's xid for the cxid. But a session that moves
-//! has two connections for a while, at two members, and many clients count from 1 on each. Each member could then take the other's
-//! transaction for the answer to its own request. So only the first connection of a session uses its xids. Later ones, and requests
-//! that are handed on to another leader, get negative numbers that contain the member's own.
+//! A transaction names a session and a cxid, and no connection. ZooKeeper takes the client's xid
+//! for the cxid. But a session that moves has two connections for a while, at two members, and many
+//! clients count from 1 on each. Each member could then take the other's transaction for the answer
+//! to its own request. So only the first connection of a session uses its xids. Later ones, and
+//! requests that are handed on to another leader, get negative numbers that contain the member's
+//! own.
 
 use super::Core;
 use crate::request::ConnId;
@@ -23,7 +26,8 @@ pub(super) struct Cxids {
 }
 
 impl Core {
-    /// Notes that a connection has resumed its session. A standalone server has no other member to be confused with.
+    /// Notes that a connection has resumed its session. A standalone server has no other member to
+    /// be confused with.
     pub(super) fn note_resumed(&mut self, connection: ConnId) {
         if !self.zab.is_standalone() {
             self.cxids.resumed.insert(connection);
@@ -34,7 +38,10 @@ impl Core {
     #[inline]
     pub(super) fn cxid_of(&mut self, connection: ConnId, xid: i32) -> i32 {
         let cxids = &mut self.cxids;
-        if !rules::needs_own_cxid(cxids.is_handed_on, !cxids.resumed.is_empty() && cxids.resumed.contains(&connection)) {
+        if !rules::needs_own_cxid(
+            cxids.is_handed_on,
+            !cxids.resumed.is_empty() && cxids.resumed.contains(&connection),
+        ) {
             return xid;
         }
         cxids.counter = (cxids.counter + 1) % (1 << COUNTER_BITS);

@@ -10,7 +10,8 @@ const SCRATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Encoder {
-    /// The present transaction. [`Preparation`](crate::prepare::Preparation) appends its body to the header.
+    /// The present transaction. [`Preparation`](crate::prepare::Preparation) appends its body to
+    /// the header.
     pub scratch: Vec<u8>,
     blocks: Blocks,
 }
@@ -23,7 +24,8 @@ impl Encoder {
         txn::write_header(&mut self.scratch, header);
     }
 
-    /// Ends a transaction with the digest. Returns its payload, or `None` if that is longer than `max_length` bytes.
+    /// Ends a transaction with the digest. Returns its payload, or `None` if that is longer than
+    /// `max_length` bytes.
     #[inline]
     pub fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
         txn::write_digest(&mut self.scratch, digest);

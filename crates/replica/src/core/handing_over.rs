@@ -1,5 +1,5 @@
-//! A leader that hands over prepares no more transactions. Requests that need one wait until its role has ended, and then meet the
-//! next role like new ones.
+//! A leader that hands over prepares no more transactions. Requests that need one wait until its
+//! role has ended, and then meet the next role like new ones.
 
 use super::leading::LearnerRequest;
 use super::{Core, Input, Role};
@@ -14,9 +14,13 @@ pub(super) enum Held {
 }
 
 impl Core {
-    /// Keeps a request that needs a transaction while this leader hands over. Returns all other inputs.
+    /// Keeps a request that needs a transaction while this leader hands over. Returns all other
+    /// inputs.
     pub(super) fn hold_back(&mut self, input: Input) -> Option<Input> {
-        let is_held = matches!(input, Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. });
+        let is_held = matches!(
+            input,
+            Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. }
+        );
         // What is due now is found again by the next leader.
         if !self.zab.is_handing_over() || !(is_held || matches!(input, Input::Reap { .. })) {
             return Some(input);
@@ -27,10 +31,12 @@ impl Core {
         None
     }
 
-    /// As [`Self::hold_back`], for requests of learners. One may come in with the packet at which the leader gives up handing over, and
-    /// must not overtake those that still wait.
+    /// As [`Self::hold_back`], for requests of learners. One may come in with the packet at which
+    /// the leader gives up handing over, and must not overtake those that still wait.
     pub(super) fn hold_back_learner(&mut self, request: LearnerRequest) -> Option<LearnerRequest> {
-        if (!self.zab.is_handing_over() && self.held.is_empty()) || matches!(request, LearnerRequest::Touch(..)) {
+        if (!self.zab.is_handing_over() && self.held.is_empty())
+            || matches!(request, LearnerRequest::Touch(..))
+        {
             return Some(request);
         }
         self.held.push(Held::Learner(request));
@@ -45,8 +51,11 @@ impl Core {
         for held in std::mem::take(&mut self.held) {
             match held {
                 Held::Own(input) => self.handle(now, tree, input),
-                // The learner sends its requests to the next leader. This one must not carry them out, too.
-                Held::Learner(request) if matches!(self.role, Role::Leading) => self.learner_request(now, tree, request),
+                // The learner sends its requests to the next leader. This one must not carry them
+                // out, too.
+                Held::Learner(request) if matches!(self.role, Role::Leading) => {
+                    self.learner_request(now, tree, request)
+                }
                 Held::Learner(_) => {}
             }
         }

@@ -50,14 +50,41 @@ impl InFlight {
     /// Creates an entry for which no client of this server waits.
     pub fn new(session: SessionId, awaits: Awaits) -> Self {
         let (body, was_handed_on) = (Bytes::new(), false);
-        Self { session, awaits, body, identities: None, cxid: 0, was_handed_on, origin: None, plan: None, opens: None, closes: None }
+        Self {
+            session,
+            awaits,
+            body,
+            identities: None,
+            cxid: 0,
+            was_handed_on,
+            origin: None,
+            plan: None,
+            opens: None,
+            closes: None,
+        }
     }
 
     /// Creates an entry for a write that is proposed here.
     #[inline]
-    pub fn proposed(session: SessionId, zxid: Zxid, origin: Option<Origin>, plan: Option<Plan>) -> Self {
+    pub fn proposed(
+        session: SessionId,
+        zxid: Zxid,
+        origin: Option<Origin>,
+        plan: Option<Plan>,
+    ) -> Self {
         let (awaits, body) = (Awaits::Txn(zxid), Bytes::new());
-        Self { session, awaits, body, identities: None, cxid: 0, was_handed_on: false, origin, plan, opens: None, closes: None }
+        Self {
+            session,
+            awaits,
+            body,
+            identities: None,
+            cxid: 0,
+            was_handed_on: false,
+            origin,
+            plan,
+            opens: None,
+            closes: None,
+        }
     }
 
     /// Creates an entry for which a client of this server waits.
@@ -66,10 +93,13 @@ impl InFlight {
         Self { origin: Some(origin), cxid, ..Self::new(session, awaits) }
     }
 
-    /// Returns whether the entry waits for this transaction, and its commit neither opens nor closes a session.
+    /// Returns whether the entry waits for this transaction, and its commit neither opens nor
+    /// closes a session.
     #[inline]
     pub fn is_write(&self, zxid: Zxid) -> bool {
-        matches!(self.awaits, Awaits::Txn(at) if at == zxid) && self.opens.is_none() && self.closes.is_none()
+        matches!(self.awaits, Awaits::Txn(at) if at == zxid)
+            && self.opens.is_none()
+            && self.closes.is_none()
     }
 
     /// Returns the session and cxid by which a learner recognises the transaction.
@@ -85,7 +115,8 @@ impl InFlight {
     /// Returns the bytes of the request, with those of its client's identities.
     pub fn bytes(&self) -> usize {
         let identities = self.identities.iter().flat_map(|identities| identities.iter());
-        self.body.len() + identities.map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>()
+        self.body.len()
+            + identities.map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>()
     }
 
     /// Returns the request as the client's front has submitted it.
@@ -93,7 +124,8 @@ impl InFlight {
     /// # Panics
     /// No client of this server waits for it.
     pub fn into_write(self) -> Write {
-        let Origin { connection, session, xid, op, before, received_ms } = self.origin.expect("a client waits for it");
+        let Origin { connection, session, xid, op, before, received_ms } =
+            self.origin.expect("a client waits for it");
         let identities = self.identities.unwrap_or_default();
         Write { connection, session, xid, op, body: self.body, identities, before, received_ms }
     }

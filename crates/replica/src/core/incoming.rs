@@ -1,5 +1,5 @@
-//! Checks transactions of other servers before they are logged or acknowledged. One that cannot be read would end this
-//! server at its commit, and again at every start.
+//! Checks transactions of other servers before they are logged or acknowledged. One that cannot be
+//! read would end this server at its commit, and again at every start.
 
 use super::{Core, Output};
 use crate::prepare::PrepareOptions;
@@ -26,16 +26,22 @@ impl fmt::Display for Unfit {
             Unfit::Unreadable(error) => write!(f, "it cannot be read: {error}"),
             Unfit::OtherZxid(zxid) => write!(f, "its header has the zxid {zxid}"),
             Unfit::BadPath(path) => write!(f, "it creates a node at the invalid path {path:?}"),
-            Unfit::NoOwner(session) => write!(f, "it creates an ephemeral node of {session}, which is no valid session id"),
+            Unfit::NoOwner(session) => {
+                write!(f, "it creates an ephemeral node of {session}, which is no valid session id")
+            }
         }
     }
 }
 
 impl Core {
-    /// Passes a packet to the peer. If it contains an unfit transaction, the link is closed instead.
+    /// Passes a packet to the peer. If it contains an unfit transaction, the link is closed
+    /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
-        let unfit = transaction(&packet).and_then(|payload| check(packet.zxid, payload, &self.options.prepare).err());
-        let Some(unfit) = unfit else { return self.zab.handle(now_ms, Zab::Packet { link, packet }) };
+        let unfit = transaction(&packet)
+            .and_then(|payload| check(packet.zxid, payload, &self.options.prepare).err());
+        let Some(unfit) = unfit else {
+            return self.zab.handle(now_ms, Zab::Packet { link, packet });
+        };
         warn!("Closing a link: its transaction {} is refused, since {unfit}", packet.zxid);
         self.outputs.push_back(Output::Peer(PeerStep::Close { link }));
         self.zab.handle(now_ms, Zab::LinkDown { link });
@@ -66,8 +72,8 @@ fn check(zxid: Zxid, payload: &[u8], options: &PrepareOptions) -> Result<(), Unf
     }
 }
 
-/// Refuses nodes that a snapshot could not represent: an empty name looks like its end, and an owner of an unknown type
-/// cannot be read back.
+/// Refuses nodes that a snapshot could not represent: an empty name looks like its end, and an
+/// owner of an unknown type cannot be read back.
 fn check_create(txn: &Txn<'_>, session: SessionId, options: &PrepareOptions) -> Result<(), Unfit> {
     let (path, ephemeral) = match txn {
         Txn::Create(t) | Txn::Create2(t) => (&t.path, t.ephemeral),

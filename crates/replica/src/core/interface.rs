@@ -21,19 +21,23 @@ pub struct CoreOptions {
     pub prepare: PrepareOptions,
     /// Whether transactions carry the tree's digest (`zookeeper.digest.enabled`).
     pub digest_enabled: bool,
-    /// Whether the transaction that ends a session lists its ephemeral nodes (`zookeeper.closeSessionTxn.enabled`).
+    /// Whether the transaction that ends a session lists its ephemeral nodes
+    /// (`zookeeper.closeSessionTxn.enabled`).
     pub close_session_txn: bool,
-    /// Length of the longest transaction that every server can read, bytes (`jute.maxbuffer` and its extra).
+    /// Length of the longest transaction that every server can read, bytes (`jute.maxbuffer` and
+    /// its extra).
     pub max_length: i32,
     /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
-    /// Time without a leader after which a member serves reads, milliseconds (`readonlymode.enabled`).
+    /// Time without a leader after which a member serves reads, milliseconds
+    /// (`readonlymode.enabled`).
     pub read_only_after_ms: Option<u64>,
     /// The reports to the leader, which the fronts read.
     pub reports: Arc<Reports>,
 }
 
-/// Whether new sessions are local: known to the server of the client only, and opened and closed without a transaction.
+/// Whether new sessions are local: known to the server of the client only, and opened and closed
+/// without a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LocalSessions {
     /// New sessions are global.
@@ -41,7 +45,8 @@ pub enum LocalSessions {
     Off,
     /// New sessions are local (`localSessionsEnabled`).
     On,
-    /// New sessions are local and become global with their first ephemeral node (`localSessionsUpgradingEnabled`).
+    /// New sessions are local and become global with their first ephemeral node
+    /// (`localSessionsUpgradingEnabled`).
     Upgraded,
 }
 
@@ -90,7 +95,8 @@ pub enum Input {
         /// Last durable zxid.
         through: Zxid,
     },
-    /// The log has no space: nothing from this zxid on was written, and nothing will be before [`Input::SpaceIsBack`].
+    /// The log has no space: nothing from this zxid on was written, and nothing will be before
+    /// [`Input::SpaceIsBack`].
     LogRefused {
         /// First zxid that was not written.
         from: Zxid,
@@ -115,7 +121,8 @@ pub enum Input {
     Reap {
         /// Path of the node.
         path: String,
-        /// Time after which a container that has never had children is deleted, milliseconds; 0 for never.
+        /// Time after which a container that has never had children is deleted, milliseconds; 0 for
+        /// never.
         max_never_used_ms: i64,
     },
     /// A step of [`Output::Disk`], and everything before it, is durable.
@@ -154,26 +161,28 @@ pub enum Input {
         /// Number of the link.
         link: LinkId,
     },
-    /// A part of a snapshot has arrived, or a part of a synchronisation was sent: the link is alive.
+    /// A part of a snapshot has arrived, or a part of a synchronisation was sent: the link is
+    /// alive.
     Progress {
         /// Number of the link.
         link: LinkId,
     },
-    /// The process did not run between `since_ms` and now, so clients could not be heard. Comes before [`Input::Tick`].
+    /// The process did not run between `since_ms` and now, so clients could not be heard. Comes
+    /// before [`Input::Tick`].
     Stalled {
         /// Beginning of the pause, milliseconds of the monotonic clock.
         since_ms: u64,
     },
-    /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps but barriers are skipped up to
-    /// [`DiskStep::Resume`].
+    /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps
+    /// but barriers are skipped up to [`DiskStep::Resume`].
     CutRefused,
     /// A link has ended.
     LinkDown {
         /// Number of the link.
         link: LinkId,
     },
-    /// This server is to hand over if it leads. If it follows and is to lead, it asks its leader. Requests that need a transaction
-    /// wait until the leader's role has ended.
+    /// This server is to hand over if it leads. If it follows and is to lead, it asks its leader.
+    /// Requests that need a transaction wait until the leader's role has ended.
     HandOver {
         /// What it does afterwards.
         departure: Departure,
@@ -212,9 +221,11 @@ pub enum Output {
         /// The item.
         item: Item,
     },
-    /// Serve these clients from now on. With [`Service::None`] each front closes all its connections.
+    /// Serve these clients from now on. With [`Service::None`] each front closes all its
+    /// connections.
     Serve(Service),
-    /// Send [`Input::Applied`] as soon as everything committed is applied: the new leader waits for it to serve clients.
+    /// Send [`Input::Applied`] as soon as everything committed is applied: the new leader waits for
+    /// it to serve clients.
     CatchUp,
 }
 

@@ -1,7 +1,9 @@
-//! Clients and their requests between two leaders. Connections stay open, reads go on, and what needs a leader waits.
+//! Clients and their requests between two leaders. Connections stay open, reads go on, and what
+//! needs a leader waits.
 //!
-//! The queue of requests outlives the role. A new leader's history answers those whose transactions it holds; the others were
-//! never carried out and never will be, so they are handed on. `docs/internals/consensus.md` has the invariants.
+//! The queue of requests outlives the role. A new leader's history answers those whose transactions
+//! it holds; the others were never carried out and never will be, so they are handed on.
+//! `docs/internals/consensus.md` has the invariants.
 
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
 use crate::apply::{Commit, Origin, Outcome};
@@ -22,7 +24,8 @@ use std::collections::BTreeMap;
 enum Held {
     /// `is_again`: an earlier leader has got it and has not carried it out.
     Write { write: Write, is_again: bool },
-    /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is closed, as by ZooKeeper.
+    /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is
+    /// closed, as by ZooKeeper.
     Dropped,
     /// Needs no leader, and keeps its place behind such a write.
     Answer(InFlight),
@@ -33,11 +36,13 @@ enum Held {
 pub(super) struct Keeping {
     /// How long after the last word of a leader clients are kept, milliseconds; 0: not at all.
     limit_ms: u64,
-    /// When all clients are let go if there is no leader before, milliseconds of the monotonic clock.
+    /// When all clients are let go if there is no leader before, milliseconds of the monotonic
+    /// clock.
     until_ms: Option<u64>,
     /// How long they are kept without the prospect of a leader, milliseconds.
     patience_ms: u64,
-    /// After a role without a lease: sessions that another leader may end earlier, by the time when they are let go.
+    /// After a role without a lease: sessions that another leader may end earlier, by the time when
+    /// they are let go.
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
@@ -50,7 +55,8 @@ pub(super) struct Keeping {
 
 /// Settings and time.
 impl Core {
-    /// Keeps clients connected without a leader until so long after the last word of one, and lets new ones wait for as long.
+    /// Keeps clients connected without a leader until so long after the last word of one, and lets
+    /// new ones wait for as long.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
         (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
@@ -66,7 +72,9 @@ impl Core {
 
     /// Lets clients go that have waited for too long, or wait in vain (`waiting-can-pay`).
     pub(super) fn end_waiting(&mut self, now: Now) {
-        while let Some(entry) = self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms) {
+        while let Some(entry) =
+            self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
+        {
             for session in entry.remove() {
                 if let Some(connection) = self.clients.remove(session) {
                     self.close(connection);
@@ -77,9 +85,14 @@ impl Core {
             info!("There has been no leader for too long: clients are disconnected");
             self.let_go(Service::None);
         }
-        let is_in_vain = |_: &mut u64| rules::gives_up(self.zab.without_prospect_ms(now.mono_ms), self.keeping.patience_ms);
+        let is_in_vain = |_: &mut u64| {
+            rules::gives_up(self.zab.without_prospect_ms(now.mono_ms), self.keeping.patience_ms)
+        };
         if self.keeping.until_ms.take_if(is_in_vain).is_some() {
-            info!("No election is within reach, and no leader can be joined: clients are disconnected");
+            info!(
+                "No election is within reach, and no leader can be joined: clients are \
+                 disconnected"
+            );
             self.let_go(Service::None);
         }
     }
@@ -87,11 +100,12 @@ impl Core {
 
 /// The end of a role.
 impl Core {
-    /// Ends the role. Its clients stay connected if the next leader can tell what has become of their requests.
+    /// Ends the role. Its clients stay connected if the next leader can tell what has become of
+    /// their requests.
     pub(super) fn end_role(&mut self, now: Now, tree: &Tree, reason: &str) {
         self.leave_role(now, tree, reason);
-        // The first report to the next leader names all kept sessions. It may have counted their timeouts since long before, and
-        // reports that were sent last can be lost with the link.
+        // The first report to the next leader names all kept sessions. It may have counted their
+        // timeouts since long before, and reports that were sent last can be lost with the link.
         self.clients.touch_all();
     }
 
@@ -105,10 +119,17 @@ impl Core {
         let is_in_time = self.keeping.limit_ms > 0 && until_ms > now.mono_ms;
         match role {
             // Nobody was served since the last election. Clients of the time before stay.
-            Role::Looking | Role::CatchingUp(_) | Role::Returning if self.keeping.limit_ms > 0 => return,
+            Role::Looking | Role::CatchingUp(_) | Role::Returning if self.keeping.limit_ms > 0 => {
+                return;
+            }
             Role::Learning(learning) if is_in_time => self.keep_questions(learning),
             Role::Leading if is_in_time => self.keep_own_clients(),
-            Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Returning | Role::Leading | Role::Learning(_) => {
+            Role::Looking
+            | Role::ReadOnly
+            | Role::CatchingUp(_)
+            | Role::Returning
+            | Role::Leading
+            | Role::Learning(_) => {
                 let waits = self.keeping.limit_ms > 0;
                 self.keeping.until_ms = waits.then_some(now.mono_ms + self.keeping.limit_ms);
                 return self.let_go(if waits { Service::Waiting } else { Service::None });
@@ -127,12 +148,17 @@ impl Core {
 
     /// Bounds how long clients are kept that no lease has covered.
     ///
-    /// A new leader gives each session its whole timeout, so two thirds of it are safe while an election is on. A leader that stays
-    /// counts on from its last report of the session, which may be half a timeout old already. So little of the rest may be spent
-    /// on finding out whether there is an election.
+    /// A new leader gives each session its whole timeout, so two thirds of it are safe while an
+    /// election is on. A leader that stays counts on from its last report of the session, which may
+    /// be half a timeout old already. So little of the rest may be spent on finding out whether
+    /// there is an election.
     fn bound_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
         for (session, own_ms) in self.clients.sessions() {
-            let Some(timeout_ms) = tree.session_timeout_ms(session).map(|ms| u64::from(ms.min(own_ms).unsigned_abs())) else { continue };
+            let Some(timeout_ms) =
+                tree.session_timeout_ms(session).map(|ms| u64::from(ms.min(own_ms).unsigned_abs()))
+            else {
+                continue;
+            };
             self.keeping.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
             self.keeping.patience_ms = self.keeping.patience_ms.min(timeout_ms / 12);
         }
@@ -143,7 +169,11 @@ impl Core {
         let mut questions: Vec<_> = learning.returning.into_iter().collect();
         questions.sort_by_key(|(session, _)| *session);
         for (session, waiting) in questions {
-            let inputs = waiting.into_iter().map(|(connection, timeout_ms)| Input::ReopenSession { connection, session, timeout_ms });
+            let inputs = waiting.into_iter().map(|(connection, timeout_ms)| Input::ReopenSession {
+                connection,
+                session,
+                timeout_ms,
+            });
             self.keeping.asked.extend(inputs);
         }
     }
@@ -167,14 +197,17 @@ impl Core {
         self.options.reports.begin();
     }
 
-    /// Drops the requests in flight for which no client here waits, and those whose answer may rest on what is lost with the role.
+    /// Drops the requests in flight for which no client here waits, and those whose answer may rest
+    /// on what is lost with the role.
     fn keep_requests(&mut self) {
         for entry in std::mem::take(&mut self.in_flight) {
             match (&entry.awaits, &entry.origin) {
                 (Awaits::Returned(_), _) => {}
                 (_, None) => {
                     // The upgrade of a local session.
-                    if let Some(connection) = entry.opens.and_then(|session| self.clients.remove(session)) {
+                    if let Some(connection) =
+                        entry.opens.and_then(|session| self.clients.remove(session))
+                    {
                         self.close(connection);
                     }
                     continue;
@@ -195,23 +228,30 @@ impl Core {
         self.sessions = SessionTracker::new(self.options.tick_ms);
         self.ended = Ended::default();
         self.ephemeral_budgets.clear();
-        // The next leader may know these sessions. Their clients lose their connections and ask again.
+        // The next leader may know these sessions. Their clients lose their connections and ask
+        // again.
         self.denials.clear();
     }
 
     /// Drops all requests and disconnects all clients, who must treat their writes as undecided.
     pub(super) fn let_go(&mut self, service: Service) {
-        let held =
-            std::mem::take(&mut self.keeping.held).into_iter().flat_map(|(connection, held)| held.into_iter().map(move |_| connection));
+        let held = std::mem::take(&mut self.keeping.held)
+            .into_iter()
+            .flat_map(|(connection, held)| held.into_iter().map(move |_| connection));
         let is_counted = |origin: &Origin| origin.op != OpCode::CREATE_SESSION;
-        let in_flight = std::mem::take(&mut self.in_flight).into_iter().filter_map(|entry| entry.origin).filter(is_counted);
-        for connection in in_flight.map(|origin| origin.connection).chain(held).collect::<Vec<_>>() {
+        let in_flight = std::mem::take(&mut self.in_flight)
+            .into_iter()
+            .filter_map(|entry| entry.origin)
+            .filter(is_counted);
+        for connection in in_flight.map(|origin| origin.connection).chain(held).collect::<Vec<_>>()
+        {
             self.forget_write(connection);
         }
         self.keeping.asked.clear();
         self.keeping.ends.clear();
         self.clients = Default::default();
-        // As in Java, local sessions end with the role. A client that resumes one learns that it has expired.
+        // As in Java, local sessions end with the role. A client that resumes one learns that it
+        // has expired.
         self.local = SessionTracker::new(self.options.tick_ms);
         self.forget_term();
         self.outputs.push_back(Output::Serve(service));
@@ -224,8 +264,8 @@ impl Core {
         }
     }
 
-    /// Lets all kept clients go before a disk step that replaces the tree: transactions are skipped, and with them events and
-    /// answers (`only-forward`).
+    /// Lets all kept clients go before a disk step that replaces the tree: transactions are
+    /// skipped, and with them events and answers (`only-forward`).
     pub(super) fn check_step(&mut self, step: &DiskStep) {
         if self.keeping.until_ms.is_some() && rules::replaces_tree(step, self.keeping.committed) {
             self.let_go(Service::Waiting);
@@ -243,7 +283,8 @@ impl Core {
         }
     }
 
-    /// Returns whether a write has to wait for a leader, or for the word that its client is still connected.
+    /// Returns whether a write has to wait for a leader, or for the word that its client is still
+    /// connected.
     #[inline]
     pub(super) fn must_wait(&self, write: &Write) -> bool {
         (!self.keeping.held.is_empty() && self.keeping.held.contains_key(&write.connection))
@@ -257,18 +298,26 @@ impl Core {
             return self.close(connection);
         }
         let is_first = !self.keeping.held.contains_key(&connection);
-        self.keeping.held.entry(connection).or_default().push(Held::Write { write, is_again: false });
+        self.keeping
+            .held
+            .entry(connection)
+            .or_default()
+            .push(Held::Write { write, is_again: false });
         if is_first && matches!(self.role, Role::Leading | Role::Learning(_)) {
             self.ask_if_open(connection);
         }
     }
 
     fn ask_if_open(&mut self, connection: ConnId) {
-        self.outputs.push_back(Output::Front { front: connection.front, item: Item::AskIfOpen { connection } });
+        self.outputs.push_back(Output::Front {
+            front: connection.front,
+            item: Item::AskIfOpen { connection },
+        });
     }
 
     fn is_here(&self, session: SessionId, connection: ConnId) -> bool {
-        self.clients.connection(session).or_else(|| self.local.get(session)?.connection()) == Some(connection)
+        self.clients.connection(session).or_else(|| self.local.get(session)?.connection())
+            == Some(connection)
     }
 
     /// Drops the requests of a connection that has ended.
@@ -283,8 +332,8 @@ impl Core {
 
 /// The next leader.
 impl Core {
-    /// Returns whether a transaction of the next leader's history is that of the first request in flight. What is before that in the
-    /// queue is answered first.
+    /// Returns whether a transaction of the next leader's history is that of the first request in
+    /// flight. What is before that in the queue is answered first.
     pub(super) fn is_settled_by(&mut self, zxid: Zxid, header: &TxnHeader, payload: &[u8]) -> bool {
         self.keeping.committed = zxid;
         let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
@@ -298,18 +347,23 @@ impl Core {
         if !is_it || i64::from(zxid.epoch()) != self.keeping.epoch {
             return false;
         }
-        // A leader proposes a write after it has got the syncs before it, so all that these ask for comes earlier.
-        for sync in self.in_flight.range_mut(..at).filter(|entry| matches!(entry.awaits, Awaits::Sync)) {
+        // A leader proposes a write after it has got the syncs before it, so all that these ask for
+        // comes earlier.
+        for sync in
+            self.in_flight.range_mut(..at).filter(|entry| matches!(entry.awaits, Awaits::Sync))
+        {
             sync.awaits = Awaits::Synced;
         }
         self.answer_ready();
         true
     }
 
-    /// Begins to serve as a learner. If it is the last leader again, that one may not have read all that was sent to it before. It no
-    /// longer reads the old link, so what it has not proposed before the answer to a `sync` never will be.
+    /// Begins to serve as a learner. If it is the last leader again, that one may not have read all
+    /// that was sent to it before. It no longer reads the old link, so what it has not proposed
+    /// before the answer to a `sync` never will be.
     pub(super) fn begin_learning(&mut self, now: Now, tree: &Tree) {
-        let is_same_leader = self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
+        let is_same_leader =
+            self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
         if is_same_leader && self.zab.settles_by_sync() && !self.is_settled() {
             self.role = Role::Returning;
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
@@ -325,8 +379,8 @@ impl Core {
         self.resume(now, tree);
     }
 
-    /// Begins a term: lets the clients of the time before go unless its history holds all that will ever be of their requests
-    /// (`settled-first`).
+    /// Begins a term: lets the clients of the time before go unless its history holds all that will
+    /// ever be of their requests (`settled-first`).
     pub(super) fn settle(&mut self) {
         if self.keeping.until_ms.is_some() && !self.is_settled() {
             // The leader still has to learn that it was heard from them.
@@ -343,7 +397,8 @@ impl Core {
 
     /// Goes on with the clients of the time before the election.
     pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
-        (self.keeping.until_ms, self.keeping.ends, self.keeping.patience_ms) = (None, BTreeMap::new(), WITHOUT_PROSPECT_MS);
+        (self.keeping.until_ms, self.keeping.ends, self.keeping.patience_ms) =
+            (None, BTreeMap::new(), WITHOUT_PROSPECT_MS);
         self.outputs.push_back(Output::Serve(Service::Full));
         self.let_in();
         self.clients.begin_term();
@@ -356,7 +411,9 @@ impl Core {
         }
         for question in std::mem::take(&mut self.keeping.asked) {
             match question {
-                Input::OpenSession { connection, timeout_ms } => self.open_by_role(now, tree, connection, timeout_ms),
+                Input::OpenSession { connection, timeout_ms } => {
+                    self.open_by_role(now, tree, connection, timeout_ms)
+                }
                 Input::ReopenSession { connection, session, timeout_ms } => {
                     self.reopen_by_role(now, tree, connection, session, timeout_ms);
                 }
@@ -385,7 +442,9 @@ impl Core {
         let (session, connection) = (origin.session, origin.connection);
         if origin.op == OpCode::CREATE_SESSION {
             self.clients.remove(session);
-            if let Ok(CreateSessionTxn { time_out: timeout_ms }) = CreateSessionTxn::read(&mut Reader::new(&entry.body)) {
+            if let Ok(CreateSessionTxn { time_out: timeout_ms }) =
+                CreateSessionTxn::read(&mut Reader::new(&entry.body))
+            {
                 self.keeping.asked.push(Input::OpenSession { connection, timeout_ms });
             }
             return;
@@ -394,22 +453,39 @@ impl Core {
             return self.forget_write(connection);
         }
         let held = match entry.awaits {
-            Awaits::Txn(_) | Awaits::Forwarded if !rules::may_hand_on(entry.was_handed_on, entry.bytes()) => Held::Dropped,
-            Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => Held::Write { write: entry.into_write(), is_again: true },
-            Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => Held::Answer(entry),
+            Awaits::Txn(_) | Awaits::Forwarded
+                if !rules::may_hand_on(entry.was_handed_on, entry.bytes()) =>
+            {
+                Held::Dropped
+            }
+            Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
+                Held::Write { write: entry.into_write(), is_again: true }
+            }
+            Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => {
+                Held::Answer(entry)
+            }
         };
         self.keeping.held.entry(connection).or_default().push(held);
     }
 
-    /// Goes on with the writes of a client that has not left. Those of one that has written elsewhere since would undo what came
-    /// later (`newest-home`).
+    /// Goes on with the writes of a client that has not left. Those of one that has written
+    /// elsewhere since would undo what came later (`newest-home`).
     pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
         if !matches!(self.role, Role::Leading | Role::Learning(_)) {
             return;
         }
-        if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(|held| matches!(held, Held::Dropped))) {
-            // The requests stay here until the connection has ended, so that none behind the dropped one is carried out.
-            info!("Closing a connection: its request is too large to be handed on to this leader, or two others have had it");
+        if self
+            .keeping
+            .held
+            .get(&connection)
+            .is_some_and(|held| held.iter().any(|held| matches!(held, Held::Dropped)))
+        {
+            // The requests stay here until the connection has ended, so that none behind the
+            // dropped one is carried out.
+            info!(
+                "Closing a connection: its request is too large to be handed on to this leader, \
+                 or two others have had it"
+            );
             return self.close(connection);
         }
         let Some(held) = self.keeping.held.remove(&connection) else { return };
@@ -419,12 +495,15 @@ impl Core {
             Held::Dropped => None,
         });
         let Some(session) = session else { return };
-        if !self.is_here(session, connection) || rules::has_left(self.clients.has_strayed(session)) {
+        if !self.is_here(session, connection) || rules::has_left(self.clients.has_strayed(session))
+        {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
         self.clients.unproven.remove(&session);
-        if matches!(self.role, Role::Leading) && self.sessions.get(session).is_some_and(|session| session.owner.is_none()) {
+        if matches!(self.role, Role::Leading)
+            && self.sessions.get(session).is_some_and(|session| session.owner.is_none())
+        {
             self.clients.remove(session);
             self.sessions.attach(session, Some(Owner::Connection(connection)));
         }
@@ -435,7 +514,9 @@ impl Core {
                     self.counts.handed_on += u64::from(is_again);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
-                    self.in_flight.range_mut(before..).for_each(|entry| entry.was_handed_on = is_again);
+                    self.in_flight
+                        .range_mut(before..)
+                        .for_each(|entry| entry.was_handed_on = is_again);
                 }
                 Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),

@@ -1,10 +1,12 @@
-//! The core of a leader: checks writes, makes transactions of them and proposes these. Global sessions expire here and
-//! nowhere else. A standalone server is a leader without learners.
+//! The core of a leader: checks writes, makes transactions of them and proposes these. Global
+//! sessions expire here and nowhere else. A standalone server is a leader without learners.
 
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session, next_commits};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::prepare::Preparation;
-use crate::request::{BadMulti, ConnId, MultiRequest, Now, SpareWrites, Write, WriteRequest, read_multi_into};
+use crate::request::{
+    BadMulti, ConnId, MultiRequest, Now, SpareWrites, Write, WriteRequest, read_multi_into,
+};
 use crate::rules;
 use crate::sessions::{Owner, SessionTracker};
 use bytes::Bytes;
@@ -12,15 +14,18 @@ use log::{info, warn};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
-use oxkeeper_proto::{ControlKind, ErrorCode, InternalKind, JuteError, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid};
+use oxkeeper_proto::{
+    ControlKind, ErrorCode, InternalKind, JuteError, OpCode, OpKind, Reader, Record as _,
+    SessionId, WriteKind, Zxid,
+};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Input as Zab;
 use oxkeeper_zab::packet::AuthId;
 use oxkeeper_zab::{LinkId, Sid, SyncOrigin};
 use std::collections::VecDeque;
 
-/// Tickets of [`SyncOrigin::Local`]: for the `sync` of a client, and for the confirmation that a denied session needs.
-/// The syncs of each ticket are answered in order.
+/// Tickets of [`SyncOrigin::Local`]: for the `sync` of a client, and for the confirmation that a
+/// denied session needs. The syncs of each ticket are answered in order.
 const CLIENT_SYNC: u64 = 0;
 pub(super) const DENIAL_SYNC: u64 = 1;
 
@@ -30,7 +35,8 @@ pub(super) enum LearnerRequest {
     Forwarded(Forwarded),
     /// The learner, and the sessions that it has heard from, with their timeouts in milliseconds.
     Touch(Sid, Vec<(SessionId, i32)>),
-    /// The question whether a session that a client wants to resume is alive, with the timeout in milliseconds.
+    /// The question whether a session that a client wants to resume is alive, with the timeout in
+    /// milliseconds.
     Revalidate(LinkId, SessionId, i32),
 }
 
@@ -44,7 +50,8 @@ pub(super) struct Forwarded {
     pub auth: Vec<AuthId>,
 }
 
-/// A client whose session is unknown here. It gets this answer when a quorum has confirmed this leader.
+/// A client whose session is unknown here. It gets this answer when a quorum has confirmed this
+/// leader.
 pub(super) struct Denial {
     session: SessionId,
     pub asker: Owner,
@@ -77,7 +84,8 @@ impl From<JuteError> for Undecodable {
 
 /// Taking office.
 impl Core {
-    /// Starts to serve clients once the tree is up to date, first those requests that learners have sent meanwhile.
+    /// Starts to serve clients once the tree is up to date, first those requests that learners have
+    /// sent meanwhile.
     pub(super) fn begin_leading(&mut self, now: Now, tree: &Tree, waiting: Vec<LearnerRequest>) {
         self.settle();
         self.lead(now, tree);
@@ -108,8 +116,9 @@ impl Core {
 
 /// Requests of learners.
 impl Core {
-    /// Handles what a learner asks for. Each forwarded write becomes a transaction, if only one with an error, and these
-    /// keep the order of the requests: a Java learner waits for them in that order.
+    /// Handles what a learner asks for. Each forwarded write becomes a transaction, if only one
+    /// with an error, and these keep the order of the requests: a Java learner waits for them in
+    /// that order.
     pub(super) fn learner_request(&mut self, now: Now, tree: &Tree, request: LearnerRequest) {
         if let Role::CatchingUp(waiting) = &mut self.role {
             // The back-pressure on the learners' connections bounds this queue.
@@ -125,11 +134,17 @@ impl Core {
                 }
             }
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
-                let lives = self.sessions.touch_through(now.mono_ms, session, timeout_ms, self.zab.learner(link));
+                let lives = self.sessions.touch_through(
+                    now.mono_ms,
+                    session,
+                    timeout_ms,
+                    self.zab.learner(link),
+                );
                 if lives {
                     self.transfer_session(session, self.learner(link));
                 }
-                // A Java follower with observers of its own expects the answers in the order of its questions.
+                // A Java follower with observers of its own expects the answers in the order of its
+                // questions.
                 if lives && !self.denials.iter().any(|denial| denial.asker == Owner::Link(link)) {
                     self.zab.answer_revalidate(link, session, true);
                 } else {
@@ -142,20 +157,27 @@ impl Core {
     fn forwarded(&mut self, now: Now, tree: &Tree, request: &Forwarded) {
         let Forwarded { link, session, cxid, op, ref body, ref auth } = *request;
         match op.kind() {
-            Some(OpKind::Control(ControlKind::Sync)) => self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Link(link) }),
-            Some(OpKind::Internal(InternalKind::CreateSession)) => self.create_session(now, link, session, cxid, body),
-            Some(OpKind::Control(ControlKind::CloseSession)) => match self.check_forwarded_session(link, session) {
-                // As in Java, closing a session that is gone is a transaction, too.
-                Err(ErrorCode::SESSION_EXPIRED) if self.sessions.get(session).is_none() => {
-                    self.close_session(now, tree, session, cxid, None);
+            Some(OpKind::Control(ControlKind::Sync)) => {
+                self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Link(link) })
+            }
+            Some(OpKind::Internal(InternalKind::CreateSession)) => {
+                self.create_session(now, link, session, cxid, body)
+            }
+            Some(OpKind::Control(ControlKind::CloseSession)) => {
+                match self.check_forwarded_session(link, session) {
+                    // As in Java, closing a session that is gone is a transaction, too.
+                    Err(ErrorCode::SESSION_EXPIRED) if self.sessions.get(session).is_none() => {
+                        self.close_session(now, tree, session, cxid, None);
+                    }
+                    Err(error) => self.propose_error(now, session, cxid, error, None),
+                    Ok(()) => self.close_session(now, tree, session, cxid, None),
                 }
-                Err(error) => self.propose_error(now, session, cxid, error, None),
-                Ok(()) => self.close_session(now, tree, session, cxid, None),
-            },
+            }
             Some(OpKind::Write(_)) => match self.check_forwarded_session(link, session) {
                 Err(error) => self.propose_error(now, session, cxid, error, None),
                 Ok(()) => {
-                    let identities: Vec<Identity> = auth.iter().map(|a| Identity::new(&a.0, &a.1)).collect();
+                    let identities: Vec<Identity> =
+                        auth.iter().map(|a| Identity::new(&a.0, &a.1)).collect();
                     let write = ClientWrite { session, cxid, op, body, identities: &identities };
                     self.propose_write(now, tree, &write, None);
                 }
@@ -163,23 +185,37 @@ impl Core {
             Some(
                 OpKind::Read(_)
                 | OpKind::Control(ControlKind::Auth | ControlKind::Sasl)
-                | OpKind::Internal(InternalKind::Notification | InternalKind::Check | InternalKind::DeleteContainer | InternalKind::Error),
+                | OpKind::Internal(
+                    InternalKind::Notification
+                    | InternalKind::Check
+                    | InternalKind::DeleteContainer
+                    | InternalKind::Error,
+                ),
             )
             | None => {
-                let error = self.check_forwarded_session(link, session).err().unwrap_or(ErrorCode::UNIMPLEMENTED);
+                let error = self
+                    .check_forwarded_session(link, session)
+                    .err()
+                    .unwrap_or(ErrorCode::UNIMPLEMENTED);
                 self.propose_error(now, session, cxid, error, None);
             }
         }
     }
 
     /// Checks that a session may write through this learner, and makes the learner its owner.
-    fn check_forwarded_session(&mut self, link: LinkId, session: SessionId) -> Result<(), ErrorCode> {
+    fn check_forwarded_session(
+        &mut self,
+        link: LinkId,
+        session: SessionId,
+    ) -> Result<(), ErrorCode> {
         let learner = self.learner(link);
         match self.sessions.get(session) {
             None if self.may_be_local_to_learner(session) => {}
             None => return Err(ErrorCode::SESSION_EXPIRED),
             Some(s) if s.closing => return Err(ErrorCode::SESSION_EXPIRED),
-            Some(s) if s.owner.is_some_and(|owner| owner != learner) => return Err(ErrorCode::SESSION_MOVED),
+            Some(s) if s.owner.is_some_and(|owner| owner != learner) => {
+                return Err(ErrorCode::SESSION_MOVED);
+            }
             Some(_) => {}
         }
         self.sessions.attach(session, Some(learner));
@@ -192,11 +228,21 @@ impl Core {
     }
 
     fn may_be_local_to_learner(&self, session: SessionId) -> bool {
-        self.options.local_sessions != LocalSessions::Off && session.server_id() != self.options.sid && !self.ended.contains(session)
+        self.options.local_sessions != LocalSessions::Off
+            && session.server_id() != self.options.sid
+            && !self.ended.contains(session)
     }
 
-    fn create_session(&mut self, now: Now, link: LinkId, session: SessionId, cxid: i32, body: &Bytes) {
-        let Ok(CreateSessionTxn { time_out }) = CreateSessionTxn::read(&mut Reader::new(body)) else {
+    fn create_session(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        session: SessionId,
+        cxid: i32,
+        body: &Bytes,
+    ) {
+        let Ok(CreateSessionTxn { time_out }) = CreateSessionTxn::read(&mut Reader::new(body))
+        else {
             warn!("A learner asks for session {session} without a timeout");
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
@@ -214,11 +260,25 @@ impl Core {
         }
         let session = draw_session(&mut self.next_session, |id| self.sessions.get(id).is_some());
         self.sessions.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
-        let origin = Origin { connection, session, xid: 0, op: OpCode::CREATE_SESSION, before: Vec::new(), received_ms: now.mono_ms };
+        let origin = Origin {
+            connection,
+            session,
+            xid: 0,
+            op: OpCode::CREATE_SESSION,
+            before: Vec::new(),
+            received_ms: now.mono_ms,
+        };
         self.propose_session(now, session, 0, timeout_ms, Some(origin));
     }
 
-    pub(super) fn reopen_session(&mut self, now: Now, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+    pub(super) fn reopen_session(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         if self.sessions.renew(now.mono_ms, session, timeout_ms) {
             self.transfer_session(session, Owner::Connection(connection));
             self.resume_session(tree, connection, session, timeout_ms);
@@ -227,9 +287,12 @@ impl Core {
         }
     }
 
-    /// Makes this the owner of the session, and closes the connection of this server that it had before.
+    /// Makes this the owner of the session, and closes the connection of this server that it had
+    /// before.
     fn transfer_session(&mut self, session: SessionId, owner: Owner) {
-        if let Some(Owner::Connection(old)) = self.sessions.attach(session, Some(owner)).filter(|old| *old != owner) {
+        if let Some(Owner::Connection(old)) =
+            self.sessions.attach(session, Some(owner)).filter(|old| *old != owner)
+        {
             self.close(old);
         }
         if let Some(kept) = self.clients.remove(session) {
@@ -237,8 +300,9 @@ impl Core {
         }
     }
 
-    /// Tells a client that its session is unknown, as soon as a quorum has confirmed this leader. A leader that has been
-    /// deposed without noticing must not deny a session that its successor has opened. (Java's leader does not wait.)
+    /// Tells a client that its session is unknown, as soon as a quorum has confirmed this leader. A
+    /// leader that has been deposed without noticing must not deny a session that its successor has
+    /// opened. (Java's leader does not wait.)
     fn deny_when_confirmed(&mut self, now: Now, session: SessionId, asker: Owner, lives: bool) {
         self.denials.push_back(Denial { session, asker, lives });
         self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(DENIAL_SYNC) });
@@ -250,35 +314,63 @@ impl Core {
         match denial.asker {
             Owner::Link(link) => {
                 // The session may have ended since.
-                let lives = denial.lives && self.sessions.get(denial.session).is_some_and(|session| !session.closing);
+                let lives = denial.lives
+                    && self.sessions.get(denial.session).is_some_and(|session| !session.closing);
                 self.zab.answer_revalidate(link, denial.session, lives);
             }
             Owner::Connection(connection) => self.deny_session(connection),
         }
     }
 
-    fn close_session(&mut self, now: Now, tree: &Tree, session: SessionId, cxid: i32, origin: Option<Origin>) {
+    fn close_session(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        session: SessionId,
+        cxid: i32,
+        origin: Option<Origin>,
+    ) {
         self.sessions.set_closing(session);
         self.counts.closes += 1;
         let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader { client_id: session.0, cxid, zxid: zxid.0, time: now.wall_ms, kind: OpCode::CLOSE_SESSION.0 });
+        self.encoder.begin(&TxnHeader {
+            client_id: session.0,
+            cxid,
+            zxid: zxid.0,
+            time: now.wall_ms,
+            kind: OpCode::CLOSE_SESSION.0,
+        });
         let (mut budget, lists_nodes) = (0, self.options.close_session_txn);
-        self.preparation(now, tree, zxid, session, &[], &mut budget).close_session(session, lists_nodes);
+        self.preparation(now, tree, zxid, session, &[], &mut budget)
+            .close_session(session, lists_nodes);
         let payload = self.finish_encoding(usize::MAX).expect("without a limit");
-        self.propose(now, zxid, payload, InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) });
+        self.propose(
+            now,
+            zxid,
+            payload,
+            InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) },
+        );
     }
 
-    /// Ends the sessions whose time is up, unless a member's lease still covers them (`told-before-expiry`).
+    /// Ends the sessions whose time is up, unless a member's lease still covers them
+    /// (`told-before-expiry`).
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
         for (session, timeout_ms) in self.sessions.expired(now.mono_ms) {
             if self.is_disk_full {
                 self.sessions.reopen(now.mono_ms, session);
                 continue;
             }
-            let earliest_ms = self.sessions.get(session).map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
+            let earliest_ms = self
+                .sessions
+                .get(session)
+                .map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
             if earliest_ms > now.mono_ms {
-                // A member may still be answering the client. Its next report may decide that before its lease has run out.
-                self.sessions.defer(session, earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)));
+                // A member may still be answering the client. Its next report may decide that
+                // before its lease has run out.
+                self.sessions.defer(
+                    session,
+                    earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)),
+                );
                 continue;
             }
             self.counts.expired += 1;
@@ -328,18 +420,30 @@ impl Core {
             }
             Some(OpKind::Control(ControlKind::Sync)) => self.sync(now, body, origin),
             Some(OpKind::Write(_)) => {
-                let write = ClientWrite { session, cxid: self.cxid_of(connection, xid), op, body: &body, identities: &identities };
+                let write = ClientWrite {
+                    session,
+                    cxid: self.cxid_of(connection, xid),
+                    op,
+                    body: &body,
+                    identities: &identities,
+                };
                 self.propose_write(now, tree, &write, Some(origin));
                 self.remember_request(body, identities);
             }
-            Some(OpKind::Read(_) | OpKind::Control(ControlKind::Auth | ControlKind::Sasl) | OpKind::Internal(_)) | None => {
+            Some(
+                OpKind::Read(_)
+                | OpKind::Control(ControlKind::Auth | ControlKind::Sasl)
+                | OpKind::Internal(_),
+            )
+            | None => {
                 unreachable!("a front does not submit {op:?}")
             }
         }
     }
 
     fn sync(&mut self, now: Now, body: Bytes, origin: Origin) {
-        if SyncRequest::read(&mut Reader::with_max_length(&body, self.options.max_length)).is_err() {
+        if SyncRequest::read(&mut Reader::with_max_length(&body, self.options.max_length)).is_err()
+        {
             return self.answer(ErrorCode::MARSHALLING_ERROR, origin);
         }
         self.in_flight.push_back(InFlight { body, ..InFlight::asked(origin, Awaits::Sync) });
@@ -347,9 +451,16 @@ impl Core {
     }
 
     /// Proposes the transaction of a write, or one with the error if the write is refused.
-    fn propose_write(&mut self, now: Now, tree: &Tree, write: &ClientWrite<'_>, origin: Option<Origin>) {
+    fn propose_write(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        write: &ClientWrite<'_>,
+        origin: Option<Origin>,
+    ) {
         let ClientWrite { session, cxid, .. } = *write;
-        let request = read_write(write.op, write.body, self.options.max_length, &mut self.spare_writes);
+        let request =
+            read_write(write.op, write.body, self.options.max_length, &mut self.spare_writes);
         if let Err(Undecodable::Early) = request {
             warn!("Failed to process a request of session {session}: it cannot be decoded");
             return match origin {
@@ -383,13 +494,21 @@ impl Core {
         request: &WriteRequest<'_>,
     ) -> Result<Bytes, ErrorCode> {
         let ClientWrite { session, cxid, op, body: _, identities } = *write;
-        self.encoder.begin(&TxnHeader { client_id: session.0, cxid, zxid: zxid.0, time: now.wall_ms, kind: op.0 });
+        self.encoder.begin(&TxnHeader {
+            client_id: session.0,
+            cxid,
+            zxid: zxid.0,
+            time: now.wall_ms,
+            kind: op.0,
+        });
         let full_budget = self.full_ephemeral_budget();
         let budget_before = self.ephemeral_budgets.get(&session).copied().unwrap_or(full_budget);
         let mut budget = budget_before;
         self.preparation(now, tree, zxid, session, identities, &mut budget).write(request)?;
         // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
-        let payload = self.finish_encoding(self.options.max_length as usize).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let payload = self
+            .finish_encoding(self.options.max_length as usize)
+            .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         if budget != budget_before {
             self.ephemeral_budgets.insert(session, budget);
         }
@@ -414,7 +533,20 @@ impl Core {
         let (schemes, options, peer) = (&*self.schemes, &self.options.prepare, &self.zab);
         let (overlay, out) = (&mut self.overlay, &mut self.encoder.scratch);
         let time_ms = now.wall_ms;
-        Preparation { tree, overlay, schemes, options, peer, zxid, time_ms, session, identities, ephemeral_budget, refuses_ephemerals, out }
+        Preparation {
+            tree,
+            overlay,
+            schemes,
+            options,
+            peer,
+            zxid,
+            time_ms,
+            session,
+            identities,
+            ephemeral_budget,
+            refuses_ephemerals,
+            out,
+        }
     }
 
     /// Deletes a container or TTL node that is due, unless it has changed since it was found.
@@ -423,9 +555,19 @@ impl Core {
             return;
         }
         let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader { client_id: 0, cxid: 0, zxid: zxid.0, time: now.wall_ms, kind: OpCode::DELETE_CONTAINER.0 });
+        self.encoder.begin(&TxnHeader {
+            client_id: 0,
+            cxid: 0,
+            zxid: zxid.0,
+            time: now.wall_ms,
+            kind: OpCode::DELETE_CONTAINER.0,
+        });
         let mut budget = 0;
-        if self.preparation(now, tree, zxid, SessionId::NONE, &[], &mut budget).reap(path, max_never_used_ms).is_ok() {
+        if self
+            .preparation(now, tree, zxid, SessionId::NONE, &[], &mut budget)
+            .reap(path, max_never_used_ms)
+            .is_ok()
+        {
             info!("Attempting to delete candidate container: {path}");
             let payload = self.finish_encoding(usize::MAX).expect("without a limit");
             self.propose(now, zxid, payload, InFlight::new(SessionId::NONE, Awaits::Txn(zxid)));
@@ -457,19 +599,50 @@ impl Core {
         }
     }
 
-    pub(super) fn propose_session(&mut self, now: Now, session: SessionId, cxid: i32, time_out: i32, origin: Option<Origin>) {
+    pub(super) fn propose_session(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        cxid: i32,
+        time_out: i32,
+        origin: Option<Origin>,
+    ) {
         let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader { client_id: session.0, cxid, zxid: zxid.0, time: now.wall_ms, kind: OpCode::CREATE_SESSION.0 });
+        self.encoder.begin(&TxnHeader {
+            client_id: session.0,
+            cxid,
+            zxid: zxid.0,
+            time: now.wall_ms,
+            kind: OpCode::CREATE_SESSION.0,
+        });
         CreateSessionTxn { time_out }.write(&mut self.encoder.scratch);
         let payload = self.finish_encoding(usize::MAX).expect("without a limit");
-        self.propose(now, zxid, payload, InFlight { origin, opens: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) });
+        self.propose(
+            now,
+            zxid,
+            payload,
+            InFlight { origin, opens: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) },
+        );
     }
 
-    /// Proposes the refusal of a request that a learner has forwarded: the learner waits for a transaction.
-    fn propose_error(&mut self, now: Now, session: SessionId, cxid: i32, error: ErrorCode, origin: Option<Origin>) {
+    /// Proposes the refusal of a request that a learner has forwarded: the learner waits for a
+    /// transaction.
+    fn propose_error(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        cxid: i32,
+        error: ErrorCode,
+        origin: Option<Origin>,
+    ) {
         let zxid = self.begin_transaction();
         let payload = encode_error(now, session, cxid, zxid, error);
-        self.propose(now, zxid, payload, InFlight { origin, ..InFlight::new(session, Awaits::Txn(zxid)) });
+        self.propose(
+            now,
+            zxid,
+            payload,
+            InFlight { origin, ..InFlight::new(session, Awaits::Txn(zxid)) },
+        );
     }
 
     /// Applies what can be committed, now that the log is durable up to a zxid.
@@ -484,10 +657,16 @@ impl Core {
         self.committed = commits;
     }
 
-    /// Takes the first commits, as long as they are those of the requests at the head of the queue and change no session. Does the
-    /// same for them as [`Core::commit_own`], without moving each entry of the queue.
+    /// Takes the first commits, as long as they are those of the requests at the head of the queue
+    /// and change no session. Does the same for them as [`Core::commit_own`], without moving each
+    /// entry of the queue.
     fn commit_writes(&mut self, commits: &mut VecDeque<(Zxid, Bytes)>) {
-        let count = self.in_flight.iter().zip(&*commits).take_while(|(entry, (zxid, _))| entry.is_write(*zxid)).count();
+        let count = self
+            .in_flight
+            .iter()
+            .zip(&*commits)
+            .take_while(|(entry, (zxid, _))| entry.is_write(*zxid))
+            .count();
         if count > 0 {
             let next = next_commits(&mut self.outputs, &mut self.spare);
             next.reserve(count);
@@ -502,9 +681,14 @@ impl Core {
     /// Applies a proposal of this leader that is committed, after the answers that wait before it.
     pub(super) fn commit_own(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
         self.answer_ready();
-        let is_next = self.in_flight.front().is_some_and(|first| matches!(first.awaits, Awaits::Txn(at) if at == zxid));
+        let is_next = self
+            .in_flight
+            .front()
+            .is_some_and(|first| matches!(first.awaits, Awaits::Txn(at) if at == zxid));
         assert!(is_next, "{zxid} was committed out of order, or never proposed");
-        let Some(InFlight { origin, plan, opens, closes, .. }) = self.in_flight.pop_front() else { return };
+        let Some(InFlight { origin, plan, opens, closes, .. }) = self.in_flight.pop_front() else {
+            return;
+        };
         if let Some(session) = rules::opened(opens) {
             let timeout_ms = self.sessions.get(session).map_or(0, |session| session.timeout_ms);
             self.sessions.touch(now.mono_ms, session, timeout_ms);
@@ -512,22 +696,29 @@ impl Core {
         self.apply(origin, closes, Outcome::Txn { zxid, payload, plan });
     }
 
-    /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them with an error. Sessions
-    /// that they would have opened are closed; sessions that they would have closed live on.
+    /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
+    /// with an error. Sessions that they would have opened are closed; sessions that they would
+    /// have closed live on.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         if !self.is_disk_full {
-            warn!("No space left for the transaction log: writes are refused until there is room again");
+            warn!(
+                "No space left for the transaction log: writes are refused until there is room \
+                 again"
+            );
         }
         self.is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
-        let is_withdrawn = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(zxid) if zxid >= from);
+        let is_withdrawn =
+            |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(zxid) if zxid >= from);
         let first = self.in_flight.iter().position(is_withdrawn).unwrap_or(self.in_flight.len());
         for mut entry in self.in_flight.split_off(first) {
             if let Some(session) = entry.closes.take() {
                 self.sessions.reopen(now.mono_ms, session);
             }
             if let Some(session) = entry.opens.take() {
-                if let Some(connection) = self.sessions.remove(session).and_then(|session| session.connection()) {
+                if let Some(connection) =
+                    self.sessions.remove(session).and_then(|session| session.connection())
+                {
                     self.close(connection);
                 }
                 continue;
@@ -543,13 +734,24 @@ impl Core {
 }
 
 fn encode_error(now: Now, session: SessionId, cxid: i32, zxid: Zxid, error: ErrorCode) -> Bytes {
-    let header = TxnHeader { client_id: session.0, cxid, zxid: zxid.0, time: now.wall_ms, kind: OpCode::ERROR.0 };
+    let header = TxnHeader {
+        client_id: session.0,
+        cxid,
+        zxid: zxid.0,
+        time: now.wall_ms,
+        kind: OpCode::ERROR.0,
+    };
     txn::encode(&header, &Txn::Error(ErrorTxn { err: error.0 }), None).into()
 }
 
 /// Decodes the body of a write.
 #[inline]
-fn read_write<'a>(op: OpCode, body: &'a [u8], max_length: i32, spare: &mut SpareWrites) -> Result<WriteRequest<'a>, Undecodable> {
+fn read_write<'a>(
+    op: OpCode,
+    body: &'a [u8],
+    max_length: i32,
+    spare: &mut SpareWrites,
+) -> Result<WriteRequest<'a>, Undecodable> {
     let mut r = Reader::with_max_length(body, max_length);
     if op.kind() != Some(OpKind::Write(WriteKind::Multi)) {
         return WriteRequest::read_or(op, &mut r);

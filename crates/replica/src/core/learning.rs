@@ -1,5 +1,5 @@
-//! The core of a learner (follower or observer). Writes of its clients go to the leader in one queue. A committed
-//! transaction answers the first of them if session, cxid and content match.
+//! The core of a learner (follower or observer). Writes of its clients go to the leader in one
+//! queue. A committed transaction answers the first of them if session, cxid and content match.
 
 use super::{Awaits, Core, InFlight, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
@@ -10,14 +10,17 @@ use log::warn;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::txn;
-use oxkeeper_proto::{ControlKind, ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid};
+use oxkeeper_proto::{
+    ControlKind, ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid,
+};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
 /// What a learner waits for.
 #[derive(Default)]
 pub(super) struct Learning {
-    /// Clients that resume a session and wait for the leader's answer, oldest question first. With each the timeout.
+    /// Clients that resume a session and wait for the leader's answer, oldest question first. With
+    /// each the timeout.
     pub returning: HashMap<SessionId, VecDeque<(ConnId, i32)>>,
 }
 
@@ -31,19 +34,34 @@ impl Core {
     }
 
     /// Asks the leader to open a session.
-    pub(super) fn forward_session(&mut self, now: Now, tree: &Tree, connection: ConnId, timeout_ms: i32) {
-        let is_taken = |id| tree.session_timeout_ms(id).is_some() || self.clients.connection(id).is_some();
+    pub(super) fn forward_session(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        timeout_ms: i32,
+    ) {
+        let is_taken =
+            |id| tree.session_timeout_ms(id).is_some() || self.clients.connection(id).is_some();
         let session = draw_session(&mut self.next_session, is_taken);
         self.clients.attach(session, connection, Zxid::ZERO, timeout_ms);
         self.clients.touch(session, timeout_ms);
         let mut body = Vec::new();
         CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
-        let origin = Origin { connection, session, xid: 0, op: OpCode::CREATE_SESSION, before: Vec::new(), received_ms: now.mono_ms };
+        let origin = Origin {
+            connection,
+            session,
+            xid: 0,
+            op: OpCode::CREATE_SESSION,
+            before: Vec::new(),
+            received_ms: now.mono_ms,
+        };
         self.send_request(body.into(), None, origin, Awaits::Forwarded);
     }
 
-    /// Asks the leader whether a session that a client wants to resume is alive. The session's earlier connection here may no
-    /// longer write: behind this question, the leader would take its writes for those of the new connection.
+    /// Asks the leader whether a session that a client wants to resume is alive. The session's
+    /// earlier connection here may no longer write: behind this question, the leader would take its
+    /// writes for those of the new connection.
     pub(super) fn revalidate(&mut self, connection: ConnId, session: SessionId, timeout_ms: i32) {
         self.learning().returning.entry(session).or_default().push_back((connection, timeout_ms));
         if let Some(old) = self.clients.remove(session) {
@@ -56,7 +74,9 @@ impl Core {
     pub(super) fn revalidated(&mut self, tree: &Tree, session: SessionId, is_valid: bool) {
         let Role::Learning(learning) = &mut self.role else { return };
         let Some(waiting) = learning.returning.get_mut(&session) else {
-            return warn!("The leader has answered for session {session}, for which it was not asked");
+            return warn!(
+                "The leader has answered for session {session}, for which it was not asked"
+            );
         };
         let Some((connection, timeout_ms)) = waiting.pop_front() else { return };
         let has_newer_connection = !waiting.is_empty();
@@ -71,31 +91,38 @@ impl Core {
             return self.close(connection);
         }
         let last = self.zab.last_logged();
-        if let Some(old) = self.clients.attach(session, connection, last, timeout_ms).filter(|old| *old != connection) {
+        if let Some(old) = self
+            .clients
+            .attach(session, connection, last, timeout_ms)
+            .filter(|old| *old != connection)
+        {
             self.close(old);
         }
         self.resume_session(tree, connection, session, timeout_ms);
     }
 
-    /// Closes the session's connection here: its client has gone to an observer that this follower feeds.
+    /// Closes the session's connection here: its client has gone to an observer that this follower
+    /// feeds.
     pub(super) fn session_moved(&mut self, session: SessionId) {
         if let Some(old) = self.clients.remove(session) {
             self.close(old);
         }
     }
 
-    /// Reports to the leader which sessions were heard from. The leader counts their timeouts from this answer, so the fronts
-    /// have to touch each session again when they next hear from it.
+    /// Reports to the leader which sessions were heard from. The leader counts their timeouts from
+    /// this answer, so the fronts have to touch each session again when they next hear from it.
     pub(super) fn report(&mut self, zxid: Zxid) {
         self.options.reports.begin();
-        let touched: Vec<(SessionId, i32)> = std::mem::take(&mut self.clients.touched).into_iter().collect();
+        let touched: Vec<(SessionId, i32)> =
+            std::mem::take(&mut self.clients.touched).into_iter().collect();
         self.zab.answer_ping(zxid, &touched);
     }
 }
 
 /// Writes.
 impl Core {
-    /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would end a Java leader.
+    /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would
+    /// end a Java leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let origin = Origin { connection, session, xid, op, before, received_ms };
@@ -120,20 +147,37 @@ impl Core {
         self.send_request(body, Some(identities), origin, awaits);
     }
 
-    fn send_request(&mut self, body: Bytes, identities: Option<Identities>, origin: Origin, awaits: Awaits) {
-        let auth = identities.as_ref().map(|all| all.iter().map(|one| (one.scheme.to_string(), one.id.to_string())).collect());
+    fn send_request(
+        &mut self,
+        body: Bytes,
+        identities: Option<Identities>,
+        origin: Origin,
+        awaits: Awaits,
+    ) {
+        let auth = identities.as_ref().map(|all| {
+            all.iter().map(|one| (one.scheme.to_string(), one.id.to_string())).collect()
+        });
         let cxid = self.cxid_of(origin.connection, origin.xid);
         self.zab.request(origin.session, cxid, origin.op, body.clone(), auth);
-        self.in_flight.push_back(InFlight { body, identities, cxid, ..InFlight::asked(origin, awaits) });
+        self.in_flight.push_back(InFlight {
+            body,
+            identities,
+            cxid,
+            ..InFlight::asked(origin, awaits)
+        });
     }
 
-    /// Applies a committed transaction, and answers the first request in flight if it was the cause. Without a role it is one of
-    /// the next leader's history, and the request was sent to the last one.
+    /// Applies a committed transaction, and answers the first request in flight if it was the
+    /// cause. Without a role it is one of the next leader's history, and the request was sent to
+    /// the last one.
     pub(super) fn commit_foreign(&mut self, zxid: Zxid, payload: Bytes) {
         self.answer_ready();
-        let header = TxnHeader::read(&mut Reader::new(&payload)).expect("a committed payload is a transaction");
+        let header = TxnHeader::read(&mut Reader::new(&payload))
+            .expect("a committed payload is a transaction");
         let session = SessionId(header.client_id);
-        let is_next = |entry: &InFlight| matches!(entry.awaits, Awaits::Forwarded) && entry.txn_id() == (session, header.cxid);
+        let is_next = |entry: &InFlight| {
+            matches!(entry.awaits, Awaits::Forwarded) && entry.txn_id() == (session, header.cxid)
+        };
         let is_ours = match self.role {
             Role::Learning(_) => self.in_flight.front().is_some_and(is_next),
             _ => self.is_settled_by(zxid, &header, &payload),
@@ -141,8 +185,10 @@ impl Core {
         let entry = if is_ours { self.in_flight.pop_front() } else { None };
         let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opens.is_some());
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
-        // A connection at a member on ZooKeeper uses its own xids, also after it has taken the session over from here.
-        let is_strange = entry.as_ref().is_some_and(|entry| !outcome::fits(entry.op(), &entry.body, &payload));
+        // A connection at a member on ZooKeeper uses its own xids, also after it has taken the
+        // session over from here.
+        let is_strange =
+            entry.as_ref().is_some_and(|entry| !outcome::fits(entry.op(), &entry.body, &payload));
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
         let mut close = origin.take_if(|_| is_moved || is_strange).map(|origin| origin.connection);
@@ -156,12 +202,17 @@ impl Core {
         if header.kind == OpCode::CLOSE_SESSION.0 {
             self.clients.touched.remove(&session);
             let attached = self.clients.remove(session);
-            // A client that has closed its session itself gets the reply before its connection is closed.
+            // A client that has closed its session itself gets the reply before its connection is
+            // closed.
             close = close.or(origin.as_ref().map(|origin| origin.connection)).or(attached);
         } else if is_upgrade && header.kind == OpCode::ERROR.0 {
             close = self.clients.remove(session);
         }
-        self.add_commit(Commit { outcome: Outcome::Txn { zxid, payload, plan: None }, origin, close });
+        self.add_commit(Commit {
+            outcome: Outcome::Txn { zxid, payload, plan: None },
+            origin,
+            close,
+        });
     }
 }
 
@@ -170,16 +221,25 @@ fn can_be_decoded(op: OpCode, body: &[u8], max_length: i32) -> bool {
     match op.kind() {
         Some(OpKind::Control(ControlKind::CloseSession)) => true,
         Some(OpKind::Control(ControlKind::Sync)) => SyncRequest::read(&mut r).is_ok(),
-        Some(OpKind::Write(WriteKind::Multi)) => matches!(read_multi(&mut r), Ok(MultiRequest::Writes(_))),
-        Some(OpKind::Write(_)) => WriteRequest::read(op, &mut r).is_ok_and(|request| request.has_path()),
-        Some(OpKind::Read(_) | OpKind::Control(ControlKind::Auth | ControlKind::Sasl) | OpKind::Internal(_)) | None => {
+        Some(OpKind::Write(WriteKind::Multi)) => {
+            matches!(read_multi(&mut r), Ok(MultiRequest::Writes(_)))
+        }
+        Some(OpKind::Write(_)) => {
+            WriteRequest::read(op, &mut r).is_ok_and(|request| request.has_path())
+        }
+        Some(
+            OpKind::Read(_)
+            | OpKind::Control(ControlKind::Auth | ControlKind::Sasl)
+            | OpKind::Internal(_),
+        )
+        | None => {
             unreachable!("a front does not submit {op:?}")
         }
     }
 }
 
-/// Returns whether a transaction refuses a write because its session has moved to another server. For a multi, a Java leader
-/// says so in the first part.
+/// Returns whether a transaction refuses a write because its session has moved to another server.
+/// For a multi, a Java leader says so in the first part.
 fn is_session_moved(op: OpCode, payload: &[u8]) -> bool {
     let mut r = Reader::new(payload.get(txn::HEADER_LENGTH..).unwrap_or_default());
     let error = if op == OpCode::ERROR {

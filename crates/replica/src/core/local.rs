@@ -1,11 +1,13 @@
-//! Local sessions (`localSessionsEnabled`), which only this server knows. They are opened and closed without a
-//! transaction, expire here, and end with the server's role. If upgrading is enabled, the first ephemeral node makes a
-//! session global.
+//! Local sessions (`localSessionsEnabled`), which only this server knows. They are opened and
+//! closed without a transaction, expire here, and end with the server's role. If upgrading is
+//! enabled, the first ephemeral node makes a session global.
 
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::Origin;
 use crate::inbox::Item;
-use crate::request::{ConnId, CreateKind, MultiRequest, Now, WriteRequest, create_flags, read_multi};
+use crate::request::{
+    ConnId, CreateKind, MultiRequest, Now, WriteRequest, create_flags, read_multi,
+};
 use crate::sessions::Owner;
 use log::info;
 use oxkeeper_proto::records::CreateSessionTxn;
@@ -13,7 +15,13 @@ use oxkeeper_proto::{ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, 
 use oxkeeper_tree::Tree;
 
 impl Core {
-    pub(super) fn open_local(&mut self, now: Now, tree: &Tree, connection: ConnId, timeout_ms: i32) {
+    pub(super) fn open_local(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        timeout_ms: i32,
+    ) {
         let is_taken = |id| {
             self.clients.connection(id).is_some()
                 || self.local.get(id).is_some()
@@ -22,23 +30,45 @@ impl Core {
         };
         let session = draw_session(&mut self.next_session, is_taken);
         self.local.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
-        let item = Item::Session { connection, session, timeout_ms, created_ms: Some(now.mono_ms), waits: false };
+        let item = Item::Session {
+            connection,
+            session,
+            timeout_ms,
+            created_ms: Some(now.mono_ms),
+            waits: false,
+        };
         self.outputs.push_back(Output::Front { front: connection.front, item });
     }
 
     /// Moves a local session to the client's new connection.
-    pub(super) fn reopen_local(&mut self, now: Now, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+    pub(super) fn reopen_local(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         self.local.renew(now.mono_ms, session, timeout_ms);
         let old = self.local.attach(session, Some(Owner::Connection(connection)));
-        if let Some(Owner::Connection(old)) = old.filter(|old| *old != Owner::Connection(connection)) {
+        if let Some(Owner::Connection(old)) =
+            old.filter(|old| *old != Owner::Connection(connection))
+        {
             self.close(old);
         }
         self.resume_session(tree, connection, session, timeout_ms);
     }
 
-    /// Does what a write requires if its session is local: closes, upgrades or refuses. Returns the origin if the write
-    /// continues as that of a global session would, and `None` if it was answered.
-    pub(super) fn handle_local_session(&mut self, now: Now, op: OpCode, body: &[u8], origin: Origin) -> Option<Origin> {
+    /// Does what a write requires if its session is local: closes, upgrades or refuses. Returns the
+    /// origin if the write continues as that of a global session would, and `None` if it was
+    /// answered.
+    pub(super) fn handle_local_session(
+        &mut self,
+        now: Now,
+        op: OpCode,
+        body: &[u8],
+        origin: Origin,
+    ) -> Option<Origin> {
         let session = origin.session;
         let Some(local) = self.local.get(session) else { return Some(origin) };
         let (connection, timeout_ms) = (local.connection(), local.resumed_ms);
@@ -69,10 +99,21 @@ impl Core {
     }
 
     /// Proposes the session to the ensemble, ahead of the write that needs it.
-    fn upgrade(&mut self, now: Now, session: SessionId, connection: Option<ConnId>, timeout_ms: i32) {
+    fn upgrade(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        connection: Option<ConnId>,
+        timeout_ms: i32,
+    ) {
         match &self.role {
             Role::Leading => {
-                self.sessions.open(now.mono_ms, session, timeout_ms, connection.map(Owner::Connection));
+                self.sessions.open(
+                    now.mono_ms,
+                    session,
+                    timeout_ms,
+                    connection.map(Owner::Connection),
+                );
                 self.propose_session(now, session, 0, timeout_ms, None);
             }
             Role::Learning(_) => {
@@ -83,7 +124,10 @@ impl Core {
                 let mut body = Vec::new();
                 CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
                 self.zab.request(session, 0, OpCode::CREATE_SESSION, body.into(), None);
-                self.in_flight.push_back(InFlight { opens: Some(session), ..InFlight::new(session, Awaits::Forwarded) });
+                self.in_flight.push_back(InFlight {
+                    opens: Some(session),
+                    ..InFlight::new(session, Awaits::Forwarded)
+                });
             }
             Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Returning => {
                 unreachable!("only leaders and learners handle writes")
@@ -101,20 +145,29 @@ impl Core {
         for (session, timeout_ms) in self.local.expired(now.mono_ms) {
             self.counts.expired += 1;
             info!("Expiring local session {session}, timeout of {timeout_ms}ms exceeded");
-            if let Some(connection) = self.local.remove(session).and_then(|session| session.connection()) {
+            if let Some(connection) =
+                self.local.remove(session).and_then(|session| session.connection())
+            {
                 self.close(connection);
             }
         }
     }
 
-    /// Returns the error for ephemeral nodes of this session, if it may have none. Only the transaction that closes a global
-    /// session deletes its nodes everywhere.
+    /// Returns the error for ephemeral nodes of this session, if it may have none. Only the
+    /// transaction that closes a global session deletes its nodes everywhere.
     pub(super) fn refusal_of_ephemerals(&self, session: SessionId) -> Option<ErrorCode> {
-        if self.options.local_sessions == LocalSessions::Off || session == SessionId::NONE || self.sessions.get(session).is_some() {
+        if self.options.local_sessions == LocalSessions::Off
+            || session == SessionId::NONE
+            || self.sessions.get(session).is_some()
+        {
             return None;
         }
         let is_local_here = self.local.get(session).is_some();
-        Some(if is_local_here { ErrorCode::EPHEMERAL_ON_LOCAL_SESSION } else { ErrorCode::SESSION_EXPIRED })
+        Some(if is_local_here {
+            ErrorCode::EPHEMERAL_ON_LOCAL_SESSION
+        } else {
+            ErrorCode::SESSION_EXPIRED
+        })
     }
 }
 

@@ -1,11 +1,13 @@
-//! The core of a server: writes, sessions and the order of everything, as one deterministic state machine.
+//! The core of a server: writes, sessions and the order of everything, as one deterministic state
+//! machine.
 //!
-//! Pass what happens to [`Core::handle`], then carry out all outputs of [`Core::poll`] in order, before the next input.
-//! [`Effects`](crate::effects::Effects) has that loop. Call [`Core::handle`] with [`Input::Tick`] when
-//! [`Core::next_timer_ms`] is due. The core has no files: it asks for a log record with [`Output::Append`], and only
-//! [`Input::LogSynced`] makes a commit possible.
+//! Pass what happens to [`Core::handle`], then carry out all outputs of [`Core::poll`] in order,
+//! before the next input. [`Effects`](crate::effects::Effects) has that loop. Call [`Core::handle`]
+//! with [`Input::Tick`] when [`Core::next_timer_ms`] is due. The core has no files: it asks for a
+//! log record with [`Output::Append`], and only [`Input::LogSynced`] makes a commit possible.
 //!
-//! What the server does for its clients follows from its [`Role`]. The module of each role has the rules:
+//! What the server does for its clients follows from its [`Role`]. The module of each role has the
+//! rules:
 //!
 //! | module | content |
 //! |---|---|
@@ -72,7 +74,8 @@ enum Role {
     CatchingUp(Vec<LearnerRequest>),
     /// Leader, or a server alone.
     Leading,
-    /// Learner that has come back to the leader which it had lost. That one may still carry out requests of the time before.
+    /// Learner that has come back to the leader which it had lost. That one may still carry out
+    /// requests of the time before.
     Returning,
     /// Follower or observer.
     Learning(Learning),
@@ -99,15 +102,20 @@ pub struct Core {
     /// When reads are served if no leader is found before, milliseconds of the monotonic clock.
     read_only_at_ms: Option<u64>,
     next_session: SessionId,
-    /// Requests without an answer, in order. The back-pressure on connections bounds it, also for those of learners.
+    /// Requests without an answer, in order. The back-pressure on connections bounds it, also for
+    /// those of learners.
     in_flight: VecDeque<InFlight>,
-    /// Requests that wait for the end of a hand-over. The back-pressure on connections bounds them, too.
+    /// Requests that wait for the end of a hand-over. The back-pressure on connections bounds them,
+    /// too.
     held: Vec<Held>,
-    /// Clients whose session is unknown. They get this answer when a quorum has confirmed this leader.
+    /// Clients whose session is unknown. They get this answer when a quorum has confirmed this
+    /// leader.
     denials: VecDeque<leading::Denial>,
-    /// Moment up to which pauses of this process have been added to the deadlines of sessions, monotonic milliseconds.
+    /// Moment up to which pauses of this process have been added to the deadlines of sessions,
+    /// monotonic milliseconds.
     postponed_until_ms: u64,
-    /// Bytes of ephemeral paths that each session may still add. Sessions without ephemeral nodes have no entry.
+    /// Bytes of ephemeral paths that each session may still add. Sessions without ephemeral nodes
+    /// have no entry.
     ephemeral_budgets: HashMap<SessionId, usize>,
     outputs: VecDeque<Output>,
     /// Memory for the next commits.
@@ -123,8 +131,8 @@ pub struct Core {
 
 /// Construction and settings.
 impl Core {
-    /// Creates the core of a standalone server over a recovered tree. Every session of the tree starts with its full
-    /// timeout.
+    /// Creates the core of a standalone server over a recovered tree. Every session of the tree
+    /// starts with its full timeout.
     pub fn standalone(options: CoreOptions, schemes: Arc<Schemes>, tree: &Tree, now: Now) -> Self {
         let zab = Peer::standalone(Sid(i64::from(options.sid)), tree.last_zxid());
         let mut core = Self::new(options, schemes, zab, tree, now);
@@ -132,8 +140,15 @@ impl Core {
         core
     }
 
-    /// Creates the core of a member of an ensemble over a recovered tree. It serves no clients before [`Output::Serve`].
-    pub fn member(options: CoreOptions, schemes: Arc<Schemes>, zab: Peer, tree: &Tree, now: Now) -> Self {
+    /// Creates the core of a member of an ensemble over a recovered tree. It serves no clients
+    /// before [`Output::Serve`].
+    pub fn member(
+        options: CoreOptions,
+        schemes: Arc<Schemes>,
+        zab: Peer,
+        tree: &Tree,
+        now: Now,
+    ) -> Self {
         let mut core = Self::new(options, schemes, zab, tree, now);
         core.poll_zab(now, tree);
         core
@@ -170,8 +185,9 @@ impl Core {
         }
     }
 
-    /// Makes a member check the writes of its own clients against the ACLs of the committed tree before they are ordered
-    /// (`zookeeper.enableEagerACLCheck`). A standalone server of Java's ignores the option.
+    /// Makes a member check the writes of its own clients against the ACLs of the committed tree
+    /// before they are ordered (`zookeeper.enableEagerACLCheck`). A standalone server of Java's
+    /// ignores the option.
     pub fn check_acls_eagerly(&mut self, on: bool) {
         self.checks_eagerly = on;
     }
@@ -235,7 +251,8 @@ impl Core {
 impl Core {
     /// Returns when [`Input::Tick`] is due, milliseconds of the monotonic clock.
     pub fn next_timer_ms(&self) -> Option<u64> {
-        let expiry = matches!(self.role, Role::Leading).then(|| self.sessions.next_expiry_ms()).flatten();
+        let expiry =
+            matches!(self.role, Role::Leading).then(|| self.sessions.next_expiry_ms()).flatten();
         expiry
             .into_iter()
             .chain(self.local.next_expiry_ms())
@@ -269,8 +286,12 @@ impl Core {
             false => input,
         };
         match input {
-            Input::OpenSession { connection, timeout_ms } => self.open_by_role(now, tree, connection, timeout_ms),
-            Input::ReopenSession { connection, session, timeout_ms } => self.reopen_by_role(now, tree, connection, session, timeout_ms),
+            Input::OpenSession { connection, timeout_ms } => {
+                self.open_by_role(now, tree, connection, timeout_ms)
+            }
+            Input::ReopenSession { connection, session, timeout_ms } => {
+                self.reopen_by_role(now, tree, connection, session, timeout_ms)
+            }
             Input::Write(write) => self.write_by_role(now, tree, write),
             Input::Touch { session, timeout_ms } => self.touch(now, session, timeout_ms),
             Input::Detach { connection, session } => {
@@ -306,8 +327,12 @@ impl Core {
                 }
             }
             Input::Done { step } => self.zab.handle(at, Zab::Done { step }),
-            Input::Notification { from, message } => self.zab.handle(at, Zab::Notification { from, message }),
-            Input::ElectionLink { peer, is_up } => self.zab.handle(at, Zab::ElectionLink { peer, is_up }),
+            Input::Notification { from, message } => {
+                self.zab.handle(at, Zab::Notification { from, message })
+            }
+            Input::ElectionLink { peer, is_up } => {
+                self.zab.handle(at, Zab::ElectionLink { peer, is_up })
+            }
             Input::LinkUp { link } => self.zab.handle(at, Zab::LinkUp { link }),
             Input::Packet { link, packet } => self.packet(at, link, packet),
             Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
@@ -316,7 +341,9 @@ impl Core {
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
             Input::Oracle { says } => self.zab.handle(at, Zab::Oracle { says }),
-            Input::HandOver { departure, to } => self.zab.handle(at, Zab::HandOver { departure, to }),
+            Input::HandOver { departure, to } => {
+                self.zab.handle(at, Zab::HandOver { departure, to })
+            }
         }
         self.poll_zab(now, tree);
         self.release_held(now, tree);
@@ -328,7 +355,9 @@ impl Core {
     fn open_by_role(&mut self, now: Now, tree: &Tree, connection: ConnId, timeout_ms: i32) {
         match &self.role {
             Role::ReadOnly => self.open_local(now, tree, connection, timeout_ms),
-            Role::Leading | Role::Learning(_) if self.options.local_sessions != LocalSessions::Off => {
+            Role::Leading | Role::Learning(_)
+                if self.options.local_sessions != LocalSessions::Off =>
+            {
                 self.open_local(now, tree, connection, timeout_ms);
             }
             Role::Leading => self.open_session(now, connection, timeout_ms),
@@ -339,7 +368,14 @@ impl Core {
         }
     }
 
-    fn reopen_by_role(&mut self, now: Now, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+    fn reopen_by_role(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         match &self.role {
             Role::ReadOnly => self.reopen_read_only(now, tree, connection, session, timeout_ms),
             Role::Leading | Role::Learning(_) if self.local.get(session).is_some() => {
@@ -348,7 +384,10 @@ impl Core {
             Role::Leading => self.reopen_session(now, tree, connection, session, timeout_ms),
             Role::Learning(_) => self.revalidate(connection, session, timeout_ms),
             Role::Looking | Role::CatchingUp(_) | Role::Returning => {
-                self.hold_question(connection, Input::ReopenSession { connection, session, timeout_ms });
+                self.hold_question(
+                    connection,
+                    Input::ReopenSession { connection, session, timeout_ms },
+                );
             }
         }
     }
@@ -372,7 +411,9 @@ impl Core {
                 self.sessions.touch(now.mono_ms, session, timeout_ms);
             }
             // Without a leader, for the first report to the next one.
-            Role::Learning(_) | Role::Looking | Role::CatchingUp(_) | Role::Returning => self.clients.touch(session, timeout_ms),
+            Role::Learning(_) | Role::Looking | Role::CatchingUp(_) | Role::Returning => {
+                self.clients.touch(session, timeout_ms)
+            }
             Role::ReadOnly => {}
         }
     }
@@ -384,20 +425,36 @@ impl Core {
     }
 
     fn close(&mut self, connection: ConnId) {
-        self.outputs.push_back(Output::Front { front: connection.front, item: Item::Close { connection } });
+        self.outputs
+            .push_back(Output::Front { front: connection.front, item: Item::Close { connection } });
     }
 
     /// Tells the front that a write of this connection will have no answer.
     fn forget_write(&mut self, connection: ConnId) {
-        self.outputs.push_back(Output::Front { front: connection.front, item: Item::Undecided { writes: 1 } });
+        self.outputs.push_back(Output::Front {
+            front: connection.front,
+            item: Item::Undecided { writes: 1 },
+        });
     }
 
     /// Returns why the ACLs of the committed tree forbid a write, if they are checked eagerly.
-    fn eager_refusal(&self, tree: &Tree, op: OpCode, body: &[u8], identities: &[Identity]) -> Option<ErrorCode> {
+    fn eager_refusal(
+        &self,
+        tree: &Tree,
+        op: OpCode,
+        body: &[u8],
+        identities: &[Identity],
+    ) -> Option<ErrorCode> {
         if !self.checks_eagerly {
             return None;
         }
-        refusal(tree, &self.schemes, op, &mut Reader::with_max_length(body, self.options.max_length), identities)
+        refusal(
+            tree,
+            &self.schemes,
+            op,
+            &mut Reader::with_max_length(body, self.options.max_length),
+            identities,
+        )
     }
 
     fn refuse_eagerly(&mut self, error: ErrorCode, origin: Origin) {
@@ -479,23 +536,31 @@ impl Core {
                 self.learner_request(now, tree, LearnerRequest::Forwarded(request));
             }
             ClientEvent::Touched { from, sessions } => match &self.role {
-                Role::Learning(_) | Role::Returning => {
-                    sessions.into_iter().for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms))
-                }
+                Role::Learning(_) | Role::Returning => sessions
+                    .into_iter()
+                    .for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms)),
                 Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Leading => {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {
-                self.learner_request(now, tree, LearnerRequest::Revalidate(link, session, timeout_ms));
+                self.learner_request(
+                    now,
+                    tree,
+                    LearnerRequest::Revalidate(link, session, timeout_ms),
+                );
             }
             ClientEvent::Ping { zxid } => self.report(zxid),
-            ClientEvent::Revalidated { session, is_valid } => self.revalidated(tree, session, is_valid),
+            ClientEvent::Revalidated { session, is_valid } => {
+                self.revalidated(tree, session, is_valid)
+            }
             ClientEvent::SyncDone { ticket: leading::DENIAL_SYNC } => self.send_denial(),
             ClientEvent::Synced if matches!(self.role, Role::Returning) => self.learn(now, tree),
             ClientEvent::Synced | ClientEvent::SyncDone { .. } => {
-                if let Some(sync) = self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync)) {
+                if let Some(sync) =
+                    self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync))
+                {
                     sync.awaits = Awaits::Synced;
                 }
             }
@@ -505,14 +570,16 @@ impl Core {
     fn commit(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
         match &self.role {
             Role::Leading => self.commit_own(now, zxid, payload),
-            Role::Learning(_) | Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Returning => {
-                self.commit_foreign(zxid, payload)
-            }
+            Role::Learning(_)
+            | Role::Looking
+            | Role::ReadOnly
+            | Role::CatchingUp(_)
+            | Role::Returning => self.commit_foreign(zxid, payload),
         }
     }
 
-    /// Shows the configuration in force in `/zookeeper/config`. An election or a leader may have changed it without a
-    /// transaction.
+    /// Shows the configuration in force in `/zookeeper/config`. An election or a leader may have
+    /// changed it without a transaction.
     fn show_config(&mut self, now: Now) {
         let config = self.zab.config();
         let (version, text) = (Zxid(config.version.cast_signed()), config.to_text());
@@ -523,7 +590,9 @@ impl Core {
     /// Answers the requests at the head of the queue that need no commit.
     #[inline(always)]
     fn answer_ready(&mut self) {
-        let is_ready = |first: &InFlight| !matches!(first.awaits, Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync);
+        let is_ready = |first: &InFlight| {
+            !matches!(first.awaits, Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync)
+        };
         if self.in_flight.front().is_some_and(is_ready) {
             self.answer_those_ready();
         }
@@ -551,8 +620,13 @@ impl Core {
                 self.ended.note(session);
             }
             self.ephemeral_budgets.remove(&session);
-            let connection = self.sessions.remove(session).and_then(|s: Session| s.connection()).or_else(|| self.clients.remove(session));
-            // A client that has closed its session itself gets the reply before its connection is closed.
+            let connection = self
+                .sessions
+                .remove(session)
+                .and_then(|s: Session| s.connection())
+                .or_else(|| self.clients.remove(session));
+            // A client that has closed its session itself gets the reply before its connection is
+            // closed.
             close = origin.as_ref().map(|origin| origin.connection).or(connection);
         }
         self.add_commit(Commit { outcome, origin, close });
@@ -561,8 +635,8 @@ impl Core {
 
 /// Sessions.
 impl Core {
-    /// Postpones the expiry of all sessions by a pause of this process. What clients have sent meanwhile is still unread.
-    /// (Java expires them.)
+    /// Postpones the expiry of all sessions by a pause of this process. What clients have sent
+    /// meanwhile is still unread. (Java expires them.)
     fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
         let ms = now.mono_ms.saturating_sub(since_ms.max(self.postponed_until_ms));
         self.postponed_until_ms = now.mono_ms;
@@ -579,20 +653,26 @@ impl Core {
         for (session, _) in tree.sessions() {
             let used: usize = tree.ephemerals(session).map(|p| ephemeral_cost(&p)).sum();
             if used > 0 {
-                self.ephemeral_budgets.insert(session, self.full_ephemeral_budget().saturating_sub(used));
+                self.ephemeral_budgets
+                    .insert(session, self.full_ephemeral_budget().saturating_sub(used));
             }
         }
     }
 
-    /// Bytes of ephemeral paths that fit into the transaction which closes a session, beside its header, count and digest.
+    /// Bytes of ephemeral paths that fit into the transaction which closes a session, beside its
+    /// header, count and digest.
     fn full_ephemeral_budget(&self) -> usize {
-        (self.options.max_length as usize).saturating_sub(txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH)
+        (self.options.max_length as usize)
+            .saturating_sub(txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH)
     }
 }
 
 /// Returns the list for the next commit: that of the last output, or a new one.
 #[inline]
-fn next_commits<'a>(outputs: &'a mut VecDeque<Output>, spare: &mut Vec<Commit>) -> &'a mut Vec<Commit> {
+fn next_commits<'a>(
+    outputs: &'a mut VecDeque<Output>,
+    spare: &mut Vec<Commit>,
+) -> &'a mut Vec<Commit> {
     if !matches!(outputs.back(), Some(Output::Apply(_))) {
         outputs.push_back(Output::Apply(std::mem::take(spare)));
     }
@@ -602,8 +682,8 @@ fn next_commits<'a>(outputs: &'a mut VecDeque<Output>, spare: &mut Vec<Commit>) 
     }
 }
 
-/// Takes the next free session id. Ids begin with the time of the start, but clocks may be set back, so a living session may
-/// already have one of them.
+/// Takes the next free session id. Ids begin with the time of the start, but clocks may be set
+/// back, so a living session may already have one of them.
 fn draw_session(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
     while *next == SessionId::NONE || is_taken(*next) {
         *next = next.next();

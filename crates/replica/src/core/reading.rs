@@ -1,5 +1,6 @@
-//! The core of a member without a leader that serves reads (`readonlymode.enabled`). Its sessions are local, no write
-//! reaches it but the closing of a session, and nothing that it does affects votes, zxids or files (ZOOKEEPER-3526).
+//! The core of a member without a leader that serves reads (`readonlymode.enabled`). Its sessions
+//! are local, no write reaches it but the closing of a session, and nothing that it does affects
+//! votes, zxids or files (ZOOKEEPER-3526).
 
 use super::{Core, Output, Role};
 use crate::apply::Origin;
@@ -36,14 +37,26 @@ impl Core {
         }
     }
 
-    /// Resumes a session that is not global, as the front has checked. Without local sessions any such session is taken up if
-    /// its password is right, as in Java.
-    pub(super) fn reopen_read_only(&mut self, now: Now, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+    /// Resumes a session that is not global, as the front has checked. Without local sessions any
+    /// such session is taken up if its password is right, as in Java.
+    pub(super) fn reopen_read_only(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         match self.local.get(session) {
             Some(_) => self.reopen_local(now, tree, connection, session, timeout_ms),
             None if self.local_sessions().is_some() => self.deny_session(connection),
             None => {
-                self.local.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
+                self.local.open(
+                    now.mono_ms,
+                    session,
+                    timeout_ms,
+                    Some(Owner::Connection(connection)),
+                );
                 self.resume_session(tree, connection, session, timeout_ms);
             }
         }

@@ -9,16 +9,26 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_tree::Tree;
 
 impl Core {
-    /// Tells a client that its session is alive. Its reads wait until all earlier writes of the session are applied: a lock
-    /// recipe looks for the node that it has created without hearing of the success.
-    pub(super) fn resume_session(&mut self, tree: &Tree, connection: ConnId, session: SessionId, timeout_ms: i32) {
+    /// Tells a client that its session is alive. Its reads wait until all earlier writes of the
+    /// session are applied: a lock recipe looks for the node that it has created without hearing of
+    /// the success.
+    pub(super) fn resume_session(
+        &mut self,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
         self.note_resumed(connection);
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
-        let waits = rules::waits_for_writes(last.is_some(), tree.last_zxid(), self.zab.last_committed());
+        let waits =
+            rules::waits_for_writes(last.is_some(), tree.last_zxid(), self.zab.last_committed());
         let item = Item::Session { connection, session, timeout_ms, created_ms: None, waits };
         self.outputs.push_back(Output::Front { front: connection.front, item });
         match last {
-            Some(at) if waits => self.in_flight.insert(at + 1, InFlight::new(session, Awaits::Returned(connection))),
+            Some(at) if waits => {
+                self.in_flight.insert(at + 1, InFlight::new(session, Awaits::Returned(connection)))
+            }
             // A write of the session may be committed but not applied yet.
             None if waits => {
                 let outcome = Outcome::EarlierWritesApplied { connection };
@@ -30,7 +40,13 @@ impl Core {
 
     /// Tells a client that its session is unknown.
     pub(super) fn deny_session(&mut self, connection: ConnId) {
-        let item = Item::Session { connection, session: SessionId::NONE, timeout_ms: 0, created_ms: None, waits: false };
+        let item = Item::Session {
+            connection,
+            session: SessionId::NONE,
+            timeout_ms: 0,
+            created_ms: None,
+            waits: false,
+        };
         self.outputs.push_back(Output::Front { front: connection.front, item });
     }
 }

@@ -6,7 +6,8 @@ use crate::java_address::JavaAddress;
 use crate::request::ConnId;
 use log::{error, info, warn};
 use oxkeeper_auth::{
-    AuthOutcome, Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, Mechanism, MechanismStep, add_identity,
+    AuthOutcome, Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, Mechanism,
+    MechanismStep, add_identity,
 };
 use oxkeeper_proto::records::{AuthPacket, GetSaslRequest, ReplyHeader, SetSaslResponse};
 use oxkeeper_proto::{ErrorCode, Reader, Record};
@@ -18,8 +19,9 @@ use std::sync::Arc;
 pub struct Exchanges {
     /// Connections that have sent a SASL request.
     by_slot: BTreeMap<u32, Exchange>,
-    /// Steps that may wait for files. The caller takes them after each frame, has them made on another thread, and passes them to
-    /// [`Front::finish_login_step`]. Their connections are paused.
+    /// Steps that may wait for files. The caller takes them after each frame, has them made on
+    /// another thread, and passes them to [`Front::finish_login_step`]. Their connections are
+    /// paused.
     pub blocking: Vec<LoginStep>,
 }
 
@@ -61,22 +63,35 @@ impl Front {
         identities.into_iter().for_each(|identity| add_identity(known, identity));
     }
 
-    /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are wrong.
+    /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
+    /// wrong.
     pub(super) fn auth(&mut self, context: &mut Context<'_>, xid: i32, r: &mut Reader<'_>) -> Flow {
         let slot = context.slot;
         let connection = &mut self.connections[slot as usize];
         let Ok(packet) = AuthPacket::read(r) else {
-            warn!("Close of session {}: an auth packet from {} cannot be decoded", connection.session, JavaAddress(connection.peer));
+            warn!(
+                "Close of session {}: an auth packet from {} cannot be decoded",
+                connection.session,
+                JavaAddress(connection.peer)
+            );
             return Flow::Drop;
         };
         info!("got auth packet {}", JavaAddress(connection.peer));
         let scheme = packet.scheme.as_deref().unwrap_or_default();
-        // Parked reads keep the identities that they came with, so the list is copied, and the copy counts as theirs.
-        let is_copied = !connection.unanswered.parked.is_empty() && Arc::strong_count(&connection.identities) > 1;
+        // Parked reads keep the identities that they came with, so the list is copied, and the copy
+        // counts as theirs.
+        let is_copied = !connection.unanswered.parked.is_empty()
+            && Arc::strong_count(&connection.identities) > 1;
         if is_copied {
-            connection.unanswered.parked_bytes += connection.identities.iter().map(Identity::length).sum::<usize>();
+            connection.unanswered.parked_bytes +=
+                connection.identities.iter().map(Identity::length).sum::<usize>();
         }
-        let outcome = self.schemes.authenticate(scheme, packet.auth, connection.peer.ip(), Arc::make_mut(&mut connection.identities));
+        let outcome = self.schemes.authenticate(
+            scheme,
+            packet.auth,
+            connection.peer.ip(),
+            Arc::make_mut(&mut connection.identities),
+        );
         let (session, peer) = (connection.session, JavaAddress(connection.peer));
         match outcome {
             AuthOutcome::Ok => {
@@ -89,8 +104,9 @@ impl Front {
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
             AuthOutcome::Failed => warn!("Authentication failed for scheme: {scheme}"),
             AuthOutcome::TooMany => warn!(
-                "Close of session {session} of {peer}: a connection may have {MOST_IDENTITIES} identities, of {LONGEST_IDENTITY_BYTES} bytes \
-                 each and {MOST_IDENTITY_BYTES} bytes together"
+                "Close of session {session} of {peer}: a connection may have {MOST_IDENTITIES} \
+                 identities, of {LONGEST_IDENTITY_BYTES} bytes each and {MOST_IDENTITY_BYTES} \
+                 bytes together"
             ),
             AuthOutcome::Close => return Flow::Drop,
         }
@@ -104,9 +120,11 @@ impl Front {
     /// Refuses a request of a client that lacks the identity that `enforce.auth.schemes` asks for.
     pub(super) fn refuse_stranger(&mut self, context: &mut Context<'_>, xid: i32) -> Flow {
         let connection = &mut self.connections[context.slot as usize];
-        let schemes: Vec<&str> = connection.identities.iter().map(|identity| &*identity.scheme).collect();
+        let schemes: Vec<&str> =
+            connection.identities.iter().map(|identity| &*identity.scheme).collect();
         error!(
-            "Client authentication scheme(s) {schemes:?} does not match with any of the expected authentication scheme(s), closing session of {}",
+            "Client authentication scheme(s) {schemes:?} does not match with any of the expected \
+             authentication scheme(s), closing session of {}",
             JavaAddress(connection.peer)
         );
         connection.stage = Stage::Closing;
@@ -121,19 +139,30 @@ impl Front {
         let slot = context.slot;
         let Ok(GetSaslRequest { token: Some(token) }) = GetSaslRequest::read(r) else {
             let connection = &self.connections[slot as usize];
-            warn!("Close of session {}: a SASL packet from {} cannot be decoded", connection.session, JavaAddress(connection.peer));
+            warn!(
+                "Close of session {}: a SASL packet from {} cannot be decoded",
+                connection.session,
+                JavaAddress(connection.peer)
+            );
             return Flow::Drop;
         };
         let Some(logins) = self.schemes.sasl().map(|sasl| sasl.logins.clone()) else {
             // As a Java server without a JAAS section, which adds no identity either.
             return self.answer_token(context.out, slot, xid, None);
         };
-        let exchange = self.exchanges.by_slot.entry(slot).or_insert_with(|| Exchange::Open(logins.begin()));
+        let exchange =
+            self.exchanges.by_slot.entry(slot).or_insert_with(|| Exchange::Open(logins.begin()));
         match std::mem::replace(exchange, Exchange::Over) {
             Exchange::Open(mechanism) if logins.may_block() => {
                 *exchange = Exchange::Away;
                 let connection = self.id(slot);
-                let step = LoginStep { connection, xid, mechanism, token: token.to_vec(), result: MechanismStep::Failed };
+                let step = LoginStep {
+                    connection,
+                    xid,
+                    mechanism,
+                    token: token.to_vec(),
+                    result: MechanismStep::Failed,
+                };
                 self.exchanges.blocking.push(step);
                 Flow::Pause
             }
@@ -141,7 +170,9 @@ impl Front {
                 let result = mechanism.step(token);
                 self.take_login_step(context.out, slot, xid, mechanism, result)
             }
-            Exchange::Over | Exchange::Away => self.refuse_login(context.out, slot, xid, "the login is over"),
+            Exchange::Over | Exchange::Away => {
+                self.refuse_login(context.out, slot, xid, "the login is over")
+            }
         }
     }
 
@@ -157,7 +188,14 @@ impl Front {
         }
     }
 
-    fn take_login_step(&mut self, out: &mut Vec<u8>, slot: u32, xid: i32, mechanism: Box<dyn Mechanism>, result: MechanismStep) -> Flow {
+    fn take_login_step(
+        &mut self,
+        out: &mut Vec<u8>,
+        slot: u32,
+        xid: i32,
+        mechanism: Box<dyn Mechanism>,
+        result: MechanismStep,
+    ) -> Flow {
         let token = match result {
             MechanismStep::Continue(token) => {
                 self.exchanges.by_slot.insert(slot, Exchange::Open(mechanism));
@@ -171,7 +209,9 @@ impl Front {
                 self.exchanges.by_slot.insert(slot, Exchange::Over);
                 token
             }
-            MechanismStep::Failed => return self.refuse_login(out, slot, xid, mechanism.failure().unwrap_or_default()),
+            MechanismStep::Failed => {
+                return self.refuse_login(out, slot, xid, mechanism.failure().unwrap_or_default());
+            }
         };
         self.answer_token(out, slot, xid, token.as_deref())
     }
@@ -186,7 +226,11 @@ impl Front {
             return self.answer_token(out, slot, xid, None);
         }
         connection.stage = Stage::Closing;
-        let error = if is_required { ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH } else { ErrorCode::AUTH_FAILED };
+        let error = if is_required {
+            ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH
+        } else {
+            ErrorCode::AUTH_FAILED
+        };
         // Java's client reads a token whatever the error is.
         frame::frame(out, |out| {
             ReplyHeader { xid, zxid: 0, err: error.0 }.write(out);
@@ -196,7 +240,13 @@ impl Front {
         Flow::Close
     }
 
-    fn answer_token(&mut self, out: &mut Vec<u8>, slot: u32, xid: i32, token: Option<&[u8]>) -> Flow {
+    fn answer_token(
+        &mut self,
+        out: &mut Vec<u8>,
+        slot: u32,
+        xid: i32,
+        token: Option<&[u8]>,
+    ) -> Flow {
         frame::reply(out, xid, 0, |out| SetSaslResponse { token }.write(out));
         self.count_sent(slot);
         Flow::Continue

@@ -1,5 +1,5 @@
-//! Back-pressure. A connection is not read while too many of its own requests, or of all requests of the server, wait
-//! for an answer.
+//! Back-pressure. A connection is not read while too many of its own requests, or of all requests
+//! of the server, wait for an answer.
 
 use super::{Flow, Front, Outlets, Stage};
 use crate::limits::Load;
@@ -7,8 +7,8 @@ use crate::request::Parked;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
-/// Maximum number of reads of one connection that wait for its writes. Their replies, of up to a megabyte each, are all
-/// due at once.
+/// Maximum number of reads of one connection that wait for its writes. Their replies, of up to a
+/// megabyte each, are all due at once.
 const PARKED_LIMIT: usize = 128;
 /// Maximum size of these requests, bytes.
 const PARKED_LIMIT_BYTES: usize = 1 << 20;
@@ -22,7 +22,8 @@ pub(super) struct Unanswered {
     pub parked: VecDeque<Parked>,
     /// Size of the parked reads, bytes.
     pub parked_bytes: usize,
-    /// Number of reads that were submitted together with the write behind them. They count like parked reads.
+    /// Number of reads that were submitted together with the write behind them. They count like
+    /// parked reads.
     pub submitted_reads: usize,
     /// Number of writes submitted on this connection.
     pub last_submitted: u64,
@@ -54,8 +55,12 @@ impl Front {
     #[inline]
     pub(super) fn check_credit(&mut self, slot: u32) -> Flow {
         let unanswered = &self.connections[slot as usize].unanswered;
-        let parks_too_much = unanswered.reads() >= PARKED_LIMIT || unanswered.parked_bytes > PARKED_LIMIT_BYTES;
-        if unanswered.len() < self.options.outstanding_limit && !self.is_overloaded() && !parks_too_much {
+        let parks_too_much =
+            unanswered.reads() >= PARKED_LIMIT || unanswered.parked_bytes > PARKED_LIMIT_BYTES;
+        if unanswered.len() < self.options.outstanding_limit
+            && !self.is_overloaded()
+            && !parks_too_much
+        {
             return Flow::Continue;
         }
         self.pause(slot);
@@ -64,7 +69,8 @@ impl Front {
 
     /// Returns whether too many requests of the whole server are unanswered.
     fn is_overloaded(&self) -> bool {
-        self.in_flight.load(Ordering::Relaxed) > self.options.outstanding_limit || self.options.limits.is_exhausted()
+        self.in_flight.load(Ordering::Relaxed) > self.options.outstanding_limit
+            || self.options.limits.is_exhausted()
     }
 
     pub(super) fn pause(&mut self, slot: u32) {
@@ -89,7 +95,8 @@ impl Front {
                 return false;
             }
             let unanswered = &connection.unanswered;
-            // Half of each limit, so that a connection does not alternate between both states with every frame.
+            // Half of each limit, so that a connection does not alternate between both states with
+            // every frame.
             let has_credit = unanswered.len() == 0
                 || (unanswered.writes > 0
                     && !is_overloaded

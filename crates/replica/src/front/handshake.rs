@@ -18,7 +18,8 @@ pub(super) struct SessionAnswer {
     pub session: SessionId,
     /// Negotiated timeout, milliseconds.
     pub timeout_ms: i32,
-    /// When a new session was requested, milliseconds of the monotonic clock; `None` for a resumed one.
+    /// When a new session was requested, milliseconds of the monotonic clock; `None` for a resumed
+    /// one.
     pub created_ms: Option<u64>,
 }
 
@@ -37,10 +38,13 @@ impl Front {
         };
         let admission = self.admission(context.now, self.negotiate(request.time_out));
         if admission == Admission::Refused {
-            info!("Closing the connection from {peer}: this server is out of touch with its ensemble");
+            info!(
+                "Closing the connection from {peer}: this server is out of touch with its ensemble"
+            );
             return Flow::Drop;
         }
-        if matches!(self.service, Service::Waiting | Service::Kept) || admission == Admission::Waits {
+        if matches!(self.service, Service::Waiting | Service::Kept) || admission == Admission::Waits
+        {
             return self.wait_for_leader(context.slot, request.time_out, bytes);
         }
         let can_be_read_only = r.boolean().ok();
@@ -54,7 +58,8 @@ impl Front {
         let session = SessionId(request.session_id);
         self.stats.revalidations += u64::from(session != SessionId::NONE);
         debug!(
-            "Client attempting to {} session: session = 0x{:x}, zxid = 0x{:x}, timeout = {}, address = {peer}",
+            "Client attempting to {} session: session = 0x{:x}, zxid = 0x{:x}, timeout = {}, \
+             address = {peer}",
             if session == SessionId::NONE { "establish new" } else { "renew" },
             request.session_id,
             request.last_zxid_seen,
@@ -75,14 +80,22 @@ impl Front {
     }
 
     /// Checks the throttle, and whether this server is suitable for the client.
-    fn admits(&mut self, context: &Context<'_>, request: &ConnectRequest<'_>, can_be_read_only: bool) -> bool {
+    fn admits(
+        &mut self,
+        context: &Context<'_>,
+        request: &ConnectRequest<'_>,
+        can_be_read_only: bool,
+    ) -> bool {
         let peer = JavaAddress(self.connections[context.slot as usize].peer);
         if !self.connections[context.slot as usize].is_admitted {
             match self.options.limits.admit(context.now.mono_ms, request.session_id != 0) {
                 Ok(deficit) => self.stats.token_deficits.push(deficit),
                 Err(_) => {
                     self.stats.throttled_connects += 1;
-                    warn!("Closing the connection from {peer}: there are more connect requests than connection_throttle_tokens allows");
+                    warn!(
+                        "Closing the connection from {peer}: there are more connect requests than \
+                         connection_throttle_tokens allows"
+                    );
                     return false;
                 }
             }
@@ -94,7 +107,8 @@ impl Front {
         let last_zxid = context.tree.last_zxid();
         if request.last_zxid_seen > last_zxid.0 {
             info!(
-                "Refusing session(0x{:x}) request for client {peer} as it has seen zxid 0x{:x} our last zxid is {last_zxid} client must try another server",
+                "Refusing session(0x{:x}) request for client {peer} as it has seen zxid 0x{:x} \
+                 our last zxid is {last_zxid} client must try another server",
                 request.session_id, request.last_zxid_seen,
             );
             return false;
@@ -103,13 +117,18 @@ impl Front {
     }
 
     /// Refuses a session that a server without a leader can neither create nor resume.
-    fn refuse_global_session(&mut self, context: &mut Context<'_>, session: SessionId) -> Option<Flow> {
+    fn refuse_global_session(
+        &mut self,
+        context: &mut Context<'_>,
+        session: SessionId,
+    ) -> Option<Flow> {
         let peer = JavaAddress(self.connections[context.slot as usize].peer);
         if session == SessionId::NONE {
             if self.options.local_sessions {
                 return None;
             }
-            // Java sends the same header in place of a connect response, but leaves the connection open.
+            // Java sends the same header in place of a connect response, but leaves the connection
+            // open.
             info!("Refusing a new session to {peer}: without a leader there are only local ones");
             return Some(self.refuse_write(context, 0, Flow::Close));
         }
@@ -119,17 +138,29 @@ impl Front {
     }
 
     /// Checks the password of a session and asks the core to resume it.
-    fn resume_session(&mut self, context: &mut Context<'_>, session: SessionId, password: Option<&[u8]>) -> Flow {
+    fn resume_session(
+        &mut self,
+        context: &mut Context<'_>,
+        session: SessionId,
+        password: Option<&[u8]>,
+    ) -> Flow {
         let id = self.id(context.slot);
         let is_read_only = self.service == Service::ReadOnly;
         let connection = &mut self.connections[context.slot as usize];
         let timeout_ms = connection.timeout_ms;
-        // Java closes the session's other connection before it checks the password, so that anyone could disconnect a client.
+        // Java closes the session's other connection before it checks the password, so that anyone
+        // could disconnect a client.
         if password != Some(&self.schemes.session_password(session)[..]) {
             let peer = JavaAddress(connection.peer);
             warn!("Incorrect password from {peer} for session {session}");
             info!("Invalid session {session} for client {peer}, probably expired");
-            write_connect_response(context.out, SessionId::NONE, [0; 16], 0, connection.knows_read_only.then_some(is_read_only));
+            write_connect_response(
+                context.out,
+                SessionId::NONE,
+                [0; 16],
+                0,
+                connection.knows_read_only.then_some(is_read_only),
+            );
             connection.stage = Stage::Closing;
             self.count_sent(context.slot);
             return Flow::Close;
@@ -141,7 +172,13 @@ impl Front {
     }
 
     /// Sends the core's answer to a connect request.
-    pub(super) fn finish_handshake(&mut self, now: Now, id: ConnId, answer: SessionAnswer, outlets: &mut impl Outlets) {
+    pub(super) fn finish_handshake(
+        &mut self,
+        now: Now,
+        id: ConnId,
+        answer: SessionAnswer,
+        outlets: &mut impl Outlets,
+    ) {
         let SessionAnswer { session, timeout_ms, created_ms } = answer;
         let (tick_ms, is_valid) = (self.options.tick_ms, session != SessionId::NONE);
         let is_read_only = self.service == Service::ReadOnly;
@@ -152,24 +189,44 @@ impl Front {
             }
             return;
         };
-        write_connect_response(outlets.out(id.slot), session, password, timeout_ms, connection.knows_read_only.then_some(is_read_only));
+        write_connect_response(
+            outlets.out(id.slot),
+            session,
+            password,
+            timeout_ms,
+            connection.knows_read_only.then_some(is_read_only),
+        );
         if is_valid {
-            debug!("Established session {session} with negotiated timeout {timeout_ms} for client {}", JavaAddress(connection.peer));
+            debug!(
+                "Established session {session} with negotiated timeout {timeout_ms} for client {}",
+                JavaAddress(connection.peer)
+            );
             connection.stage = Stage::Open;
             connection.session = session;
             connection.timeout_ms = timeout_ms;
-            // The session's first deadline counts from an earlier time, so the first request has to touch it.
+            // The session's first deadline counts from an earlier time, so the first request has to
+            // touch it.
             connection.last_touch.valid_until_ms = rules::known_until_ms(now.mono_ms, tick_ms);
             outlets.resume(id.slot);
         } else {
-            info!("Invalid session {} for client {}, probably expired", connection.session, JavaAddress(connection.peer));
+            info!(
+                "Invalid session {} for client {}, probably expired",
+                connection.session,
+                JavaAddress(connection.peer)
+            );
             connection.session = SessionId::NONE;
             connection.stage = Stage::Closing;
             outlets.close(id.slot);
         }
         match created_ms {
             Some(received_ms) => {
-                let answers = Answered { xid: 0, op: OpCode::CREATE_SESSION, zxid: 0, received_ms, write: false };
+                let answers = Answered {
+                    xid: 0,
+                    op: OpCode::CREATE_SESSION,
+                    zxid: 0,
+                    received_ms,
+                    write: false,
+                };
                 self.count_answered(id.slot, now, answers);
             }
             // Java does not count a resumed session as a request.
@@ -178,9 +235,21 @@ impl Front {
     }
 }
 
-fn write_connect_response(out: &mut Vec<u8>, session: SessionId, password: [u8; 16], time_out: i32, is_read_only: Option<bool>) {
+fn write_connect_response(
+    out: &mut Vec<u8>,
+    session: SessionId,
+    password: [u8; 16],
+    time_out: i32,
+    is_read_only: Option<bool>,
+) {
     frame::frame(out, |out| {
-        ConnectResponse { protocol_version: 0, time_out, session_id: session.0, passwd: Some(&password) }.write(out);
+        ConnectResponse {
+            protocol_version: 0,
+            time_out,
+            session_id: session.0,
+            passwd: Some(&password),
+        }
+        .write(out);
         if let Some(is_read_only) = is_read_only {
             out.boolean(is_read_only);
         }

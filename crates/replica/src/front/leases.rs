@@ -1,7 +1,8 @@
-//! What a front does as the member's lease runs out (`told-before-expiry`): it first sends a client nothing more, and then closes
-//! its connection. [`oxkeeper_zab::lease`] has the deadlines.
+//! What a front does as the member's lease runs out (`told-before-expiry`): it first sends a client
+//! nothing more, and then closes its connection. [`oxkeeper_zab::lease`] has the deadlines.
 //!
-//! While the lease is fresh this costs one comparison for each turn. Otherwise all connections are looked at every few milliseconds.
+//! While the lease is fresh this costs one comparison for each turn. Otherwise all connections are
+//! looked at every few milliseconds.
 
 use super::{Front, Outlets, Stage};
 use crate::inbox::Service;
@@ -14,7 +15,8 @@ use std::sync::Arc;
 
 /// How often a lease that is not fresh is read, milliseconds.
 const STALE_INTERVAL_MS: u64 = 10;
-/// How often any other one is read at least, milliseconds. One that is switched on meanwhile is still fresh then.
+/// How often any other one is read at least, milliseconds. One that is switched on meanwhile is
+/// still fresh then.
 const FRESH_INTERVAL_MS: u64 = 1000;
 /// How long new clients wait for the first lease of a role, milliseconds.
 const FIRST_LEASE_MS: u64 = 1000;
@@ -34,7 +36,13 @@ pub(super) struct LeaseView {
 
 impl Default for LeaseView {
     fn default() -> Self {
-        Self { lease: None, base_ms: UNLIMITED, due_ms: u64::MAX, was_stale: false, first_until_ms: 0 }
+        Self {
+            lease: None,
+            base_ms: UNLIMITED,
+            due_ms: u64::MAX,
+            was_stale: false,
+            first_until_ms: 0,
+        }
     }
 }
 
@@ -77,15 +85,15 @@ impl Front {
         self.lease = LeaseView { lease: Some(lease), due_ms: 0, ..LeaseView::default() };
     }
 
-    /// Returns whether [`Front::drain`] has to be called before anything is sent. The time is asked for only on a member. It must be
-    /// that of this moment: the turn may have begun long ago.
+    /// Returns whether [`Front::drain`] has to be called before anything is sent. The time is asked
+    /// for only on a member. It must be that of this moment: the turn may have begun long ago.
     #[inline]
     pub fn is_lease_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
         self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
     }
 
-    /// Returns whether the output of a connection must not be sent. [`Outlets::out`] is called when it may be again. If the
-    /// connection is closed before, the output is dropped.
+    /// Returns whether the output of a connection must not be sent. [`Outlets::out`] is called when
+    /// it may be again. If the connection is closed before, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
         self.lease.was_stale && self.connections[slot as usize].is_held
@@ -114,11 +122,20 @@ impl Front {
         let view = &mut self.lease;
         let Some((base_ms, lapse_ms)) = view.lease.as_deref().map(Lease::read) else { return };
         // Without these services there are no connections of global sessions.
-        view.base_ms = if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
+        view.base_ms =
+            if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
         let age_ms = view.age_ms(now);
         let is_stale = age_ms >= LEAST_ANSWER_MS;
-        view.due_ms = now.mono_ms + if is_stale { STALE_INTERVAL_MS } else { FRESH_INTERVAL_MS.min(LEAST_ANSWER_MS - age_ms) };
-        if !std::mem::replace(&mut view.was_stale, is_stale) && !is_stale && lapse_ms < LEAST_ANSWER_MS {
+        view.due_ms = now.mono_ms
+            + if is_stale {
+                STALE_INTERVAL_MS
+            } else {
+                FRESH_INTERVAL_MS.min(LEAST_ANSWER_MS - age_ms)
+            };
+        if !std::mem::replace(&mut view.was_stale, is_stale)
+            && !is_stale
+            && lapse_ms < LEAST_ANSWER_MS
+        {
             return;
         }
         let mut closed = 0;
@@ -133,10 +150,13 @@ impl Front {
             if !is_leased || connection.is_ended {
                 continue;
             }
-            // A client may have resumed its session with a longer timeout, but a new leader knows only the one in the log.
-            let timeout_ms = connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
+            // A client may have resumed its session with a longer timeout, but a new leader knows
+            // only the one in the log.
+            let timeout_ms =
+                connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
             if rules::has_run_out(age_ms.max(lapse_ms), timeout_ms) {
-                (connection.stage, connection.is_ended, connection.is_held) = (Stage::Closing, true, true);
+                (connection.stage, connection.is_ended, connection.is_held) =
+                    (Stage::Closing, true, true);
                 outlets.close(slot);
                 closed += 1;
             } else if rules::holds_output(age_ms, timeout_ms) {
@@ -148,7 +168,10 @@ impl Front {
         if closed > 0 {
             // They stay held until the reactor has closed them.
             self.lease.was_stale = true;
-            warn!("No leader has confirmed this server in time: {closed} connections are closed before their sessions can expire");
+            warn!(
+                "No leader has confirmed this server in time: {closed} connections are closed \
+                 before their sessions can expire"
+            );
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Heartbeats: keeps the core informed which sessions are active, without a message for every request.
+//! Heartbeats: keeps the core informed which sessions are active, without a message for every
+//! request.
 //!
-//! Sessions expire in buckets of one tick, so the core needs one [`Input::Touch`] for each bucket. The leader of a learner has buckets
-//! that begin at other times, and needs every session that was active since the learner's last report.
+//! Sessions expire in buckets of one tick, so the core needs one [`Input::Touch`] for each bucket.
+//! The leader of a learner has buckets that begin at other times, and needs every session that was
+//! active since the learner's last report.
 
 use super::Front;
 use crate::core::Input;
@@ -11,7 +13,8 @@ use crate::sessions::deadline;
 /// The last touch of a session.
 #[derive(Default)]
 pub(super) struct LastTouch {
-    /// Another touch before this time would not change the session's bucket, milliseconds of the monotonic clock.
+    /// Another touch before this time would not change the session's bucket, milliseconds of the
+    /// monotonic clock.
     pub valid_until_ms: u64,
     /// Number of reports to the leader before the touch.
     pub reports: u32,
@@ -30,12 +33,16 @@ impl Front {
     pub(super) fn touch(&mut self, now: Now, slot: u32) {
         let connection = &mut self.connections[slot as usize];
         let reports = self.options.reports.count();
-        if now.mono_ms < connection.last_touch.valid_until_ms && connection.last_touch.reports == reports {
+        if now.mono_ms < connection.last_touch.valid_until_ms
+            && connection.last_touch.reports == reports
+        {
             return;
         }
         let bucket_ms = deadline(self.options.tick_ms, now.mono_ms, connection.timeout_ms);
-        let valid_until_ms = bucket_ms.saturating_sub(u64::try_from(connection.timeout_ms).unwrap_or(0));
+        let valid_until_ms =
+            bucket_ms.saturating_sub(u64::try_from(connection.timeout_ms).unwrap_or(0));
         connection.last_touch = LastTouch { valid_until_ms, reports };
-        self.submissions.push(Input::Touch { session: connection.session, timeout_ms: connection.timeout_ms });
+        self.submissions
+            .push(Input::Touch { session: connection.session, timeout_ms: connection.timeout_ms });
     }
 }

@@ -3,10 +3,13 @@
 //! A front performs no I/O. The reactor calls it as follows:
 //!
 //! 1. [`Front::accept`] for a new connection.
-//! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into the inbox.
-//! 3. [`Front::frame`] for each received frame, while the tree is still held. The returned [`Flow`] decides what happens next.
+//! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into
+//!    the inbox.
+//! 3. [`Front::frame`] for each received frame, while the tree is still held. The returned [`Flow`]
+//!    decides what happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
-//! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`], [`Front::drain`] comes first.
+//! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`],
+//!    [`Front::drain`] comes first.
 //! 6. [`Front::answer_backlog`] once they are sent, if [`Front::has_backlog`].
 //! 7. [`Front::closed`] for a connection that is gone.
 //!
@@ -60,16 +63,18 @@ pub struct FrontOptions {
     pub max_session_timeout_ms: i32,
     /// Maximum size of a string or buffer in a request, bytes.
     pub max_length: i32,
-    /// Number of unanswered writes on the whole server above which connections with unanswered requests are not read
-    /// (`zookeeper.globalOutstandingLimit`).
+    /// Number of unanswered writes on the whole server above which connections with unanswered
+    /// requests are not read (`zookeeper.globalOutstandingLimit`).
     pub outstanding_limit: usize,
     /// Throttle of new sessions and budgets of large requests.
     pub limits: Arc<Limits>,
     /// Reports of active sessions to the leader, which the core counts.
     pub reports: Arc<Reports>,
-    /// Whether clients are served from the start. A member of an ensemble waits for [`Item::Serve`](crate::inbox::Item::Serve).
+    /// Whether clients are served from the start. A member of an ensemble waits for
+    /// [`Item::Serve`](crate::inbox::Item::Serve).
     pub serves: bool,
-    /// Whether new sessions are local. A server without a leader can only open and close local ones.
+    /// Whether new sessions are local. A server without a leader can only open and close local
+    /// ones.
     pub local_sessions: bool,
 }
 
@@ -153,7 +158,8 @@ pub struct Front {
     connections: Vec<Connection>,
     service: Service,
     free: Vec<u32>,
-    /// Slots of closed connections. They become free at the next [`Front::drain`], which discards their last items.
+    /// Slots of closed connections. They become free at the next [`Front::drain`], which discards
+    /// their last items.
     limbo: Vec<u32>,
     paused: Vec<u32>,
     /// Connections whose parked reads can be answered once the inbox is empty.
@@ -192,7 +198,13 @@ struct Context<'a> {
 
 impl Front {
     /// Creates a front without connections. `in_flight` counts the unanswered writes of all fronts.
-    pub fn new(index: u16, shared: Arc<FrontShared>, schemes: Arc<Schemes>, options: FrontOptions, in_flight: Arc<AtomicUsize>) -> Self {
+    pub fn new(
+        index: u16,
+        shared: Arc<FrontShared>,
+        schemes: Arc<Schemes>,
+        options: FrontOptions,
+        in_flight: Arc<AtomicUsize>,
+    ) -> Self {
         let service = if options.serves { Service::Full } else { Service::None };
         Self {
             index,
@@ -254,8 +266,16 @@ impl Front {
         }
     }
 
-    /// Handles a received frame. The caller holds the tree for reading, and has called [`Front::drain`] since it took it.
-    pub fn frame(&mut self, now: Now, tree: &Tree, slot: u32, bytes: &[u8], out: &mut Vec<u8>) -> Flow {
+    /// Handles a received frame. The caller holds the tree for reading, and has called
+    /// [`Front::drain`] since it took it.
+    pub fn frame(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slot: u32,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
         let mut context = Context { now, tree, slot, out };
         match self.connections[slot as usize].stage {
@@ -324,15 +344,17 @@ impl Front {
 
     /// Returns all connections except hidden ones, for the four-letter words.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionInfo> {
-        self.connections.iter().filter(|c| c.stage != Stage::Free && !c.is_hidden).map(|c| ConnectionInfo {
-            peer: c.peer,
-            session: c.session,
-            timeout_ms: c.timeout_ms,
-            established_ms: c.established_ms,
-            queued: c.unanswered.len(),
-            reading: !c.is_paused,
-            is_by_secure_port: c.is_by_secure_port,
-            stats: c.stats.clone(),
+        self.connections.iter().filter(|c| c.stage != Stage::Free && !c.is_hidden).map(|c| {
+            ConnectionInfo {
+                peer: c.peer,
+                session: c.session,
+                timeout_ms: c.timeout_ms,
+                established_ms: c.established_ms,
+                queued: c.unanswered.len(),
+                reading: !c.is_paused,
+                is_by_secure_port: c.is_by_secure_port,
+                stats: c.stats.clone(),
+            }
         })
     }
 
@@ -341,8 +363,8 @@ impl Front {
         self.connections[slot as usize].is_by_secure_port = true;
     }
 
-    /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a four-letter word, because
-    /// the peer may close the connection late.
+    /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a
+    /// four-letter word, because the peer may close the connection late.
     pub fn hide(&mut self, slot: u32) {
         self.connections[slot as usize].is_hidden = true;
     }
@@ -352,7 +374,8 @@ impl Front {
         self.connections.iter().map(|c| c.session).collect()
     }
 
-    /// Returns the probability that the throttle rejects a connect request although there are tokens.
+    /// Returns the probability that the throttle rejects a connect request although there are
+    /// tokens.
     pub fn connection_drop_chance(&self) -> f64 {
         self.options.limits.drop_chance()
     }
@@ -365,6 +388,8 @@ impl Front {
     /// Returns the connection with this id unless it is gone.
     #[inline]
     fn connection(&mut self, id: ConnId) -> Option<&mut Connection> {
-        self.connections.get_mut(id.slot as usize).filter(|c| c.generation == id.generation && c.stage != Stage::Free)
+        self.connections
+            .get_mut(id.slot as usize)
+            .filter(|c| c.generation == id.generation && c.stage != Stage::Free)
     }
 }

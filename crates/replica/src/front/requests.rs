@@ -1,7 +1,8 @@
 //! Requests of open sessions: reads are answered here, writes are submitted to the core.
 //!
-//! A client must see its replies in the order of its requests. A read behind an unanswered write is therefore parked; if another
-//! write follows, the core receives the parked reads with it and answers them in between.
+//! A client must see its replies in the order of its requests. A read behind an unanswered write is
+//! therefore parked; if another write follows, the core receives the parked reads with it and
+//! answers them in between.
 
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::core::Input;
@@ -12,7 +13,9 @@ use crate::read::{Reading, WatchesAccess};
 use crate::request::{Identities, Now, Parked, Write};
 use log::warn;
 use oxkeeper_proto::records::RequestHeader;
-use oxkeeper_proto::{ControlKind, ErrorCode, InternalKind, OpCode, OpKind, ReadKind, Reader, Record};
+use oxkeeper_proto::{
+    ControlKind, ErrorCode, InternalKind, OpCode, OpKind, ReadKind, Reader, Record,
+};
 use oxkeeper_tree::Tree;
 use std::sync::atomic::Ordering;
 
@@ -38,12 +41,18 @@ impl Front {
         let mut r = Reader::with_max_length(bytes, self.options.max_length);
         let Ok(RequestHeader { xid, kind }) = RequestHeader::read(&mut r) else {
             let connection = &self.connections[slot as usize];
-            warn!("Close of session {}: a frame from {} is too short for a request", connection.session, JavaAddress(connection.peer));
+            warn!(
+                "Close of session {}: a frame from {} is too short for a request",
+                connection.session,
+                JavaAddress(connection.peer)
+            );
             return Flow::Drop;
         };
         let op = OpCode(kind);
         let body = r.rest();
-        if !self.schemes.admits(&self.connections[slot as usize].identities) && !matches!(op, OpCode::AUTH | OpCode::SASL) {
+        if !self.schemes.admits(&self.connections[slot as usize].identities)
+            && !matches!(op, OpCode::AUTH | OpCode::SASL)
+        {
             return self.refuse_stranger(context, xid);
         }
         if self.service == Service::ReadOnly && self.needs_leader(op) {
@@ -55,7 +64,9 @@ impl Front {
                 self.touch(now, slot);
                 self.read(context, ReadRequest { xid, op, body, received_ms: now.mono_ms })
             }
-            Some(OpKind::Write(_) | OpKind::Control(ControlKind::Sync | ControlKind::CloseSession)) => {
+            Some(
+                OpKind::Write(_) | OpKind::Control(ControlKind::Sync | ControlKind::CloseSession),
+            ) => {
                 self.touch(now, slot);
                 self.submit(context, xid, op, body)
             }
@@ -80,15 +91,27 @@ impl Front {
             let ReadRequest { xid, op, body, received_ms } = request;
             let identities = connection.identities.clone();
             unanswered.parked_bytes += body.len();
-            unanswered.parked.push_back(Parked { xid, op, body: body.to_vec(), identities, received_ms });
+            unanswered.parked.push_back(Parked {
+                xid,
+                op,
+                body: body.to_vec(),
+                identities,
+                received_ms,
+            });
             return self.check_credit(context.slot);
         }
         self.answer(context, request, None);
         Flow::Continue
     }
 
-    /// Answers a read from the tree. `identities` are those of a parked request; without them the connection's count.
-    fn answer(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>, identities: Option<&Identities>) {
+    /// Answers a read from the tree. `identities` are those of a parked request; without them the
+    /// connection's count.
+    fn answer(
+        &mut self,
+        context: &mut Context<'_>,
+        request: ReadRequest<'_>,
+        identities: Option<&Identities>,
+    ) {
         let Context { now, tree, slot, ref mut out } = *context;
         let ReadRequest { xid, op, body, received_ms } = request;
         let connection = &self.connections[slot as usize];
@@ -104,7 +127,8 @@ impl Front {
             near: &self.near,
         }
         .serve(xid, op, body, self.options.max_length, out);
-        let answers = Answered { xid, op: op.into(), zxid: tree.last_zxid().0, received_ms, write: false };
+        let answers =
+            Answered { xid, op: op.into(), zxid: tree.last_zxid().0, received_ms, write: false };
         let bytes = out.len() - start;
         self.count_reply(slot, now, answers, bytes);
     }
@@ -112,12 +136,21 @@ impl Front {
     /// Returns whether a server without a leader refuses the operation.
     fn needs_leader(&self, op: OpCode) -> bool {
         match op.kind() {
-            Some(OpKind::Write(_) | OpKind::Control(ControlKind::Sync) | OpKind::Internal(InternalKind::DeleteContainer)) => true,
+            Some(
+                OpKind::Write(_)
+                | OpKind::Control(ControlKind::Sync)
+                | OpKind::Internal(InternalKind::DeleteContainer),
+            ) => true,
             Some(OpKind::Control(ControlKind::CloseSession)) => !self.options.local_sessions,
             Some(
                 OpKind::Read(_)
                 | OpKind::Control(ControlKind::Auth | ControlKind::Sasl)
-                | OpKind::Internal(InternalKind::Notification | InternalKind::Check | InternalKind::CreateSession | InternalKind::Error),
+                | OpKind::Internal(
+                    InternalKind::Notification
+                    | InternalKind::Check
+                    | InternalKind::CreateSession
+                    | InternalKind::Error,
+                ),
             )
             | None => false,
         }
@@ -140,7 +173,8 @@ impl Front {
         let connection = &mut self.connections[context.slot as usize];
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
-                "Close of session {}: a request of {} bytes from {} is one too many beyond largeRequestMaxBytes",
+                "Close of session {}: a request of {} bytes from {} is one too many beyond \
+                 largeRequestMaxBytes",
                 connection.session,
                 body.len() + REQUEST_HEADER_BYTES,
                 JavaAddress(connection.peer)
@@ -159,7 +193,14 @@ impl Front {
         unanswered.writes += 1;
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         if let Some(audit) = &mut self.audit {
-            audit.submitted(id, connection.session, &connection.identities, connection.peer.ip(), op, body);
+            audit.submitted(
+                id,
+                connection.session,
+                &connection.identities,
+                connection.peer.ip(),
+                op,
+                body,
+            );
         }
         self.submissions.push(Input::Write(Write {
             connection: id,
@@ -186,11 +227,17 @@ impl Front {
         let slot = context.slot;
         while context.out.len() <= BURST_BYTES {
             let unanswered = &mut self.connections[slot as usize].unanswered;
-            let Some(Parked { xid, op, body, identities, received_ms }) = unanswered.parked.pop_front() else {
+            let Some(Parked { xid, op, body, identities, received_ms }) =
+                unanswered.parked.pop_front()
+            else {
                 unanswered.parked_bytes = 0;
                 return;
             };
-            self.answer(context, ReadRequest { xid, op, body: &body, received_ms }, Some(&identities));
+            self.answer(
+                context,
+                ReadRequest { xid, op, body: &body, received_ms },
+                Some(&identities),
+            );
         }
         if !self.connections[slot as usize].unanswered.parked.is_empty() {
             // No new request may overtake the remaining reads.
@@ -198,14 +245,15 @@ impl Front {
         }
     }
 
-    /// Returns whether parked reads only wait until the connection has sent earlier replies. [`Front::answer_backlog`] answers them.
+    /// Returns whether parked reads only wait until the connection has sent earlier replies.
+    /// [`Front::answer_backlog`] answers them.
     pub fn has_backlog(&self, slot: u32) -> bool {
         let connection = &self.connections[slot as usize];
         connection.unanswered.has_runnable_reads() && connection.stage == Stage::Open
     }
 
-    /// Answers more parked reads after earlier replies have been sent. The caller holds the tree for reading, and has
-    /// called [`Front::drain`] since it took it.
+    /// Answers more parked reads after earlier replies have been sent. The caller holds the tree
+    /// for reading, and has called [`Front::drain`] since it took it.
     pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
         self.answer_parked(&mut Context { now, tree, slot, out: outlets.out(slot) });
         self.resume_paused(outlets);

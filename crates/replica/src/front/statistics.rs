@@ -109,7 +109,8 @@ pub struct FrontStats {
     pub throttled_connects: u64,
     /// Number of connections closed for exceeding the budget of large requests.
     pub large_rejected: u64,
-    /// Tokens missing from the throttle at each connect request since the metrics were last updated.
+    /// Tokens missing from the throttle at each connect request since the metrics were last
+    /// updated.
     pub token_deficits: Vec<u64>,
 }
 
@@ -139,7 +140,9 @@ impl FrontStats {
     #[inline]
     pub(super) fn add_size(&mut self, bytes: usize) {
         self.sizes = Some(match self.sizes {
-            Some(Sizes { min, max, .. }) => Sizes { last: bytes, min: min.min(bytes), max: max.max(bytes) },
+            Some(Sizes { min, max, .. }) => {
+                Sizes { last: bytes, min: min.min(bytes), max: max.max(bytes) }
+            }
             None => Sizes { last: bytes, min: bytes, max: bytes },
         });
     }
@@ -174,7 +177,8 @@ impl Front {
         }
     }
 
-    /// Counts a frame of `bytes`, including its length field. The reactor calls this for four-letter words.
+    /// Counts a frame of `bytes`, including its length field. The reactor calls this for
+    /// four-letter words.
     #[inline]
     pub fn count_received(&mut self, slot: u32, bytes: usize) {
         self.connections[slot as usize].stats.received += 1;

@@ -1,5 +1,6 @@
-//! Clients that connect while there is no leader. Their requests wait here, so that an election does not send them away and
-//! back. The limits of connections bound them; each ends when its client hangs up, or after its session's timeout.
+//! Clients that connect while there is no leader. Their requests wait here, so that an election
+//! does not send them away and back. The limits of connections bound them; each ends when its
+//! client hangs up, or after its session's timeout.
 
 use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage};
@@ -15,41 +16,54 @@ const LET_IN_AT_ONCE: usize = 64;
 const THROTTLED_MS: u64 = 10;
 
 impl Front {
-    /// Puts a connect request off until there is a leader. Only then it shows whether this server is behind the client.
+    /// Puts a connect request off until there is a leader. Only then it shows whether this server
+    /// is behind the client.
     pub(super) fn wait_for_leader(&mut self, slot: u32, time_out: i32, request: &[u8]) -> Flow {
         let (id, timeout_ms) = (self.id(slot), self.negotiate(time_out));
         let connection = &mut self.connections[slot as usize];
-        (connection.stage, connection.timeout_ms, connection.request) = (Stage::Waiting, timeout_ms, Some(request.into()));
+        (connection.stage, connection.timeout_ms, connection.request) =
+            (Stage::Waiting, timeout_ms, Some(request.into()));
         self.waiting.push_back(id);
         Flow::Pause
     }
 
-    /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the throttle, or the lease has to be read.
-    /// Milliseconds of the monotonic clock.
+    /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the
+    /// throttle, or the lease has to be read. Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
-        self.throttled_until_ms.filter(|_| self.lets_in).into_iter().chain(self.lease.next_timer_ms()).min()
+        self.throttled_until_ms
+            .filter(|_| self.lets_in)
+            .into_iter()
+            .chain(self.lease.next_timer_ms())
+            .min()
     }
 
-    /// Handles the connect requests that have waited for a leader, a few in each turn. Those for which the throttle has no tokens wait
-    /// longer: the server has made them come together.
+    /// Handles the connect requests that have waited for a leader, a few in each turn. Those for
+    /// which the throttle has no tokens wait longer: the server has made them come together.
     pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         self.throttled_until_ms = None;
-        if self.waiting.is_empty() || !self.lets_in || !matches!(self.service, Service::Full | Service::ReadOnly) {
+        if self.waiting.is_empty()
+            || !self.lets_in
+            || !matches!(self.service, Service::Full | Service::ReadOnly)
+        {
             return;
         }
         let mut count = 0;
         for _ in 0..self.waiting.len() {
             let Some(id) = self.waiting.pop_front() else { break };
-            let waiting = self.connection(id).filter(|connection| connection.stage == Stage::Waiting);
-            let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else { continue };
+            let waiting =
+                self.connection(id).filter(|connection| connection.stage == Stage::Waiting);
+            let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else {
+                continue;
+            };
             if self.admission(now, timeout_ms) == Admission::Waits {
                 self.waiting.push_back(id);
                 continue;
             }
             let connection = &mut self.connections[id.slot as usize];
             let request = connection.request.take().expect("a waiting connection has a request");
-            let is_renewal = ConnectRequest::read(&mut Reader::new(&request)).is_ok_and(|request| request.session_id != 0);
+            let is_renewal = ConnectRequest::read(&mut Reader::new(&request))
+                .is_ok_and(|request| request.session_id != 0);
             let admitted = self.options.limits.admit(now.mono_ms, is_renewal);
             let connection = &mut self.connections[id.slot as usize];
             let Ok(deficit) = admitted else {
@@ -67,13 +81,19 @@ impl Front {
             }
             count += 1;
             if count == LET_IN_AT_ONCE {
-                self.shared.inbox.lock().expect("no holder of an inbox panics").items.push(Item::LetIn);
+                self.shared
+                    .inbox
+                    .lock()
+                    .expect("no holder of an inbox panics")
+                    .items
+                    .push(Item::LetIn);
                 return;
             }
         }
     }
 
-    /// Returns whether the connection waits for a leader. It then ends when the client closes its side.
+    /// Returns whether the connection waits for a leader. It then ends when the client closes its
+    /// side.
     pub fn is_waiting(&self, slot: u32) -> bool {
         self.connections[slot as usize].stage == Stage::Waiting
     }

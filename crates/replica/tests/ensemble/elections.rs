@@ -1,4 +1,5 @@
-//! Clients of members that live through an election stay connected, and each of their requests is carried out once.
+//! Clients of members that live through an election stay connected, and each of their requests is
+//! carried out once.
 
 use crate::ensemble::{Client, Ensemble, create, get, set};
 use oxkeeper_proto::{ErrorCode, Mutant, SessionId, mutant};
@@ -30,8 +31,15 @@ fn a_request_that_the_last_leader_has_not_read_is_handed_on() {
         world.send(other, &get(1, "/a"));
         assert_eq!(answers(&mut world, other), [(1, 0)], "reads need no leader");
         world.wait_for_leader_after(leader);
-        assert_eq!(answers(&mut world, client), [(2, 0), (3, 0), (4, 0), (5, 0)], "writer {writer}");
-        assert_eq!(followers.map(|at| world.data(at, "/a")), [Some("last".to_owned()), Some("last".to_owned())]);
+        assert_eq!(
+            answers(&mut world, client),
+            [(2, 0), (3, 0), (4, 0), (5, 0)],
+            "writer {writer}"
+        );
+        assert_eq!(
+            followers.map(|at| world.data(at, "/a")),
+            [Some("last".to_owned()), Some("last".to_owned())]
+        );
         assert_eq!(world.handed_on(client.member), 2);
         assert!(clients.into_iter().all(|client| !world.is_closed(client)));
     }
@@ -52,7 +60,11 @@ fn a_request_in_the_history_of_the_new_leader_is_answered_and_not_repeated() {
         world.kill(leader);
         followers.into_iter().for_each(|at| world.release_log(at));
         world.wait_for_leader_after(leader);
-        assert_eq!(answers(&mut world, client), [(1, 0), (2, ErrorCode::NODE_EXISTS.0), (3, 0)], "writer {writer}");
+        assert_eq!(
+            answers(&mut world, client),
+            [(1, 0), (2, ErrorCode::NODE_EXISTS.0), (3, 0)],
+            "writer {writer}"
+        );
         assert_eq!((world.handed_on(client.member), world.is_closed(client)), (0, false));
     }
 }
@@ -89,7 +101,11 @@ fn what_the_same_leader_has_not_read_is_handed_on() {
     world.go_on(leader, None);
     world.wait_for_leader_after(3);
     assert_eq!(world.leader(), leader);
-    assert_eq!(answers(&mut world, client), [(2, 0), (3, 0)], "the session is still that of its member");
+    assert_eq!(
+        answers(&mut world, client),
+        [(2, 0), (3, 0)],
+        "the session is still that of its member"
+    );
     assert_eq!((world.handed_on(one), world.is_closed(client)), (1, false));
 }
 
@@ -101,7 +117,8 @@ fn a_client_that_has_written_elsewhere_writes_nothing_older() {
     let old = world.client(one, 30_000);
     world.send(old, &create(1, "/a", 0));
     assert_eq!(answers(&mut world, old), [(1, 0)]);
-    // Neither this write nor the end of the connection has been read when the client returns elsewhere.
+    // Neither this write nor the end of the connection has been read when the client returns
+    // elsewhere.
     world.stop(one);
     world.send(old, &set(2, "/a", "old"));
     let new = world.connect(other, 30_000, old.session);
@@ -111,7 +128,10 @@ fn a_client_that_has_written_elsewhere_writes_nothing_older() {
     world.kill(leader);
     world.go_on(one, Some(old));
     world.wait_for_leader_after(leader);
-    assert_eq!([one, other].map(|at| world.data(at, "/a")), [Some("new".to_owned()), Some("new".to_owned())]);
+    assert_eq!(
+        [one, other].map(|at| world.data(at, "/a")),
+        [Some("new".to_owned()), Some("new".to_owned())]
+    );
     assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
 }
 
@@ -202,7 +222,9 @@ fn a_leader_whose_links_are_closed_resigns_and_keeps_its_clients() {
 /// The small write behind the large one must not be carried out in its place.
 #[test]
 fn a_large_request_is_not_handed_on() {
-    for (local_sessions, writer) in [(LocalSessions::Off, 0), (LocalSessions::Off, 1), (LocalSessions::On, 0)] {
+    for (local_sessions, writer) in
+        [(LocalSessions::Off, 0), (LocalSessions::Off, 1), (LocalSessions::On, 0)]
+    {
         let mut world = Ensemble::with([0; 3], local_sessions);
         world.keep_clients();
         let (leader, followers) = (world.leader(), world.followers());
@@ -217,12 +239,15 @@ fn a_large_request_is_not_handed_on() {
         world.wait_for_leader_after(leader);
         assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![], true));
         assert_eq!(world.data(client.member, "/a").unwrap_or_default(), "");
-        assert_eq!((answers(&mut world, neighbour), world.is_closed(neighbour)), (vec![(1, 0)], false));
+        assert_eq!(
+            (answers(&mut world, neighbour), world.is_closed(neighbour)),
+            (vec![(1, 0)], false)
+        );
     }
 }
 
-/// Both connections of a session send the same request with the same xid, and the transaction of the new one is committed while the
-/// old one waits.
+/// Both connections of a session send the same request with the same xid, and the transaction of
+/// the new one is committed while the old one waits.
 #[test]
 fn a_connection_that_its_session_has_left_gets_no_answer() {
     for new_home in [0, 1] {

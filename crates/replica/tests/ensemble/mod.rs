@@ -1,9 +1,11 @@
-//! An ensemble of three members in one thread, without files. Packets arrive at once; tests can stall a member or its log and set
-//! its clock.
+//! An ensemble of three members in one thread, without files. Packets arrive at once; tests can
+//! stall a member or its log and set its clock.
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
-use oxkeeper_proto::records::{ConnectRequest, CreateRequest, GetDataRequest, ReplyHeader, RequestHeader, SetDataRequest};
+use oxkeeper_proto::records::{
+    ConnectRequest, CreateRequest, GetDataRequest, ReplyHeader, RequestHeader, SetDataRequest,
+};
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Zxid};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
@@ -12,7 +14,9 @@ use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_zab::{Config, Departure, DiskStep, Durable, LinkId, Packet, Peer, PeerOptions, PeerStep, Role, Sid};
+use oxkeeper_zab::{
+    Config, Departure, DiskStep, Durable, LinkId, Packet, Peer, PeerOptions, PeerStep, Role, Sid,
+};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -125,7 +129,9 @@ impl Ensemble {
     }
 
     pub fn is_serving(&self) -> bool {
-        self.members.iter().all(|member| member.core.peer().role() == Role::Leading || member.core.peer().is_serving())
+        self.members.iter().all(|member| {
+            member.core.peer().role() == Role::Leading || member.core.peer().is_serving()
+        })
     }
 
     pub fn role(&self, at: usize) -> Role {
@@ -142,7 +148,10 @@ impl Ensemble {
     }
 
     fn now(&self, at: usize) -> Now {
-        Now { mono_ms: self.now_ms + self.members[at].offset_ms, wall_ms: 1_700_000_000_000 + self.now_ms as i64 }
+        Now {
+            mono_ms: self.now_ms + self.members[at].offset_ms,
+            wall_ms: 1_700_000_000_000 + self.now_ms as i64,
+        }
     }
 
     /// Advances the clocks and lets running members handle their timers.
@@ -167,9 +176,9 @@ impl Ensemble {
     pub fn go_on(&mut self, at: usize, later: Option<Client>) {
         let Some(since_ms) = self.members[at].stands_since_ms.take() else { return };
         self.handle(at, Input::Stalled { since_ms });
-        let is_later =
-            |mail: &Mail| matches!((mail, later), (Mail::Frame(slot, _) | Mail::HungUp(slot), Some(later)) if *slot == later.slot);
-        let (last, first): (Vec<Mail>, Vec<Mail>) = std::mem::take(&mut self.members[at].mail).into_iter().partition(is_later);
+        let is_later = |mail: &Mail| matches!((mail, later), (Mail::Frame(slot, _) | Mail::HungUp(slot), Some(later)) if *slot == later.slot);
+        let (last, first): (Vec<Mail>, Vec<Mail>) =
+            std::mem::take(&mut self.members[at].mail).into_iter().partition(is_later);
         first.into_iter().chain(last).for_each(|mail| self.deliver(at, mail));
     }
 
@@ -185,13 +194,17 @@ impl Ensemble {
     pub fn kill(&mut self, at: usize) {
         self.stop(at);
         self.members[at].is_listening = false;
-        let ends: Vec<(usize, LinkId)> = self.links.iter().filter(|((from, _), _)| *from == at).map(|(_, to)| *to).collect();
+        let ends: Vec<(usize, LinkId)> =
+            self.links.iter().filter(|((from, _), _)| *from == at).map(|(_, to)| *to).collect();
         self.links.retain(|(from, _), (to, _)| *from != at && *to != at);
         for (to, link) in ends {
             self.mail(to, Mail::Core(Input::LinkDown { link }));
         }
         for other in (0..3).filter(|other| *other != at) {
-            self.mail(other, Mail::Core(Input::ElectionLink { peer: Sid(at as i64 + 1), is_up: false }));
+            self.mail(
+                other,
+                Mail::Core(Input::ElectionLink { peer: Sid(at as i64 + 1), is_up: false }),
+            );
         }
     }
 
@@ -202,10 +215,17 @@ impl Ensemble {
 
     /// Resets the links of a member. What stalled members have not read of them is lost.
     pub fn reset_links(&mut self, at: usize) {
-        let links: Vec<_> = self.links.iter().filter(|((from, _), _)| *from == at).map(|(end, other)| [*other, *end]).collect();
+        let links: Vec<_> = self
+            .links
+            .iter()
+            .filter(|((from, _), _)| *from == at)
+            .map(|(end, other)| [*other, *end])
+            .collect();
         for (member, number) in links.into_iter().flatten() {
             self.links.remove(&(member, number));
-            self.members[member].mail.retain(|mail| !matches!(mail, Mail::Core(Input::Packet { link, .. }) if *link == number));
+            self.members[member].mail.retain(
+                |mail| !matches!(mail, Mail::Core(Input::Packet { link, .. }) if *link == number),
+            );
             self.mail(member, Mail::Core(Input::LinkDown { link: number }));
         }
     }
@@ -272,22 +292,42 @@ impl Ensemble {
                 Output::Append { zxid, .. } => {
                     member.logged.push(zxid);
                     let synced = Input::LogSynced { through: zxid };
-                    if member.is_log_stuck { member.unsynced.push(synced) } else { mails.push((at, Mail::Core(synced))) }
+                    if member.is_log_stuck {
+                        member.unsynced.push(synced)
+                    } else {
+                        mails.push((at, Mail::Core(synced)))
+                    }
                 }
                 Output::Disk(DiskStep::Barrier(step)) => {
                     let done = Input::Done { step };
-                    if member.is_log_stuck { member.unsynced.push(done) } else { mails.push((at, Mail::Core(done))) }
+                    if member.is_log_stuck {
+                        member.unsynced.push(done)
+                    } else {
+                        mails.push((at, Mail::Core(done)))
+                    }
                 }
                 Output::Apply(commits) => member.commits.extend(commits),
-                Output::Front { item, .. } => member.shared.inbox.lock().expect("one thread").items.push(item),
+                Output::Front { item, .. } => {
+                    member.shared.inbox.lock().expect("one thread").items.push(item)
+                }
                 Output::Serve(service) => {
-                    member.shared.inbox.lock().expect("one thread").items.push(Item::Serve(service));
+                    member
+                        .shared
+                        .inbox
+                        .lock()
+                        .expect("one thread")
+                        .items
+                        .push(Item::Serve(service));
                     assert_ne!(service, Service::ReadOnly);
                 }
-                Output::CatchUp => mails.push((at, Mail::Core(Input::Applied { through: member.tree.last_zxid() }))),
+                Output::CatchUp => mails
+                    .push((at, Mail::Core(Input::Applied { through: member.tree.last_zxid() }))),
                 Output::Peer(PeerStep::Listen { on, .. }) => member.is_listening = on,
                 Output::Peer(PeerStep::Notify { to, message }) => {
-                    mails.push((to.0 as usize - 1, Mail::Core(Input::Notification { from: Sid(at as i64 + 1), message })));
+                    mails.push((
+                        to.0 as usize - 1,
+                        Mail::Core(Input::Notification { from: Sid(at as i64 + 1), message }),
+                    ));
                 }
                 Output::Peer(PeerStep::Dial { link, leader, .. }) => {
                     let leader = leader.0 as usize - 1;
@@ -297,12 +337,22 @@ impl Ensemble {
                     }
                     let accepted = LinkId(self.next_link);
                     self.next_link += 1;
-                    self.links.extend([((at, link), (leader, accepted)), ((leader, accepted), (at, link))]);
-                    mails.extend([(leader, Mail::Core(Input::LinkUp { link: accepted })), (at, Mail::Core(Input::LinkUp { link }))]);
+                    self.links.extend([
+                        ((at, link), (leader, accepted)),
+                        ((leader, accepted), (at, link)),
+                    ]);
+                    mails.extend([
+                        (leader, Mail::Core(Input::LinkUp { link: accepted })),
+                        (at, Mail::Core(Input::LinkUp { link })),
+                    ]);
                 }
                 Output::Peer(PeerStep::Send { link, mut packet }) => {
-                    let Some((to, its_link)) = self.links.get(&(at, link)).copied() else { continue };
-                    if let (Role::Leading, Some(tamper)) = (self.members[at].core.peer().role(), &mut self.tamper) {
+                    let Some((to, its_link)) = self.links.get(&(at, link)).copied() else {
+                        continue;
+                    };
+                    if let (Role::Leading, Some(tamper)) =
+                        (self.members[at].core.peer().role(), &mut self.tamper)
+                    {
                         tamper(&mut packet);
                     }
                     mails.push((to, Mail::Core(Input::Packet { link: its_link, packet })));
@@ -314,7 +364,9 @@ impl Ensemble {
                         mails.push((to, Mail::Core(Input::LinkDown { link: its_link })));
                     }
                 }
-                Output::Peer(PeerStep::Synchronise { .. }) => unreachable!("all histories are in memory"),
+                Output::Peer(PeerStep::Synchronise { .. }) => {
+                    unreachable!("all histories are in memory")
+                }
                 Output::Disk(_) | Output::Config(_) => {}
             }
         }
@@ -330,11 +382,21 @@ impl Ensemble {
 
     fn apply(&mut self, at: usize) {
         let now = self.now(at);
-        let Member { tree, shared, schemes, commits, front, wires, is_front_busy, .. } = &mut self.members[at];
-        if commits.is_empty() && (*is_front_busy || shared.inbox.lock().expect("one thread").is_empty()) {
+        let Member { tree, shared, schemes, commits, front, wires, is_front_busy, .. } =
+            &mut self.members[at];
+        if commits.is_empty()
+            && (*is_front_busy || shared.inbox.lock().expect("one thread").is_empty())
+        {
             return;
         }
-        apply(tree, std::slice::from_ref(shared), &mut std::mem::take(commits), schemes, MAX_LENGTH, &mut ());
+        apply(
+            tree,
+            std::slice::from_ref(shared),
+            &mut std::mem::take(commits),
+            schemes,
+            MAX_LENGTH,
+            &mut (),
+        );
         if !*is_front_busy {
             front.drain(now, tree, wires);
         }
@@ -352,10 +414,17 @@ impl Ensemble {
     /// Connects a client for a new session or to resume one.
     pub fn connect(&mut self, member: usize, time_out: i32, session: SessionId) -> Client {
         let now = self.now(member);
-        let slot = self.members[member].front.accept(now, "127.0.0.1:4000".parse().expect("an address"));
+        let slot =
+            self.members[member].front.accept(now, "127.0.0.1:4000".parse().expect("an address"));
         self.members[member].wires.out(slot).clear();
         let password = if session == SessionId::NONE { [0; 16] } else { session.password() };
-        let request = ConnectRequest { protocol_version: 0, last_zxid_seen: 0, time_out, session_id: session.0, passwd: Some(&password) };
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            time_out,
+            session_id: session.0,
+            passwd: Some(&password),
+        };
         self.mail(member, Mail::Frame(slot, request.to_bytes()));
         Client { member, slot, session }
     }
@@ -369,7 +438,8 @@ impl Ensemble {
     /// Returns the session in the connect response, if it has arrived.
     pub fn greeting(&mut self, client: Client) -> Option<SessionId> {
         let sent = std::mem::take(self.members[client.member].wires.out(client.slot));
-        (!sent.is_empty()).then(|| SessionId(i64::from_be_bytes(sent[12..20].try_into().expect("eight bytes"))))
+        (!sent.is_empty())
+            .then(|| SessionId(i64::from_be_bytes(sent[12..20].try_into().expect("eight bytes"))))
     }
 
     pub fn send(&mut self, client: Client, frame: &[u8]) {
@@ -408,17 +478,25 @@ impl Ensemble {
 }
 
 fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
-    let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
+    let schemes =
+        Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
     let tree = Tree::new(TreeOptions::default());
     let now = Now { mono_ms: 1_000_000 + offset_ms, wall_ms: 1_700_000_000_000 };
-    let config = Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6").expect("members");
+    let config =
+        Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
+            .expect("members");
     let mut peer_options = PeerOptions::new(Sid(at as i64 + 1));
     peer_options.tick_ms = TICK_MS;
     peer_options.sync_limit = 100;
     let options = CoreOptions {
         tick_ms: TICK_MS,
         sid: at as u8 + 1,
-        prepare: PrepareOptions { extended_types: false, emulate_353_ttl: false, enforce_quota: false, reconfig_enabled: false },
+        prepare: PrepareOptions {
+            extended_types: false,
+            emulate_353_ttl: false,
+            enforce_quota: false,
+            reconfig_enabled: false,
+        },
         digest_enabled: true,
         close_session_txn: true,
         max_length: MAX_LENGTH,
@@ -437,9 +515,21 @@ fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
         local_sessions: local_sessions != LocalSessions::Off,
         reports: options.reports.clone(),
     };
-    let core = Core::member(options, schemes.clone(), Peer::member(peer_options, config, Durable::default(), now.mono_ms), &tree, now);
+    let core = Core::member(
+        options,
+        schemes.clone(),
+        Peer::member(peer_options, config, Durable::default(), now.mono_ms),
+        &tree,
+        now,
+    );
     let shared = Arc::new(FrontShared::default());
-    let front = Front::new(0, shared.clone(), schemes.clone(), front_options, Arc::new(AtomicUsize::new(0)));
+    let front = Front::new(
+        0,
+        shared.clone(),
+        schemes.clone(),
+        front_options,
+        Arc::new(AtomicUsize::new(0)),
+    );
     Member {
         tree,
         core,
@@ -468,16 +558,22 @@ fn request(xid: i32, op: OpCode, record: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 pub fn create(xid: i32, path: &str, flags: i32) -> Vec<u8> {
     let acl = open();
     request(xid, OpCode::CREATE, |out| {
-        CreateRequest { path: Some(path.into()), data: None, acl: Some(to_records(&acl)), flags }.write(out);
+        CreateRequest { path: Some(path.into()), data: None, acl: Some(to_records(&acl)), flags }
+            .write(out);
     })
 }
 
 pub fn set(xid: i32, path: &str, data: &str) -> Vec<u8> {
-    request(xid, OpCode::SET_DATA, |out| SetDataRequest { path: Some(path.into()), data: Some(data.as_bytes()), version: -1 }.write(out))
+    request(xid, OpCode::SET_DATA, |out| {
+        SetDataRequest { path: Some(path.into()), data: Some(data.as_bytes()), version: -1 }
+            .write(out)
+    })
 }
 
 pub fn get(xid: i32, path: &str) -> Vec<u8> {
-    request(xid, OpCode::GET_DATA, |out| GetDataRequest { path: Some(path.into()), watch: false }.write(out))
+    request(xid, OpCode::GET_DATA, |out| {
+        GetDataRequest { path: Some(path.into()), watch: false }.write(out)
+    })
 }
 
 pub fn close(xid: i32) -> Vec<u8> {

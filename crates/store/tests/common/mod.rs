@@ -1,4 +1,5 @@
-//! Shared by the tests of this crate: payloads, a tree that is a list of zxids, and directories on a simulated disk.
+//! Shared by the tests of this crate: payloads, a tree that is a list of zxids, and directories on
+//! a simulated disk.
 #![allow(dead_code)] // each test program uses its part
 
 use oxkeeper_proto::Zxid;
@@ -22,7 +23,12 @@ pub fn payload(zxid: i64, data: &[u8]) -> Vec<u8> {
 
 /// Small logs, so that padding and rolling are met.
 pub fn options() -> LogOptions {
-    LogOptions { pre_alloc_bytes: 16 << 10, size_limit_bytes: None, force_sync: true, reserve_bytes: 0 }
+    LogOptions {
+        pre_alloc_bytes: 16 << 10,
+        size_limit_bytes: None,
+        force_sync: true,
+        reserve_bytes: 0,
+    }
 }
 
 pub fn directories() -> Directories {
@@ -39,7 +45,12 @@ pub fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
 }
 
 /// Writes a snapshot whose body says its zxid.
-pub fn write_snapshot(store: &mut Store, zxid: Zxid, compression: Compression, size: usize) -> std::io::Result<()> {
+pub fn write_snapshot(
+    store: &mut Store,
+    zxid: Zxid,
+    compression: Compression,
+    size: usize,
+) -> std::io::Result<()> {
     let mut writer = store.snapshot_writer(zxid, compression)?;
     writer.write_all(&body(zxid, size))?;
     let digest = SnapshotDigest { zxid, version: 2, digest: 0x51c6_d660 };

@@ -16,7 +16,11 @@ pub struct Arrived {
 }
 
 /// Carries bytes both ways until nobody has any, in pieces of the given size.
-pub fn talk(server: &mut Session, client: &mut Session, piece: usize) -> Result<Arrived, SessionError> {
+pub fn talk(
+    server: &mut Session,
+    client: &mut Session,
+    piece: usize,
+) -> Result<Arrived, SessionError> {
     let mut arrived = Arrived::default();
     let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
     client.receive(&mut [], &mut arrived.at_client, &mut to_server)?;
@@ -47,14 +51,23 @@ impl Chance {
 pub fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
     let full = |(name, value): &(&str, &str)| {
         let is_store = name.ends_with(".location") && !value.is_empty() && !value.starts_with('/');
-        ((*name).to_owned(), if is_store { format!("{STORES}{value}") } else { (*value).to_owned() })
+        (
+            (*name).to_owned(),
+            if is_store { format!("{STORES}{value}") } else { (*value).to_owned() },
+        )
     };
     values.iter().map(full).collect()
 }
 
 /// The last value of an option counts.
-pub fn options(family: Family, fips_mode: bool, values: &[(String, String)]) -> Result<Options, OptionError> {
-    let lookup = |name: &str| values.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.clone());
+pub fn options(
+    family: Family,
+    fips_mode: bool,
+    values: &[(String, String)],
+) -> Result<Options, OptionError> {
+    let lookup = |name: &str| {
+        values.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.clone())
+    };
     Options::read(family, fips_mode, &lookup)
 }
 
@@ -65,16 +78,26 @@ pub fn context(family: Family, side: Side, values: &[(&str, &str)]) -> Context {
 
 /// A PEM file with the own certificates of a key store.
 pub fn as_trust_store(store: &str, password: &str) -> String {
-    let contents = oxkeeper_keystore::read(&std::fs::read(format!("{STORES}{store}")).unwrap(), password, None).unwrap();
+    let contents = oxkeeper_keystore::read(
+        &std::fs::read(format!("{STORES}{store}")).unwrap(),
+        password,
+        None,
+    )
+    .unwrap();
     let path = format!("{}/{store}.pem", env!("CARGO_TARGET_TMPDIR"));
-    std::fs::write(&path, contents.keys.iter().map(|key| as_pem(key.chain[0].der())).collect::<String>()).unwrap();
+    std::fs::write(
+        &path,
+        contents.keys.iter().map(|key| as_pem(key.chain[0].der())).collect::<String>(),
+    )
+    .unwrap();
     path
 }
 
 /// A copy of a PEM file with a key and one certificate, which is changed.
 pub fn with_first_certificate(store: &str, change: impl FnOnce(&mut Vec<u8>)) -> String {
     let text = std::fs::read_to_string(format!("{STORES}{store}")).unwrap();
-    let mut certificate = oxkeeper_keystore::read(text.as_bytes(), "", None).unwrap().trusted[0].der().to_vec();
+    let mut certificate =
+        oxkeeper_keystore::read(text.as_bytes(), "", None).unwrap().trusted[0].der().to_vec();
     change(&mut certificate);
     let key = text.split_once("-----BEGIN CERTIFICATE").unwrap().0;
     let path = format!("{}/changed-{}", env!("CARGO_TARGET_TMPDIR"), store.replace('/', "-"));
@@ -89,8 +112,16 @@ fn as_pem(certificate: &[u8]) -> String {
 
 /// A client that takes up its sessions again.
 pub fn resuming_client() -> Arc<rustls::ClientConfig> {
-    let key = oxkeeper_keystore::read(&std::fs::read(format!("{STORES}client.pem")).unwrap(), "", None).unwrap().keys.remove(0);
-    let authority = oxkeeper_keystore::read(&std::fs::read(format!("{STORES}ca.pem")).unwrap(), "", None).unwrap().trusted.remove(0);
+    let key =
+        oxkeeper_keystore::read(&std::fs::read(format!("{STORES}client.pem")).unwrap(), "", None)
+            .unwrap()
+            .keys
+            .remove(0);
+    let authority =
+        oxkeeper_keystore::read(&std::fs::read(format!("{STORES}ca.pem")).unwrap(), "", None)
+            .unwrap()
+            .trusted
+            .remove(0);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(authority.der().to_vec().into()).unwrap();
     let chain = key.chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
@@ -98,6 +129,8 @@ pub fn resuming_client() -> Arc<rustls::ClientConfig> {
     #[allow(deprecated, reason = "the same provider as in the crate")]
     let mut provider = rustls::crypto::ring::default_provider();
     provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions().unwrap();
+    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .unwrap();
     Arc::new(builder.with_root_certificates(roots).with_client_auth_cert(chain, secret).unwrap())
 }

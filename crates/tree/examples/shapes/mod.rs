@@ -1,4 +1,5 @@
-//! The shapes of tree that measurements fill: short names with equal data, and the long paths of a database's replicas.
+//! The shapes of tree that measurements fill: short names with equal data, and the long paths of a
+//! database's replicas.
 
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -11,7 +12,8 @@ pub const SHAPES: [(&str, Shape); 2] = [("short", Shape::Short), ("long", Shape:
 pub enum Shape {
     /// Names of 7 bytes, 1,000 for each parent, and 100 bytes of data.
     Short,
-    /// Paths of 110 bytes in 7 parts, the last one of 24 bytes, 16 for each parent. 42 % have no data, the others 79 bytes.
+    /// Paths of 110 bytes in 7 parts, the last one of 24 bytes, 16 for each parent. 42 % have no
+    /// data, the others 79 bytes.
     Long,
 }
 
@@ -32,8 +34,13 @@ impl<'a> Filler<'a> {
         let end = self.nodes + nodes;
         for number in 0.. {
             let (path, data) = match shape {
-                Shape::Short => (format!("/bench/{:05}/{:07}", number / 1000, number), &[b'x'; 100][..]),
-                Shape::Long => (long_path(number), if number * 7 % 50 < 21 { &[][..] } else { &[b'x'; 79][..] }),
+                Shape::Short => {
+                    (format!("/bench/{:05}/{:07}", number / 1000, number), &[b'x'; 100][..])
+                }
+                Shape::Long => (
+                    long_path(number),
+                    if number * 7 % 50 < 21 { &[][..] } else { &[b'x'; 79][..] },
+                ),
             };
             self.create(&path, data);
             if self.nodes >= end {
@@ -49,8 +56,15 @@ impl<'a> Filler<'a> {
             self.create(parent, b"");
         }
         let zxid = self.tree.last_zxid().0 + 1;
-        let header = TxnHeader { zxid, time: 1_700_000_000_000 + zxid, kind: 1, ..TxnHeader::default() };
-        let txn = CreateTxn { path: Some(path.into()), data: Some(data), acl: None, ephemeral: false, parent_c_version: -1 };
+        let header =
+            TxnHeader { zxid, time: 1_700_000_000_000 + zxid, kind: 1, ..TxnHeader::default() };
+        let txn = CreateTxn {
+            path: Some(path.into()),
+            data: Some(data),
+            acl: None,
+            ephemeral: false,
+            parent_c_version: -1,
+        };
         self.tree.apply(&LoggedTxn { header, txn: Txn::Create(txn), digest: None }, &mut NoopSink);
         self.nodes += 1;
         self.name_and_data_bytes += name.len() + data.len();
@@ -59,7 +73,10 @@ impl<'a> Filler<'a> {
 
 fn long_path(number: usize) -> String {
     let (table, group) = (number / 256, number / 16 % 16);
-    format!("/production/tables/{table:08x}-7b1c-4e0f-9a55-{table:012x}/shard-01/replicas/parts-{group:05}/all_{number:08}_{number:08}_00")
+    format!(
+        "/production/tables/{table:08x}-7b1c-4e0f-9a55-{table:012x}/shard-01/replicas/\
+         parts-{group:05}/all_{number:08}_{number:08}_00"
+    )
 }
 
 /// Returns the resident memory of this process.

@@ -6,13 +6,17 @@ use crate::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
 
 impl Election {
-    /// Decides without a further wait if this server would lead and every voter agrees or is gone: nobody can offer a better
-    /// vote.
+    /// Decides without a further wait if this server would lead and every voter agrees or is gone:
+    /// nobody can offer a better vote.
     pub(super) fn decide_early(&mut self) {
-        let agrees = |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
+        let agrees =
+            |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
         if matches!(self.phase, Phase::Finalizing { .. })
             && self.proposal.leader == self.me
-            && self.voters.iter().all(|sid| agrees(sid) || self.gone.contains(sid) || self.silent == Some(*sid))
+            && self
+                .voters
+                .iter()
+                .all(|sid| agrees(sid) || self.gone.contains(sid) || self.silent == Some(*sid))
         {
             self.settle(self.proposal);
             self.notify_others();
@@ -26,8 +30,16 @@ impl Election {
             (false, false) => PeerState::Following,
             (false, true) => PeerState::Observing,
         };
-        let is_for = |other: &Vote| other.leader == vote.leader && other.election_epoch == vote.election_epoch;
-        self.backers = self.received.iter().chain(&self.settled).filter(|(_, other)| is_for(other)).map(|(sid, _)| *sid).collect();
+        let is_for = |other: &Vote| {
+            other.leader == vote.leader && other.election_epoch == vote.election_epoch
+        };
+        self.backers = self
+            .received
+            .iter()
+            .chain(&self.settled)
+            .filter(|(_, other)| is_for(other))
+            .map(|(sid, _)| *sid)
+            .collect();
         self.phase = Phase::Settled { state, vote };
         self.waiting.clear();
         self.outputs.push_back(ElectionOutput::Elected {
@@ -45,15 +57,22 @@ impl Election {
 
     /// Returns whether the leader of a server that has decided has handed over since.
     pub(super) fn has_departed(&self, vote: &Vote) -> bool {
-        self.departed.is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
+        self.departed
+            .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
     }
 
-    /// Returns whether a designated leader needs no votes: it leads already, or is this server and has enough followers.
+    /// Returns whether a designated leader needs no votes: it leads already, or is this server and
+    /// has enough followers.
     pub(super) fn is_designation_enough(&self, leader: Sid) -> bool {
         if leader != self.me {
-            return self.settled.get(&leader).is_some_and(|own| own.leader == leader && own.state == PeerState::Leading);
+            return self
+                .settled
+                .get(&leader)
+                .is_some_and(|own| own.leader == leader && own.state == PeerState::Leading);
         }
-        let follows = |sid| sid == self.me || self.settled.get(&sid).is_some_and(|vote| vote.leader == self.me);
+        let follows = |sid| {
+            sid == self.me || self.settled.get(&sid).is_some_and(|vote| vote.leader == self.me)
+        };
         !self.candidate.has_gap && self.quorum.is_reached(follows)
     }
 
@@ -62,22 +81,26 @@ impl Election {
         self.oracle.filter(|_| self.quorum.is_of_two())
     }
 
-    /// Returns whether the votes that agree with this one are a quorum, also by the proposed configuration if there is one.
+    /// Returns whether the votes that agree with this one are a quorum, also by the proposed
+    /// configuration if there is one.
     pub(super) fn is_shared(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
-        self.is_led(votes, vote) && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
+        self.is_led(votes, vote)
+            && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
-    /// Returns whether a quorum of the configuration in force has decided for this vote. Java also asks for a quorum of the
-    /// proposed one, and stays outside if its members never follow.
+    /// Returns whether a quorum of the configuration in force has decided for this vote. Java also
+    /// asks for a quorum of the proposed one, and stays outside if its members never follow.
     pub(super) fn is_led(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
-        let is_granted = self.oracle() == Some(true) && self.quorum.voters().iter().any(|sid| agrees(*sid));
+        let is_granted =
+            self.oracle() == Some(true) && self.quorum.voters().iter().any(|sid| agrees(*sid));
         is_granted || self.quorum.is_reached(agrees)
     }
 
-    /// Returns whether the leader of a vote says itself that it leads, since others may still follow one that is gone. This
-    /// server can lead only in its own round, and not with a gap in its history.
+    /// Returns whether the leader of a vote says itself that it leads, since others may still
+    /// follow one that is gone. This server can lead only in its own round, and not with a gap in
+    /// its history.
     pub(super) fn can_lead(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         if vote.leader == self.me {
             return self.round == vote.election_epoch && !self.candidate.has_gap;
@@ -87,20 +110,28 @@ impl Election {
 
     /// Returns whether a vote is better than the proposal.
     pub(super) fn is_better(&self, vote: &Vote) -> bool {
-        self.may_lead(vote.leader) && !self.is_refused(vote) && self.rank(vote) > self.rank(&self.proposal)
+        self.may_lead(vote.leader)
+            && !self.is_refused(vote)
+            && self.rank(vote) > self.rank(&self.proposal)
     }
 
-    /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in the configuration in force
-    /// comes last. Servers that do not know the proposed configuration never vote for that one.
+    /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in
+    /// the configuration in force comes last. Servers that do not know the proposed configuration
+    /// never vote for that one.
     pub(super) fn rank(&self, vote: &Vote) -> (i64, i64, bool, Sid) {
         let (peer_epoch, zxid, leader) = vote.rank();
         (peer_epoch, zxid, self.quorum.weight(leader) != 0, leader)
     }
 
-    /// Returns whether a server has weight in the configuration in force or, unlike in Java, in the proposed one. A server that
-    /// holds more than the others votes for none of them; if the proposed configuration needs its vote, it must be able to lead.
+    /// Returns whether a server has weight in the configuration in force or, unlike in Java, in the
+    /// proposed one. A server that holds more than the others votes for none of them; if the
+    /// proposed configuration needs its vote, it must be able to lead.
     pub(super) fn may_lead(&self, sid: Sid) -> bool {
-        self.quorum.weight(sid) != 0 || self.next_quorum.as_ref().is_some_and(|next| next.is_voter(sid) && next.weight(sid) != 0)
+        self.quorum.weight(sid) != 0
+            || self
+                .next_quorum
+                .as_ref()
+                .is_some_and(|next| next.is_voter(sid) && next.weight(sid) != 0)
     }
 
     /// The vote for this server. An observer's ranks below all others.
@@ -111,6 +142,13 @@ impl Election {
             (false, true) => (-1, self.candidate.epoch),
             (false, false) => (self.candidate.zxid, self.candidate.epoch),
         };
-        Vote { leader, zxid, election_epoch: self.round, peer_epoch, state: PeerState::Looking, version: 0 }
+        Vote {
+            leader,
+            zxid,
+            election_epoch: self.round,
+            peer_epoch,
+            state: PeerState::Looking,
+            version: 0,
+        }
     }
 }

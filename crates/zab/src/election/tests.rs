@@ -11,8 +11,22 @@ fn three() -> Config {
 
 const SOUND: Candidate = Candidate { zxid: 0x1_0000_0005, epoch: 1, has_gap: false };
 
-fn notification(state: PeerState, leader: i64, zxid: i64, election_epoch: i64, peer_epoch: i64) -> Notification {
-    Notification { state: Some(state), leader: Sid(leader), zxid, election_epoch, peer_epoch, version: 2, config: None }
+fn notification(
+    state: PeerState,
+    leader: i64,
+    zxid: i64,
+    election_epoch: i64,
+    peer_epoch: i64,
+) -> Notification {
+    Notification {
+        state: Some(state),
+        leader: Sid(leader),
+        zxid,
+        election_epoch,
+        peer_epoch,
+        version: 2,
+        config: None,
+    }
 }
 
 fn outputs(election: &mut Election) -> Vec<ElectionOutput> {
@@ -26,7 +40,14 @@ fn sent(election: &mut Election) -> Vec<(i64, PeerState, i64, i64, i64, i64)> {
         let ElectionOutput::Send { to, message } = output else { panic!("{output:?}") };
         let read = Notification::decode(&message).expect("our own bytes");
         assert_eq!(read.config.unwrap().unwrap().version, 5);
-        sent.push((to.0, read.state.unwrap(), read.leader.0, read.zxid, read.election_epoch, read.peer_epoch));
+        sent.push((
+            to.0,
+            read.state.unwrap(),
+            read.leader.0,
+            read.zxid,
+            read.election_epoch,
+            read.peer_epoch,
+        ));
     }
     sent
 }
@@ -55,7 +76,8 @@ fn a_better_vote_is_adopted_and_stands_after_a_wait() {
     assert_eq!(election.next_timer_ms(), Some(1210));
     election.tick(1209);
     assert_eq!(sent(&mut election), []);
-    // A vote that is no better is not counted. Nor does it restart the wait, since its sender may repeat it for ever.
+    // A vote that is no better is not counted. Nor does it restart the wait, since its sender may
+    // repeat it for ever.
     election.notification(1209, Sid(2), notification(Looking, 2, SOUND.zxid, 1, 1));
     assert_eq!(election.next_timer_ms(), Some(1210));
     election.tick(1210);
@@ -95,12 +117,22 @@ fn a_later_round_stops_a_decision() {
 
 #[test]
 fn the_server_with_the_better_history_leads() {
-    for (zxid, epoch, leads) in [(0, 1, true), (i64::MAX, 0, true), (SOUND.zxid, 1, true), (SOUND.zxid + 1, 1, false), (0, 2, false)] {
+    for (zxid, epoch, leads) in [
+        (0, 1, true),
+        (i64::MAX, 0, true),
+        (SOUND.zxid, 1, true),
+        (SOUND.zxid + 1, 1, false),
+        (0, 2, false),
+    ] {
         let mut election = looking(3, SOUND);
         election.notification(1000, Sid(1), notification(Looking, 1, zxid, 1, epoch));
         // The other server adopts the better vote.
         let better = election.vote();
-        election.notification(1001, Sid(1), notification(Looking, better.leader.0, better.zxid, 1, better.peer_epoch));
+        election.notification(
+            1001,
+            Sid(1),
+            notification(Looking, better.leader.0, better.zxid, 1, better.peer_epoch),
+        );
         election.tick(1201);
         let expected = if leads { (Leading, 3) } else { (Following, 1) };
         assert_eq!(elected(&mut election), Some(expected), "{zxid} {epoch}");
@@ -128,7 +160,8 @@ fn rounds_are_merged() {
 #[test]
 fn a_later_round_forgets_what_was_adopted_before() {
     let five: String = (1..=5).map(|sid| format!("server.{sid}=h{sid}:1:2\n")).collect();
-    let mut election = Election::new(Sid(2), false, ElectionOptions::default(), &config(&(five + "version=5")));
+    let mut election =
+        Election::new(Sid(2), false, ElectionOptions::default(), &config(&(five + "version=5")));
     election.start(1000, SOUND);
     election.notification(1001, Sid(5), notification(Looking, 5, SOUND.zxid + 9, 1, 1));
     assert_eq!(election.vote().leader, Sid(5));
@@ -190,7 +223,10 @@ fn an_established_ensemble_is_joined_only_if_its_leader_says_so() {
     ] {
         let mut election = looking(1, SOUND);
         for (from, state, leader, round, epoch, version) in votes {
-            let vote = Notification { version: *version, ..notification(*state, *leader, SOUND.zxid, *round, *epoch) };
+            let vote = Notification {
+                version: *version,
+                ..notification(*state, *leader, SOUND.zxid, *round, *epoch)
+            };
             election.notification(1000, Sid(*from), vote);
         }
         assert_eq!(elected(&mut election), expected, "{votes:?}");
@@ -198,7 +234,11 @@ fn an_established_ensemble_is_joined_only_if_its_leader_says_so() {
     let mut election = looking(1, SOUND);
     election.notification(1000, Sid(2), notification(Following, 3, 7, 9, 4));
     election.notification(1000, Sid(3), notification(Leading, 3, 8, 9, 4));
-    let Some(ElectionOutput::Elected { zxid, peer_epoch, election_epoch, .. }) = outputs(&mut election).pop() else { panic!() };
+    let Some(ElectionOutput::Elected { zxid, peer_epoch, election_epoch, .. }) =
+        outputs(&mut election).pop()
+    else {
+        panic!()
+    };
     assert_eq!((zxid, peer_epoch, election_epoch, election.round()), (8, 4, 9, 9));
 }
 
@@ -262,8 +302,14 @@ fn a_looking_server_is_answered_in_every_state() {
         assert_eq!(ask(&mut election, from), [(from, Following, 3, 0x1_0000_0009, 4, 2)]);
     }
     // Servers that have decided get no answer, nor do unknown states.
-    for (from, state) in [(2, Some(Following)), (9, Some(Observing)), (77, Some(Following)), (2, None), (77, None)] {
-        election.notification(1003, Sid(from), Notification { state, ..notification(Looking, 3, 0, 4, 2) });
+    for (from, state) in
+        [(2, Some(Following)), (9, Some(Observing)), (77, Some(Following)), (2, None), (77, None)]
+    {
+        election.notification(
+            1003,
+            Sid(from),
+            Notification { state, ..notification(Looking, 3, 0, 4, 2) },
+        );
         assert_eq!(sent(&mut election), []);
     }
 }
@@ -281,7 +327,9 @@ fn a_leader_announces_its_vote_with_the_new_epoch() {
 
 #[test]
 fn when_all_agree_the_leader_does_not_wait() {
-    let better = |election: &mut Election, from| election.notification(1000, Sid(from), notification(Looking, 3, SOUND.zxid, 1, 1));
+    let better = |election: &mut Election, from| {
+        election.notification(1000, Sid(from), notification(Looking, 3, SOUND.zxid, 1, 1))
+    };
     // All three are connected.
     let mut leader = looking(3, SOUND);
     better(&mut leader, 1);
@@ -354,9 +402,12 @@ fn the_oracle_of_two_decides_for_one() {
     election.tick(1600);
     assert_eq!(elected(&mut election), Some((Leading, 1)));
     // If the oracle says no, the other one leads. Without an oracle one server is no quorum.
-    for (says, state, follows) in
-        [(Some(false), Leading, true), (Some(false), Following, false), (None, Leading, false), (Some(true), Leading, true)]
-    {
+    for (says, state, follows) in [
+        (Some(false), Leading, true),
+        (Some(false), Following, false),
+        (None, Leading, false),
+        (Some(true), Leading, true),
+    ] {
         let mut election = one_of(&two, says);
         outputs(&mut election);
         election.notification(1001, Sid(2), notification(state, 2, SOUND.zxid + 7, 9, 4));
@@ -402,7 +453,10 @@ fn a_history_with_a_gap_has_no_vote_and_joins_only_an_established_leader() {
 #[test]
 fn an_observer_offers_nothing_and_learns_who_leads() {
     let mut election = looking(9, SOUND);
-    assert_eq!(sent(&mut election), [1, 2, 3].map(|to| (to, Looking, i64::MIN, i64::MIN, 1, i64::MIN)));
+    assert_eq!(
+        sent(&mut election),
+        [1, 2, 3].map(|to| (to, Looking, i64::MIN, i64::MIN, 1, i64::MIN))
+    );
     election.notification(1000, Sid(1), notification(Following, 2, SOUND.zxid, 5, 2));
     election.notification(1000, Sid(2), notification(Leading, 2, SOUND.zxid, 5, 2));
     assert_eq!(elected(&mut election), Some((Observing, 2)));
@@ -419,7 +473,9 @@ fn an_observer_offers_nothing_and_learns_who_leads() {
 fn both_configurations_must_agree_while_two_are_in_force() {
     let now = three();
     let next = config("server.1=a:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nserver.5=e:1:2\nversion=6");
-    for (voters, decides) in [(&[3][..], false), (&[2, 3], false), (&[3, 4], true), (&[4, 5], false), (&[2, 4, 5], true)] {
+    for (voters, decides) in
+        [(&[3][..], false), (&[2, 3], false), (&[3, 4], true), (&[4, 5], false), (&[2, 4, 5], true)]
+    {
         let mut election = Election::new(Sid(1), false, ElectionOptions::default(), &now);
         election.set_config(&now, Some(&next));
         election.start(1000, SOUND);
@@ -432,7 +488,8 @@ fn both_configurations_must_agree_while_two_are_in_force() {
     }
 }
 
-/// Of two servers that lose their leader one looks first. The other was still following then, so it has missed that vote.
+/// Of two servers that lose their leader one looks first. The other was still following then, so it
+/// has missed that vote.
 #[test]
 fn a_better_vote_answers_a_worse_one_at_once() {
     let mut second = looking(2, SOUND);
@@ -448,7 +505,9 @@ fn a_better_vote_answers_a_worse_one_at_once() {
 /// If both answered, they would write to each other for ever and never hear of a leader.
 #[test]
 fn of_two_servers_that_cannot_agree_one_answers() {
-    let config = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.3=0\nversion=5");
+    let config = config(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.3=0\nversion=5",
+    );
     for (me, other, answers) in [(3, 1, true), (1, 3, false)] {
         // The server without weight holds more.
         let zxid_of = |sid| SOUND.zxid + i64::from(sid == 3);
@@ -456,7 +515,10 @@ fn of_two_servers_that_cannot_agree_one_answers() {
         election.start(1000, Candidate { zxid: zxid_of(me), ..SOUND });
         outputs(&mut election);
         election.notification(1000, Sid(other), notification(Looking, other, zxid_of(other), 1, 1));
-        assert_eq!((election.vote().leader, !outputs(&mut election).is_empty()), (Sid(me), answers));
+        assert_eq!(
+            (election.vote().leader, !outputs(&mut election).is_empty()),
+            (Sid(me), answers)
+        );
     }
 }
 
@@ -487,7 +549,9 @@ fn a_member_of_the_proposed_configuration_is_joined_in_its_round() {
 
 #[test]
 fn a_server_without_weight_is_not_elected() {
-    let config = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.3=0\nversion=5");
+    let config = config(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.3=0\nversion=5",
+    );
     let mut election = Election::new(Sid(1), false, ElectionOptions::default(), &config);
     election.start(1000, SOUND);
     election.notification(1000, Sid(3), notification(Looking, 3, SOUND.zxid + 1, 1, 9));
@@ -504,11 +568,19 @@ fn a_server_without_weight_is_not_elected() {
 
 #[test]
 fn a_server_with_weight_in_the_proposed_configuration_may_be_elected() {
-    let now = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.2=0\nversion=5");
+    let now = config(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.2=0\nversion=5",
+    );
     for (next, leader) in [
         (Some("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.6=d:1:2\nversion=6"), 2),
         // In the proposed configuration, too, it has no weight or no vote.
-        (Some("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.2=0\nweight.3=2\nversion=6"), 1),
+        (
+            Some(
+                "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=1:2:3\nweight.2=0\n\
+                 weight.3=2\nversion=6",
+            ),
+            1,
+        ),
         (Some("server.1=a:1:2\nserver.2=b:1:2:observer\nserver.3=c:1:2\nversion=6"), 1),
         (None, 1),
     ] {
@@ -522,7 +594,10 @@ fn a_server_with_weight_in_the_proposed_configuration_may_be_elected() {
 
 #[test]
 fn of_equal_histories_the_one_with_weight_now_is_elected() {
-    let now = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=2:3\ngroup.2=1\nweight.3=0\nversion=5");
+    let now = config(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ngroup.1=2:3\ngroup.2=1\nweight.3=0\n\
+         version=5",
+    );
     let next = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=6");
     for me in [2, 3] {
         let mut election = Election::new(Sid(me), false, ElectionOptions::default(), &now);
@@ -539,7 +614,9 @@ fn a_newer_configuration_is_offered_while_looking() {
         let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion={version}");
         let message = encode_notification(Following, Sid(3), 0, 1, 1, &text);
         election.receive(1000, Sid(2), &message).expect("a message");
-        outputs(election).into_iter().any(|output| matches!(output, ElectionOutput::NewerConfig { from: Sid(2), .. }))
+        outputs(election)
+            .into_iter()
+            .any(|output| matches!(output, ElectionOutput::NewerConfig { from: Sid(2), .. }))
     };
     let mut election = looking(1, SOUND);
     assert!(!offer(&mut election, "5"));
@@ -552,7 +629,8 @@ fn a_newer_configuration_is_offered_while_looking() {
 
 #[test]
 fn an_election_does_not_move_a_server() {
-    let (old_life, without_us) = ("server.1=old-a:1:2\nserver.2=b:1:2\nserver.3=c:1:2", "server.2=b:1:2\nserver.3=c:1:2");
+    let (old_life, without_us) =
+        ("server.1=old-a:1:2\nserver.2=b:1:2\nserver.3=c:1:2", "server.2=b:1:2\nserver.3=c:1:2");
     for (servers, state, leader, is_offered, is_heard) in [
         (old_life, Looking, 2, false, false),
         (old_life, Following, 1, false, false),
@@ -565,15 +643,20 @@ fn an_election_does_not_move_a_server() {
         let text = format!("{servers}\nversion=6");
         let message = encode_notification(state, Sid(leader), SOUND.zxid, 1, 1, &text);
         election.receive(1000, Sid(2), &message).expect("a message");
-        let is_known = election.received.contains_key(&Sid(2)) || election.settled.contains_key(&Sid(2));
-        let offered = outputs(&mut election).iter().any(|output| matches!(output, ElectionOutput::NewerConfig { .. }));
+        let is_known =
+            election.received.contains_key(&Sid(2)) || election.settled.contains_key(&Sid(2));
+        let offered = outputs(&mut election)
+            .iter()
+            .any(|output| matches!(output, ElectionOutput::NewerConfig { .. }));
         assert_eq!((offered, is_known), (is_offered, is_heard), "{servers} {state}");
     }
 }
 
 #[test]
 fn a_leader_with_a_quorum_of_its_own_configuration_is_joined() {
-    let five = config("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nserver.5=e:1:2\nversion=0");
+    let five = config(
+        "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nserver.5=e:1:2\nversion=0",
+    );
     let mut election = Election::new(Sid(3), false, ElectionOptions::default(), &five);
     election.start(1000, SOUND);
     for from in [4, 5] {
@@ -581,7 +664,14 @@ fn a_leader_with_a_quorum_of_its_own_configuration_is_joined() {
     }
     assert_eq!(election.next_timer_ms(), Some(1200), "it would lead");
     for (from, state) in [(1, Following), (2, Leading)] {
-        let message = encode_notification(state, Sid(2), SOUND.zxid, 4, 2, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0");
+        let message = encode_notification(
+            state,
+            Sid(2),
+            SOUND.zxid,
+            4,
+            2,
+            "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0",
+        );
         election.receive(1001, Sid(from), &message).expect("a message");
     }
     assert_eq!((elected(&mut election), election.round()), (Some((Following, 2)), 4));

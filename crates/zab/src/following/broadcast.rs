@@ -1,4 +1,5 @@
-//! How a learner logs, acknowledges and commits transactions, and what else an upstream sends to one that is up to date.
+//! How a learner logs, acknowledges and commits transactions, and what else an upstream sends to
+//! one that is up to date.
 
 use super::{Following, Stage};
 use crate::config::Config;
@@ -11,12 +12,18 @@ use bytes::Buf;
 use log::warn;
 use oxkeeper_proto::Zxid;
 
-/// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove that the tree is.
+/// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove
+/// that the tree is.
 const PROOF: u32 = 3;
 
 impl Following {
     /// Takes a packet behind UPTODATE.
-    pub(super) fn serve(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+    pub(super) fn serve(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
         match packet.kind {
             PacketKind::PROPOSAL => {
                 shared.counts.proposals_received += 1;
@@ -32,13 +39,17 @@ impl Following {
                 self.propose(shared, packet)?;
                 return self.commit(shared, zxid);
             }
-            PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => return self.commit_and_activate(shared, packet),
+            PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
+                return self.commit_and_activate(shared, packet);
+            }
             PacketKind::PING => return self.pinged(now_ms, shared, &packet),
             PacketKind::BEAT => self.take_beat(now_ms, shared, packet),
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
                 Some((session, is_valid)) => match &mut self.feeding {
                     Some(feeding) => feeding.revalidated(shared, session, is_valid),
-                    None => shared.outputs.push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
+                    None => shared
+                        .outputs
+                        .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
                 },
                 None => return Err("a REVALIDATE that cannot be read"),
             },
@@ -51,7 +62,8 @@ impl Following {
         Ok(())
     }
 
-    /// Answers a PING: with the sessions if it asks for them, as those of Java's leaders do, and otherwise at once.
+    /// Answers a PING: with the sessions if it asks for them, as those of Java's leaders do, and
+    /// otherwise at once.
     fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         let heartbeat = Heartbeat::decode(packet.data.as_deref());
         if let Some(successor) = heartbeat.and_then(|heartbeat| heartbeat.successor) {
@@ -62,7 +74,9 @@ impl Following {
             self.take_terms(now_ms, shared, terms);
         }
         match heartbeat.is_none_or(|heartbeat| heartbeat.asks_for_sessions) {
-            true => shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid })),
+            true => {
+                shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
+            }
             false => self.send(shared, Packet::new(PacketKind::PING, packet.zxid)),
         }
         Ok(())
@@ -89,15 +103,25 @@ impl Following {
         Ok(())
     }
 
-    /// Commits a reconfiguration. COMMITANDACTIVATE carries the leader of the new configuration, INFORMANDACTIVATE also the
-    /// transaction behind it.
-    pub(super) fn commit_and_activate(&mut self, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
-        let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else { return Err("an activation without a leader") };
+    /// Commits a reconfiguration. COMMITANDACTIVATE carries the leader of the new configuration,
+    /// INFORMANDACTIVATE also the transaction behind it.
+    pub(super) fn commit_and_activate(
+        &mut self,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
+        let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else {
+            return Err("an activation without a leader");
+        };
         let designated = Sid(data.get_i64());
         if packet.kind == PacketKind::INFORMANDACTIVATE {
             self.propose(shared, Packet::with_data(PacketKind::PROPOSAL, packet.zxid, data))?;
         }
-        let proposal = shared.history.tail_after(self.committed).next().filter(|(zxid, _)| *zxid == packet.zxid);
+        let proposal = shared
+            .history
+            .tail_after(self.committed)
+            .next()
+            .filter(|(zxid, _)| *zxid == packet.zxid);
         let config = proposal.and_then(|(_, payload)| shared.reconfiguration(payload));
         self.commit_as(shared, packet.zxid, Some(designated))?;
         config.map_or(Ok(()), |config| self.activate(shared, config, Some(designated)))
@@ -107,7 +131,12 @@ impl Following {
     ///
     /// # Errors
     /// When the new configuration gives this server another role, or another leader.
-    pub(super) fn activate(&self, shared: &mut Shared, config: Config, designated: Option<Sid>) -> Result<(), Reason> {
+    pub(super) fn activate(
+        &self,
+        shared: &mut Shared,
+        config: Config,
+        designated: Option<Sid>,
+    ) -> Result<(), Reason> {
         let address = |config: &Config| {
             let member = config.members.get(&self.leader).filter(|_| config.is_voter(self.leader));
             member.and_then(|member| member.addresses.first()).map(|address| address.quorum())
@@ -132,13 +161,21 @@ impl Following {
     }
 
     /// Commits the next transaction; `designated` is the leader that a reconfiguration names.
-    fn commit_as(&mut self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) -> Result<(), Reason> {
+    fn commit_as(
+        &mut self,
+        shared: &mut Shared,
+        zxid: Zxid,
+        designated: Option<Sid>,
+    ) -> Result<(), Reason> {
         if zxid <= self.committed {
             return Ok(());
         }
         let expected = shared.history.tail_after(self.committed).next().map(|(zxid, _)| *zxid);
         if expected != Some(zxid) {
-            let next = expected.map_or_else(|| "nothing was proposed".to_owned(), |next| format!("{next} is the next proposal"));
+            let next = expected.map_or_else(
+                || "nothing was proposed".to_owned(),
+                |next| format!("{next} is the next proposal"),
+            );
             warn!("The leader {} committed {zxid}, but {next}", self.upstream.sid.0);
             return Err("a commit that does not match the proposals");
         }
@@ -150,11 +187,14 @@ impl Following {
         Ok(())
     }
 
-    /// Acknowledges each proposal of this epoch that is durable, committed meanwhile or not: Java's leader counts them one by
-    /// one, and drops a follower that leaves one out.
+    /// Acknowledges each proposal of this epoch that is durable, committed meanwhile or not: Java's
+    /// leader counts them one by one, and drops a follower that leaves one out.
     pub(super) fn acknowledge(&mut self, shared: &mut Shared) {
         let durable = rules::acknowledged_by_follower(&shared.history);
-        if self.is_observer || durable <= self.acknowledged || !matches!(self.stage, Stage::Settled | Stage::Serving) {
+        if self.is_observer
+            || durable <= self.acknowledged
+            || !matches!(self.stage, Stage::Settled | Stage::Serving)
+        {
             return;
         }
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
@@ -166,18 +206,28 @@ impl Following {
         self.acknowledged = durable;
     }
 
-    /// Asks for a snapshot because the tree is not the leader's, once for each leader: if digests still differ then, the leader's
-    /// own are wrong. Java's leaders announce a wrong one now and then, sometimes several in a row, each wrong by another number. So of
-    /// theirs [`PROOF`] in a row count that differ by the same.
-    pub(super) fn diverged(&mut self, shared: &mut Shared, zxid: Zxid, by: u64) -> Result<(), Reason> {
-        let before = self.suspect.filter(|(suspect, same, _)| suspect.next() == zxid && *same == by);
+    /// Asks for a snapshot because the tree is not the leader's, once for each leader: if digests
+    /// still differ then, the leader's own are wrong. Java's leaders announce a wrong one now and
+    /// then, sometimes several in a row, each wrong by another number. So of theirs [`PROOF`] in a
+    /// row count that differ by the same.
+    pub(super) fn diverged(
+        &mut self,
+        shared: &mut Shared,
+        zxid: Zxid,
+        by: u64,
+    ) -> Result<(), Reason> {
+        let before =
+            self.suspect.filter(|(suspect, same, _)| suspect.next() == zxid && *same == by);
         let times = before.map_or(1, |(.., times)| times + 1);
         self.suspect = Some((zxid, by, times));
         let is_proven = self.is_upstream_ours || times >= PROOF;
         if !is_proven || !self.is_patched || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }
-        warn!("A digest differs from that of leader {}: asking it for a snapshot", self.upstream.sid.0);
+        warn!(
+            "A digest differs from that of leader {}: asking it for a snapshot",
+            self.upstream.sid.0
+        );
         (shared.left_for_snapshot, shared.has_diverged) = (Some(self.epoch), true);
         Err("the tree differs from the leader's: a snapshot is needed")
     }

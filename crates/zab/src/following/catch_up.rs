@@ -1,4 +1,5 @@
-//! How a learner takes over the leader's history: DIFF, TRUNC or SNAP, the transactions behind it, NEWLEADER and UPTODATE.
+//! How a learner takes over the leader's history: DIFF, TRUNC or SNAP, the transactions behind it,
+//! NEWLEADER and UPTODATE.
 
 use super::{Following, Stage};
 use crate::config::Config;
@@ -15,16 +16,25 @@ use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
 
 impl Following {
     /// Takes DIFF, TRUNC or SNAP.
-    pub(super) fn decide(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
+    pub(super) fn decide(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
         let last = self.common.unwrap_or(shared.history.last_logged());
         let milestones = || packet::decode_milestones(packet.data.as_deref());
         self.is_patched = packet.kind != PacketKind::SNAP && self.reported == last;
         if shared.has_diverged && self.is_patched {
-            // ACKEPOCH had to name the history, so that the promise counted. The leader may send its own now.
+            // ACKEPOCH had to name the history, so that the promise counted. The leader may send
+            // its own now.
             self.ask_for_snapshot(now_ms, shared);
             return Ok(());
         }
-        info!("The leader {} synchronises us from {last} with {} {}", self.upstream.sid.0, packet.kind, packet.zxid);
+        info!(
+            "The leader {} synchronises us from {last} with {} {}",
+            self.upstream.sid.0, packet.kind, packet.zxid
+        );
         if packet.kind == PacketKind::SNAP && self.may_hide_tail(shared) {
             info!("Asking again without the proposals that are not committed");
             self.common = Some(shared.history.last_committed());
@@ -34,7 +44,8 @@ impl Following {
         match packet.kind {
             PacketKind::DIFF => {
                 if self.reported != last {
-                    // The leader sends its whole history from the first transaction on, in place of a snapshot.
+                    // The leader sends its whole history from the first transaction on, in place of
+                    // a snapshot.
                     shared.install(Zxid::ZERO, Begins::of_nothing());
                 }
                 self.begin_transactions(now_ms, shared);
@@ -44,18 +55,26 @@ impl Following {
                     return Err("the leader cuts what we do not have");
                 }
                 // An observer master may be behind the one that has fed this observer before.
-                if !self.is_observer && shared.history.held().is_some_and(|held| held.zxid > packet.zxid) {
+                if !self.is_observer
+                    && shared.history.held().is_some_and(|held| held.zxid > packet.zxid)
+                {
                     self.check_committed(shared, Answer::Lacks)?;
                 }
-                let is_other =
-                    |at: &Milestone| matches!(shared.history.seek(at.zxid), Lookup::At(mark) if rules::are_two_histories(mark, at.mark));
+                let is_other = |at: &Milestone| matches!(shared.history.seek(at.zxid), Lookup::At(mark) if rules::are_two_histories(mark, at.mark));
                 if milestones().first().is_some_and(is_other) {
-                    warn!("The leader {} truncates another history than ours: a snapshot is needed", self.upstream.sid.0);
+                    warn!(
+                        "The leader {} truncates another history than ours: a snapshot is needed",
+                        self.upstream.sid.0
+                    );
                     self.ask_for_snapshot(now_ms, shared);
                     return Ok(());
                 }
-                // After a start only the end of our history is in memory, so the disk compares once more.
-                let mark = milestones().first().filter(|cut| cut.zxid == packet.zxid).map_or(Mark::UNKNOWN, |cut| cut.mark);
+                // After a start only the end of our history is in memory, so the disk compares once
+                // more.
+                let mark = milestones()
+                    .first()
+                    .filter(|cut| cut.zxid == packet.zxid)
+                    .map_or(Mark::UNKNOWN, |cut| cut.mark);
                 shared.truncate(Milestone { zxid: packet.zxid, mark });
                 self.common = None;
                 self.begin_transactions(now_ms, shared);
@@ -79,26 +98,37 @@ impl Following {
         self.connect_again(now_ms, shared);
     }
 
-    /// Returns whether a Java leader may send a DIFF in place of this snapshot, if it hears only of what is committed here. Once it has
-    /// proposed something it truncates nobody who has a tail of an earlier epoch.
+    /// Returns whether a Java leader may send a DIFF in place of this snapshot, if it hears only of
+    /// what is committed here. Once it has proposed something it truncates nobody who has a tail of
+    /// an earlier epoch.
     fn may_hide_tail(&self, shared: &Shared) -> bool {
-        let has_tail = shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
-        has_tail && !self.is_upstream_ours && !self.wants_snapshot && self.common.is_none() && !shared.is_replacing()
+        let has_tail =
+            shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
+        has_tail
+            && !self.is_upstream_ours
+            && !self.wants_snapshot
+            && self.common.is_none()
+            && !shared.is_replacing()
     }
 
     /// Removes the tail that the upstream does not have.
     fn cut_tail(&mut self, shared: &mut Shared) {
-        if let Some(common) = self.common.take().filter(|common| *common < shared.history.last_logged()) {
+        if let Some(common) =
+            self.common.take().filter(|common| *common < shared.history.last_logged())
+        {
             shared.truncate(Milestone::unmarked(common));
         }
     }
 
-    /// Compares a transaction of the upstream with the tail here of which it was not told, and removes that from the first difference on.
-    /// What is equal stays: it may be committed, and must not be forgotten for a moment.
+    /// Compares a transaction of the upstream with the tail here of which it was not told, and
+    /// removes that from the first difference on. What is equal stays: it may be committed, and
+    /// must not be forgotten for a moment.
     pub(super) fn compare_tail(&mut self, shared: &mut Shared, zxid: Zxid, payload: &[u8]) {
         let Some(common) = self.common.filter(|common| *common < zxid) else { return };
         let ours = shared.history.tail_after(common).next();
-        match ours.is_some_and(|(at, ours)| *at == zxid && !rules::are_two_histories(Mark::of(ours), Mark::of(payload))) {
+        match ours.is_some_and(|(at, ours)| {
+            *at == zxid && !rules::are_two_histories(Mark::of(ours), Mark::of(payload))
+        }) {
             true => self.common = Some(zxid),
             false => self.cut_tail(shared),
         }
@@ -112,14 +142,21 @@ impl Following {
         self.dial(shared, 0);
     }
 
-    pub(super) fn snapshot_received(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let Stage::Receiving { zxid } = self.stage else { return Err("a snapshot that was not announced") };
+    pub(super) fn snapshot_received(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+    ) -> Result<(), Reason> {
+        let Stage::Receiving { zxid } = self.stage else {
+            return Err("a snapshot that was not announced");
+        };
         shared.install(zxid, std::mem::take(&mut self.begins));
         self.begin_transactions(now_ms, shared);
         Ok(())
     }
 
-    /// Waits for transactions, once the history here is the beginning of the leader's committed one.
+    /// Waits for transactions, once the history here is the beginning of the leader's committed
+    /// one.
     fn begin_transactions(&mut self, now_ms: u64, shared: &Shared) {
         self.stage = Stage::Synchronising;
         self.committed = self.common.unwrap_or(shared.history.last_logged());
@@ -127,7 +164,12 @@ impl Following {
     }
 
     /// Takes a packet between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+    pub(super) fn synchronise(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
         match packet.kind {
             PacketKind::PROPOSAL => self.propose(shared, packet),
             PacketKind::COMMIT => self.commit(shared, packet.zxid),
@@ -136,16 +178,26 @@ impl Following {
                 self.propose(shared, packet)?;
                 self.commit(shared, zxid)
             }
-            PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => self.commit_and_activate(shared, packet),
-            PacketKind::NEWLEADER if self.stage == Stage::Synchronising => self.new_leader(shared, &packet),
+            PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
+                self.commit_and_activate(shared, packet)
+            }
+            PacketKind::NEWLEADER if self.stage == Stage::Synchronising => {
+                self.new_leader(shared, &packet)
+            }
             PacketKind::UPTODATE if self.stage == Stage::Settled => {
                 if let Some(config) = self.new_config.take() {
                     self.activate(shared, config, None)?;
                 }
-                self.up_to_date(now_ms, shared, Heartbeat::decode(packet.data.as_deref()).unwrap_or_default());
+                self.up_to_date(
+                    now_ms,
+                    shared,
+                    Heartbeat::decode(packet.data.as_deref()).unwrap_or_default(),
+                );
                 Ok(())
             }
-            PacketKind::UPTODATE | PacketKind::NEWLEADER => Err("the leader's packets are out of order"),
+            PacketKind::UPTODATE | PacketKind::NEWLEADER => {
+                Err("the leader's packets are out of order")
+            }
             // Like Java, a learner answers no PING before UPTODATE.
             _ => Ok(()),
         }
@@ -170,17 +222,21 @@ impl Following {
         Ok(())
     }
 
-    /// Returns whether the leader's history, as far as it has come in, holds what is committed here.
+    /// Returns whether the leader's history, as far as it has come in, holds what is committed
+    /// here.
     fn compare_committed(&self, shared: &Shared) -> Answer {
         let Some(held) = shared.history.held() else { return Answer::Unknown };
         match shared.history.seek(held.zxid) {
             Lookup::At(mark) if mark.differs(held.mark) => Answer::Lacks,
             Lookup::Absent | Lookup::Beyond => Answer::Lacks,
-            Lookup::At(_) | Lookup::Earlier => compare_epochs(&shared.history, self.begin, held.zxid),
+            Lookup::At(_) | Lookup::Earlier => {
+                compare_epochs(&shared.history, self.begin, held.zxid)
+            }
         }
     }
 
-    /// Acknowledges NEWLEADER, when first the history and then the epoch are durable (`durable-before-acknowledged`).
+    /// Acknowledges NEWLEADER, when first the history and then the epoch are durable
+    /// (`durable-before-acknowledged`).
     pub(super) fn settled(&mut self, now_ms: u64, shared: &mut Shared) {
         shared.standing = Standing::Whole;
         shared.has_diverged &= self.is_patched;
@@ -198,22 +254,36 @@ impl Following {
         shared.commit_through(self.committed);
         shared.history.settle();
         let counts = &mut shared.counts;
-        *(if self.is_observer { &mut counts.observer_syncs } else { &mut counts.follower_syncs }) += 1;
+        *(if self.is_observer {
+            &mut counts.observer_syncs
+        } else {
+            &mut counts.follower_syncs
+        }) += 1;
         counts.last_sync_ms = now_ms.saturating_sub(self.began_ms);
-        info!("Up to date with leader {} in epoch {:x} at {}", self.upstream.sid.0, self.epoch, self.committed);
+        info!(
+            "Up to date with leader {} in epoch {:x} at {}",
+            self.upstream.sid.0, self.epoch, self.committed
+        );
         self.take_terms(now_ms, shared, terms);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
-        if let Some(link) = self.link.filter(|_| shared.options.observer_masters && !self.is_observer) {
+        if let Some(link) =
+            self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
+        {
             self.feeding = Some(Feeding::begin(now_ms, shared, self.epoch, link));
-            shared.outputs.push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Observers }));
+            shared.outputs.push_back(Output::Peer(PeerStep::Listen {
+                on: true,
+                port: LearnerPort::Observers,
+            }));
         }
     }
 }
 
-/// Reads the configuration in NEWLEADER. Like Java, takes less than two bytes for none, and goes on without one that it cannot
-/// read.
+/// Reads the configuration in NEWLEADER. Like Java, takes less than two bytes for none, and goes on
+/// without one that it cannot read.
 fn read_config(shared: &Shared, data: Option<&[u8]>) -> Option<Config> {
     let data = data.filter(|data| data.len() > 1 && shared.options.reconfig_enabled)?;
     let text = std::str::from_utf8(data).ok()?;
-    Config::parse(text).inspect_err(|error| warn!("The leader's configuration cannot be read: {error}")).ok()
+    Config::parse(text)
+        .inspect_err(|error| warn!("The leader's configuration cannot be read: {error}"))
+        .ok()
 }

@@ -12,8 +12,9 @@ use oxkeeper_proto::{Standing, Zxid};
 
 /// Attempts to connect, which take at least as long as Java's five.
 const DIAL_ATTEMPTS: u32 = 9;
-/// The pause before the second attempt, milliseconds; it is doubled up to [`PeerOptions::dial_pause_ms`]. Both sides decide an election
-/// at the same moment, so the leader may begin to listen a moment later.
+/// The pause before the second attempt, milliseconds; it is doubled up to
+/// [`PeerOptions::dial_pause_ms`]. Both sides decide an election at the same moment, so the leader
+/// may begin to listen a moment later.
 ///
 /// [`PeerOptions::dial_pause_ms`]: crate::PeerOptions::dial_pause_ms
 const FIRST_PAUSE_MS: u64 = 10;
@@ -23,7 +24,11 @@ impl Following {
         let link = shared.new_link();
         self.link = Some(link);
         self.stage = Stage::Dialling { attempts: attempts + 1, retry_ms: 0 };
-        shared.outputs.push_back(Output::Peer(PeerStep::Dial { link, leader: self.upstream.sid, port: self.upstream.port }));
+        shared.outputs.push_back(Output::Peer(PeerStep::Dial {
+            link,
+            leader: self.upstream.sid,
+            port: self.upstream.port,
+        }));
     }
 
     pub(super) fn link_down(&mut self, now_ms: u64, shared: &Shared) -> Result<(), Reason> {
@@ -37,7 +42,8 @@ impl Following {
             Stage::Dialling { .. } => {
                 if shared.standing == Standing::New {
                     warn!(
-                        "Server {} offers the latest history, but its quorum port does not answer. This new server gives no other one its vote",
+                        "Server {} offers the latest history, but its quorum port does not \
+                         answer. This new server gives no other one its vote",
                         self.upstream.sid.0
                     );
                 }
@@ -51,7 +57,8 @@ impl Following {
     pub(super) fn register(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
         self.stage = Stage::Registering;
         self.heard(now_ms, shared);
-        let kind = if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
+        let kind =
+            if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
         let past = shared.past();
         self.begin = past.begin;
         let info = LearnerInfo {
@@ -66,7 +73,11 @@ impl Following {
     }
 
     /// Takes LEADERINFO, and promises the epoch unless a later one was promised.
-    pub(super) fn leader_info(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
+    pub(super) fn leader_info(
+        &mut self,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
         if packet.kind != PacketKind::LEADERINFO {
             return Err("the leader did not begin with LEADERINFO");
         }
@@ -76,16 +87,19 @@ impl Following {
         self.is_upstream_full = info.map_or(shared.heard.leader_epoch > 0, |info| info.is_full);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
         self.check_committed(shared, info.map_or(Answer::Unknown, |info| info.answer))?;
-        // An observer's promise elects nobody. Binding it to a later epoch than that of its history could lock it out, since no
-        // leader raises its epoch for an observer.
+        // An observer's promise elects nobody. Binding it to a later epoch than that of its history
+        // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
         if self.epoch < shared.accepted && is_bound {
             warn!(
-                "Leader {}'s epoch, {:x}, is lower than {:x}, which was promised here: this server stays outside until there is a later one. If \
-                 its files come from another ensemble or an earlier life, move the version-2 directories aside, keep them, and start it again",
+                "Leader {}'s epoch, {:x}, is lower than {:x}, which was promised here: this \
+                 server stays outside until there is a later one. If its files come from another \
+                 ensemble or an earlier life, move the version-2 directories aside, keep them, \
+                 and start it again",
                 self.upstream.sid.0, self.epoch, shared.accepted
             );
-            // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry back.
+            // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
+            // back.
             shared.must_pause = true;
             return Err("the leader's epoch is lower than one that was promised");
         }
@@ -98,14 +112,19 @@ impl Following {
     }
 
     /// Ends the role if the leader's history lacks what is committed here (`committed-stays`).
-    pub(super) fn check_committed(&self, shared: &mut Shared, answer: Answer) -> Result<(), Reason> {
+    pub(super) fn check_committed(
+        &self,
+        shared: &mut Shared,
+        answer: Answer,
+    ) -> Result<(), Reason> {
         if rules::may_follow(answer) {
             return Ok(());
         }
         let at = shared.history.held().map_or(shared.history.last_logged(), |held| held.zxid);
         warn!(
-            "This server holds {at} of epoch {}, which the ensemble led by {} lacks. Nothing was changed, and this server stays outside. If \
-             the ensemble is right, move the version-2 directories aside, keep them, and start this server again. If this server is right, \
+            "This server holds {at} of epoch {}, which the ensemble led by {} lacks. Nothing was \
+             changed, and this server stays outside. If the ensemble is right, move the version-2 \
+             directories aside, keep them, and start this server again. If this server is right, \
              stop the others first.",
             shared.current, self.leader.0
         );
@@ -113,19 +132,29 @@ impl Following {
         Err("the leader's history lacks what is committed here")
     }
 
-    /// Answers LEADERINFO when the promise is durable. The answer cannot be taken back, so a new server first waits for voters that
-    /// it has not heard: they may have a history that the leader lacks.
+    /// Answers LEADERINFO when the promise is durable. The answer cannot be taken back, so a new
+    /// server first waits for voters that it has not heard: they may have a history that the leader
+    /// lacks.
     pub(super) fn promise(&mut self, now_ms: u64, shared: &mut Shared) {
         let counts = shared.promise_counts(self.is_upstream_full);
-        let is_everybody_known = shared.standing != Standing::New || shared.is_counted || shared.heard.are_all;
-        if self.is_observer || self.is_upstream_established || (counts && is_everybody_known) || shared.standing == Standing::Gap {
+        let is_everybody_known =
+            shared.standing != Standing::New || shared.is_counted || shared.heard.are_all;
+        if self.is_observer
+            || self.is_upstream_established
+            || (counts && is_everybody_known)
+            || shared.standing == Standing::Gap
+        {
             self.acknowledge_epoch(shared, if counts { shared.current } else { -1 });
         } else {
-            self.stage = Stage::Weighing { until_ms: now_ms + shared.options.tick_ms, was_outbid: shared.heard.is_outbid };
+            self.stage = Stage::Weighing {
+                until_ms: now_ms + shared.options.tick_ms,
+                was_outbid: shared.heard.is_outbid,
+            };
         }
     }
 
-    /// Checks again whether the promise of a new server counts, after a vote has come in or time has passed.
+    /// Checks again whether the promise of a new server counts, after a vote has come in or time
+    /// has passed.
     ///
     /// # Errors
     /// A voter has a later history than this leader, and can lead in its place.
@@ -139,8 +168,10 @@ impl Following {
             self.acknowledge_epoch(shared, shared.current);
         } else if now_ms >= until_ms {
             warn!(
-                "The ensemble is older than this directory, and a voter is missing that may have later writes: this server's vote waits for it. \
-                 Only if that one is gone for good: create the file `initialize` in dataLogDir (dataDir without one) and start this server again."
+                "The ensemble is older than this directory, and a voter is missing that may have \
+                 later writes: this server's vote waits for it. Only if that one is gone for \
+                 good: create the file `initialize` in dataLogDir (dataDir without one) and start \
+                 this server again."
             );
             self.acknowledge_epoch(shared, -1);
         }
@@ -149,7 +180,8 @@ impl Following {
 
     /// Sends ACKEPOCH with the epoch of the history, or with -1 for a promise that does not count.
     fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
-        // A promise that counts must name the history, so that the leader knows whether it lacks any of it.
+        // A promise that counts must name the history, so that the leader knows whether it lacks
+        // any of it.
         self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };

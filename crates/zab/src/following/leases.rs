@@ -13,7 +13,12 @@ impl Following {
         let mut vitals = shared.vitals.lock();
         vitals.set_limited(now_ms, terms.grants_leases || terms.is_frequent);
         match terms.grants_leases {
-            true => vitals.follow(now_ms, self.leader, self.epoch, if self.is_fed() { self.upstream.sid } else { shared.me() }),
+            true => vitals.follow(
+                now_ms,
+                self.leader,
+                self.epoch,
+                if self.is_fed() { self.upstream.sid } else { shared.me() },
+            ),
             false => vitals.resign(),
         }
         drop(vitals);
@@ -36,14 +41,19 @@ impl Following {
     pub(super) fn keep_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut vitals = shared.vitals.lock();
         if self.terms.is_frequent {
-            // A leader of release 2 grants no lease, but its followers replace it after 700 ms, which a follower on ZooKeeper would
-            // prevent. Its last word is the best base there is. Observers get a word only twice in a tick.
+            // A leader of release 2 grants no lease, but its followers replace it after 700 ms,
+            // which a follower on ZooKeeper would prevent. Its last word is the best base there is.
+            // Observers get a word only twice in a tick.
             let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
             vitals.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
         }
-        vitals.set_unleased(now_ms, self.is_leased() && self.feeding.as_ref().is_some_and(|feeding| feeding.has_unleased()));
-        // The lease is also asked for over the link, where the answer may be late. ZooKeeper does not need the election connection
-        // between elections, so a firewall that drops it must not cost any client here either.
+        vitals.set_unleased(
+            now_ms,
+            self.is_leased() && self.feeding.as_ref().is_some_and(|feeding| feeding.has_unleased()),
+        );
+        // The lease is also asked for over the link, where the answer may be late. ZooKeeper does
+        // not need the election connection between elections, so a firewall that drops it must not
+        // cost any client here either.
         let renewal = vitals.renewal(now_ms);
         drop(vitals);
         if let Some(beat) = renewal {
@@ -54,23 +64,27 @@ impl Following {
     /// Takes a grant that has come over the link, or passes it on to the observer that it is for.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, packet: Packet) {
         match (Beat::of_packet(&packet), &self.feeding) {
-            (Some(beat), Some(feeding)) if beat.to != shared.me() => feeding.pass_on(shared, beat.to, packet),
+            (Some(beat), Some(feeding)) if beat.to != shared.me() => {
+                feeding.pass_on(shared, beat.to, packet)
+            }
             (Some(beat), _) => drop(shared.vitals.lock().hear(now_ms, beat, false)),
             (None, _) => {}
         }
     }
 
-    /// Tells the leader how far the report that was just sent reaches, for this learner and for the observers that it feeds.
+    /// Tells the leader how far the report that was just sent reaches, for this learner and for the
+    /// observers that it feeds.
     pub fn end_report(&mut self, shared: &mut Shared) {
-        let of_observers = self.feeding.as_mut().map(|feeding| feeding.take_ends_of_reports()).unwrap_or_default();
+        let of_observers =
+            self.feeding.as_mut().map(|feeding| feeding.take_ends_of_reports()).unwrap_or_default();
         let Some(own) = shared.vitals.lock().end_of_report() else { return };
         for beat in of_observers.into_values().chain([own]) {
             self.send(shared, beat.to_packet());
         }
     }
 
-    /// When the leader was heard last, on the link or by a beat. An observer master may be cut off itself, so its words count only
-    /// where there are no beats.
+    /// When the leader was heard last, on the link or by a beat. An observer master may be cut off
+    /// itself, so its words count only where there are no beats.
     pub fn last_word_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms = if self.is_fed() && self.is_leased() { 0 } else { self.heard_ms };
         rules::heard_ms(on_link_ms, shared.vitals.lock().heard_ms(self.leader))
@@ -78,6 +92,8 @@ impl Following {
 
     /// Returns whether a leader that grants leases has been silent for longer than is tolerated.
     pub fn is_leader_silent(&self, now_ms: u64, shared: &Shared) -> bool {
-        self.is_leased() && shared.awake.silence_ms(self.last_word_ms(shared), now_ms) >= shared.patience_ms(now_ms)
+        self.is_leased()
+            && shared.awake.silence_ms(self.last_word_ms(shared), now_ms)
+                >= shared.patience_ms(now_ms)
     }
 }

@@ -19,7 +19,13 @@ pub(super) struct Reconfiguration {
 }
 
 impl Leading {
-    pub(super) fn propose(&mut self, now_ms: u64, shared: &mut Shared, zxid: Zxid, payload: Bytes) -> Result<(), Reason> {
+    pub(super) fn propose(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        zxid: Zxid,
+        payload: Bytes,
+    ) -> Result<(), Reason> {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
         if !self.is_standalone && rules::ends_epoch(zxid, shared.options.last_counter) {
@@ -47,7 +53,8 @@ impl Leading {
         Ok(())
     }
 
-    /// Does the same as [`Leading::propose`] on a standalone server, but leaves it to the caller to give the transaction to the log.
+    /// Does the same as [`Leading::propose`] on a standalone server, but leaves it to the caller to
+    /// give the transaction to the log.
     #[inline]
     pub(crate) fn propose_alone(&mut self, shared: &mut Shared, zxid: Zxid, payload: Bytes) {
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
@@ -57,13 +64,17 @@ impl Leading {
 
     /// Takes a learner's ACK.
     pub(super) fn acknowledged(&mut self, shared: &mut Shared, at: usize, zxid: Zxid) {
-        // Counter 0 is the second acknowledgement of NEWLEADER. A Java follower also acknowledges the transactions that it was
-        // synchronised with, which are committed already.
+        // Counter 0 is the second acknowledgement of NEWLEADER. A Java follower also acknowledges
+        // the transactions that it was synchronised with, which are committed already.
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
             return;
         }
         if zxid > self.last_proposed {
-            return self.learners.close(shared, at, &format!("it acknowledged {zxid}, and the last proposal is {}", self.last_proposed));
+            return self.learners.close(
+                shared,
+                at,
+                &format!("it acknowledged {zxid}, and the last proposal is {}", self.last_proposed),
+            );
         }
         let learner = &mut self.learners[at];
         learner.durable = learner.durable.max(zxid);
@@ -82,8 +93,9 @@ impl Leading {
             if !self.is_logged_by_quorum(shared, first) {
                 break;
             }
-            // The acknowledgements of a later proposal confirm the leader for earlier syncs. Their answers precede the COMMIT,
-            // so that a client does not read later writes than it has asked for.
+            // The acknowledgements of a later proposal confirm the leader for earlier syncs. Their
+            // answers precede the COMMIT, so that a client does not read later writes than it has
+            // asked for.
             while let Some(origin) = self.syncs.next_before(first) {
                 self.answer_sync(shared, origin);
             }
@@ -99,17 +111,26 @@ impl Leading {
         }
     }
 
-    /// Returns whether enough voters have a proposal in their logs, by the proposed configuration, too, if it comes later. The oracle
-    /// speaks for the configuration in force only.
+    /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
+    /// too, if it comes later. The oracle speaks for the configuration in force only.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
         let own = rules::acknowledged_by_leader(&shared.history);
         if self.is_standalone {
             return own >= zxid;
         }
-        let has_it =
-            |sid| if sid == shared.options.me { own >= zxid } else { self.learners.iter().any(|l| l.sid == sid && l.durable >= zxid) };
-        let is_enough_later = self.reconfiguration.as_ref().is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_it));
-        let is_enough_now = shared.quorum.is_reached(has_it) || (self.is_granted(shared) && own >= zxid);
+        let has_it = |sid| {
+            if sid == shared.options.me {
+                own >= zxid
+            } else {
+                self.learners.iter().any(|l| l.sid == sid && l.durable >= zxid)
+            }
+        };
+        let is_enough_later = self
+            .reconfiguration
+            .as_ref()
+            .is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_it));
+        let is_enough_now =
+            shared.quorum.is_reached(has_it) || (self.is_granted(shared) && own >= zxid);
         is_enough_now && is_enough_later
     }
 
@@ -129,11 +150,16 @@ impl Leading {
         let payload = last_committed(shared);
         let designated = self.designated_leader(shared, &next.config, next.zxid);
         let number = designated.0.to_be_bytes();
-        let (committed, informed) = (Bytes::copy_from_slice(&number), Bytes::from([&number[..], &payload].concat()));
+        let (committed, informed) =
+            (Bytes::copy_from_slice(&number), Bytes::from([&number[..], &payload].concat()));
         for learner in self.learners.iter().filter(|l| l.gets_broadcasts()) {
             let packet = match learner.is_observer {
-                true => Packet::with_data(PacketKind::INFORMANDACTIVATE, next.zxid, informed.clone()),
-                false => Packet::with_data(PacketKind::COMMITANDACTIVATE, next.zxid, committed.clone()),
+                true => {
+                    Packet::with_data(PacketKind::INFORMANDACTIVATE, next.zxid, informed.clone())
+                }
+                false => {
+                    Packet::with_data(PacketKind::COMMITANDACTIVATE, next.zxid, committed.clone())
+                }
             };
             shared.outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
         }
@@ -145,20 +171,28 @@ impl Leading {
 
     /// Activates a configuration. Returns whether this server remains the leader.
     pub(super) fn activate(&self, shared: &mut Shared, config: Config, zxid: Zxid) -> bool {
-        let remains = !shared.options.reconfig_enabled || self.designated_leader(shared, &config, zxid) == shared.me();
+        let remains = !shared.options.reconfig_enabled
+            || self.designated_leader(shared, &config, zxid) == shared.me();
         shared.activate(config);
         remains
     }
 
-    /// Returns who is to lead in a configuration: this server if it is a voter at its present address, otherwise the voter that
-    /// has acknowledged most, so that as little as possible is proposed again.
+    /// Returns who is to lead in a configuration: this server if it is a voter at its present
+    /// address, otherwise the voter that has acknowledged most, so that as little as possible is
+    /// proposed again.
     fn designated_leader(&self, shared: &Shared, config: &Config, zxid: Zxid) -> Sid {
         let me = shared.me();
-        let address = |config: &Config| config.members.get(&me).and_then(|member| member.addresses.first()).map(|a| a.quorum());
+        let address = |config: &Config| {
+            config.members.get(&me).and_then(|member| member.addresses.first()).map(|a| a.quorum())
+        };
         if config.is_voter(me) && address(config) == address(&shared.config) {
             return me;
         }
-        let has_it = |l: &&Learner| config.is_voter(l.sid) && l.stage >= Stage::Synchronised && (l.durable >= zxid || zxid <= self.initial);
+        let has_it = |l: &&Learner| {
+            config.is_voter(l.sid)
+                && l.stage >= Stage::Synchronised
+                && (l.durable >= zxid || zxid <= self.initial)
+        };
         self.learners.iter().filter(has_it).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
     }
 

@@ -16,7 +16,13 @@ const MAX_EPOCH: i64 = i32::MAX as i64;
 
 impl Leading {
     /// Takes a learner's first packet.
-    pub(super) fn register(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) -> Result<(), Reason> {
+    pub(super) fn register(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
         if !self.learners.register(now_ms, shared, at, packet) {
             return Ok(());
         }
@@ -29,8 +35,9 @@ impl Leading {
         match self.phase {
             Phase::Discovery => self.discover(now_ms, shared),
             _ if self.is_worth_an_election(shared, &self.learners[at]) => {
-                // The learner has promised an epoch that never came about, and could not follow this leader. Java leaves it
-                // outside for as long as the leader lives; an election costs less than a member.
+                // The learner has promised an epoch that never came about, and could not follow
+                // this leader. Java leaves it outside for as long as the leader lives; an election
+                // costs less than a member.
                 shared.epoch_floor = shared.epoch_floor.max(self.learners[at].accepted);
                 Err("a member has promised a later epoch")
             }
@@ -43,28 +50,47 @@ impl Leading {
 
     /// Returns whether a learner is a voter that only its promise of a later epoch keeps outside.
     fn is_worth_an_election(&self, shared: &Shared, learner: &Learner) -> bool {
-        if !shared.quorum.is_voter(learner.sid) || learner.accepted <= self.epoch || learner.accepted >= MAX_EPOCH / 2 {
+        if !shared.quorum.is_voter(learner.sid)
+            || learner.accepted <= self.epoch
+            || learner.accepted >= MAX_EPOCH / 2
+        {
             return false;
         }
-        rules::resigns_for(learner.past.as_ref(), self.epoch, self.is_established(), &shared.history)
+        rules::resigns_for(
+            learner.past.as_ref(),
+            self.epoch,
+            self.is_established(),
+            &shared.history,
+        )
     }
 
-    /// Chooses the epoch above all that a quorum has promised, once a quorum has connected. All promise it at the same time: if this
-    /// server forgets its own, it has not led in that epoch.
+    /// Chooses the epoch above all that a quorum has promised, once a quorum has connected. All
+    /// promise it at the same time: if this server forgets its own, it has not led in that epoch.
     pub(super) fn discover(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
-        let voters = self.learners.iter().filter(|l| l.stage == Stage::Registered && shared.quorum.is_voter(l.sid));
-        let promised = voters.map(|l| l.accepted).max().unwrap_or(0).max(shared.accepted).max(shared.epoch_floor);
+        let voters = self
+            .learners
+            .iter()
+            .filter(|l| l.stage == Stage::Registered && shared.quorum.is_voter(l.sid));
+        let promised = voters
+            .map(|l| l.accepted)
+            .max()
+            .unwrap_or(0)
+            .max(shared.accepted)
+            .max(shared.epoch_floor);
         if promised >= MAX_EPOCH {
             return Err("there is no later epoch");
         }
         self.epoch = promised + 1;
         if shared.last_seen().version == 0 {
-            // The first leader of a dynamic ensemble numbers its configuration, so that it outranks the one that servers which
-            // join later have in their files (ZOOKEEPER-1783).
-            shared.note_proposed(Config { version: epoch_zxid(self.epoch).0.cast_unsigned(), ..shared.config.clone() });
+            // The first leader of a dynamic ensemble numbers its configuration, so that it outranks
+            // the one that servers which join later have in their files (ZOOKEEPER-1783).
+            shared.note_proposed(Config {
+                version: epoch_zxid(self.epoch).0.cast_unsigned(),
+                ..shared.config.clone()
+            });
         }
         shared.accept(self.epoch);
         self.phase = Phase::Promises;
@@ -96,8 +122,18 @@ impl Leading {
     }
 
     /// Takes a learner's ACKEPOCH.
-    pub(super) fn promised(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) -> Result<(), Reason> {
-        let Some(current) = packet.data.as_ref().and_then(|data| data.get(..4)).map(|b| i32::from_be_bytes(b.try_into().expect("four")))
+    pub(super) fn promised(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
+        let Some(current) = packet
+            .data
+            .as_ref()
+            .and_then(|data| data.get(..4))
+            .map(|b| i32::from_be_bytes(b.try_into().expect("four")))
         else {
             self.learners.close(shared, at, "an ACKEPOCH that cannot be read");
             return Ok(());
@@ -114,10 +150,16 @@ impl Leading {
         if current != -1 {
             let ours = (shared.current, shared.history.last_logged());
             if (i64::from(current), packet.zxid) > ours {
-                if shared.standing == Standing::New && shared.quorum.weight(self.learners[at].sid) != 0 {
+                if shared.standing == Standing::New
+                    && shared.quorum.weight(self.learners[at].sid) != 0
+                {
                     return Err("a voter has a later history than this new server");
                 }
-                self.learners.close(shared, at, &format!("it is ahead of us, with epoch {current:x} and zxid {}", packet.zxid));
+                self.learners.close(
+                    shared,
+                    at,
+                    &format!("it is ahead of us, with epoch {current:x} and zxid {}", packet.zxid),
+                );
                 return Ok(());
             }
             self.learners[at].has_promised = packet.zxid != Zxid(-1);
@@ -126,16 +168,22 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether a quorum has promised the epoch. The vote of a new leader counts by the same rule as its promise would
-    /// (`newcomer-waits`).
+    /// Returns whether a quorum has promised the epoch. The vote of a new leader counts by the same
+    /// rule as its promise would (`newcomer-waits`).
     fn is_promised(&self, shared: &Shared) -> bool {
-        let is_own_counted = shared.promise_counts(self.learners.iter().any(|learner| learner.is_full && !learner.is_observer));
-        let has_promised = |sid| self.learners.iter().any(|learner| learner.sid == sid && learner.has_promised);
-        self.is_granted(shared) || shared.is_quorum(|sid| if sid == shared.me() { is_own_counted } else { has_promised(sid) })
+        let is_own_counted = shared.promise_counts(
+            self.learners.iter().any(|learner| learner.is_full && !learner.is_observer),
+        );
+        let has_promised =
+            |sid| self.learners.iter().any(|learner| learner.sid == sid && learner.has_promised);
+        self.is_granted(shared)
+            || shared.is_quorum(
+                |sid| if sid == shared.me() { is_own_counted } else { has_promised(sid) },
+            )
     }
 
-    /// Makes the history that of the epoch, once a quorum has promised it. Also to be called when a new server has heard more
-    /// of the voters.
+    /// Makes the history that of the epoch, once a quorum has promised it. Also to be called when a
+    /// new server has heard more of the voters.
     pub fn finish_discovery(&mut self, now_ms: u64, shared: &mut Shared) {
         let is_own_durable = shared.accepted >= self.epoch;
         if self.phase != Phase::Promises || !is_own_durable || !self.is_promised(shared) {
@@ -144,8 +192,13 @@ impl Leading {
         self.initial = shared.history.last_logged();
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         self.phase = Phase::Synchronising { own_step: Some(shared.commit_epoch(self.epoch)) };
-        info!("Epoch {:x} is promised by a quorum; its history ends with {}", self.epoch, self.initial);
-        while let Some(at) = self.learners.iter().position(|learner| learner.stage == Stage::Promised) {
+        info!(
+            "Epoch {:x} is promised by a quorum; its history ends with {}",
+            self.epoch, self.initial
+        );
+        while let Some(at) =
+            self.learners.iter().position(|learner| learner.stage == Stage::Promised)
+        {
             self.synchronise(now_ms, shared, at);
         }
     }
@@ -154,8 +207,9 @@ impl Leading {
     fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         // The initial history is committed as soon as the leader is established.
         let through = self.initial.max(shared.history.last_committed());
-        // An epoch begins with the configuration that was proposed last. Afterwards one that is only proposed may never be
-        // committed, and a learner activates what it gets here with UPTODATE.
+        // An epoch begins with the configuration that was proposed last. Afterwards one that is
+        // only proposed may never be committed, and a learner activates what it gets here with
+        // UPTODATE.
         let config = if self.is_established() { &shared.config } else { shared.last_seen() };
         let target = SyncTarget { epoch: self.epoch, through, config: config.to_text() };
         let Some(learner) = self.learners.synchronise(now_ms, shared, at, target) else { return };
@@ -183,7 +237,9 @@ impl Leading {
 
     /// Commits the initial history and serves, once a quorum has made that history durable.
     fn establish(&mut self, now_ms: u64, shared: &mut Shared) {
-        if self.phase != (Phase::Synchronising { own_step: None }) || !self.is_quorum(shared, |l| l.stage >= Stage::Synchronised) {
+        if self.phase != (Phase::Synchronising { own_step: None })
+            || !self.is_quorum(shared, |l| l.stage >= Stage::Synchronised)
+        {
             return;
         }
         self.phase = Phase::Established;
@@ -206,10 +262,11 @@ impl Leading {
         }
     }
 
-    /// Lets one of two voters lead alone if the oracle says so and nobody follows. Asks only when PINGs are due, so that the
-    /// other voter has had the time to connect.
+    /// Lets one of two voters lead alone if the oracle says so and nobody follows. Asks only when
+    /// PINGs are due, so that the other voter has had the time to connect.
     pub(super) fn ask_oracle(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let is_followed = self.learners.iter().any(|l| l.stage > Stage::Connected && !l.is_observer);
+        let is_followed =
+            self.learners.iter().any(|l| l.stage > Stage::Connected && !l.is_observer);
         if now_ms < self.ping_ms {
             return Ok(());
         }
@@ -226,8 +283,11 @@ impl Leading {
     }
 }
 
-/// Returns whether a zxid up to this epoch is that of a transaction. Counter 0 stands for an epoch, unless one of Java's
-/// standalone servers has counted past the end of an epoch.
+/// Returns whether a zxid up to this epoch is that of a transaction. Counter 0 stands for an epoch,
+/// unless one of Java's standalone servers has counted past the end of an epoch.
 pub(super) fn is_transaction(history: &History, zxid: Zxid, epoch: i64) -> bool {
-    zxid.counter() != 0 || (zxid != epoch_zxid(epoch) && zxid != history.base() && matches!(history.seek(zxid), Lookup::At(_)))
+    zxid.counter() != 0
+        || (zxid != epoch_zxid(epoch)
+            && zxid != history.base()
+            && matches!(history.seek(zxid), Lookup::At(_)))
 }

@@ -1,9 +1,10 @@
-//! A leader that ends its role as planned: it awaits the commits of what it has proposed, and names the follower that leads next.
-//! That one begins without an election. The followers hang up, not the leader: what is in transit when a link is closed may be lost,
-//! and the last commits are among it.
+//! A leader that ends its role as planned: it awaits the commits of what it has proposed, and names
+//! the follower that leads next. That one begins without an election. The followers hang up, not
+//! the leader: what is in transit when a link is closed may be lost, and the last commits are among
+//! it.
 //!
-//! An election only chooses who tries to lead. Whether it may lead depends on the promises and acknowledgements of a quorum, as
-//! always, so the word of the last leader is as good as any vote.
+//! An election only chooses who tries to lead. Whether it may lead depends on the promises and
+//! acknowledgements of a quorum, as always, so the word of the last leader is as good as any vote.
 
 use super::Leading;
 use crate::input::Departure;
@@ -54,7 +55,8 @@ impl Leading {
             return Ok(());
         }
         info!("Handing over: {} proposals are not committed yet", shared.history.outstanding());
-        self.hand_over = Some(HandOver { departure, to, deadline_ms: now_ms + LIMIT_MS, is_announced: false });
+        self.hand_over =
+            Some(HandOver { departure, to, deadline_ms: now_ms + LIMIT_MS, is_announced: false });
         self.finish_hand_over(now_ms, shared)
     }
 
@@ -62,17 +64,35 @@ impl Leading {
     ///
     /// # Errors
     /// The role ends.
-    pub(super) fn finish_hand_over(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let Some(HandOver { departure, to, deadline_ms, is_announced }) = self.hand_over else { return Ok(()) };
+    pub(super) fn finish_hand_over(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+    ) -> Result<(), Reason> {
+        let Some(HandOver { departure, to, deadline_ms, is_announced }) = self.hand_over else {
+            return Ok(());
+        };
         let is_late = now_ms >= deadline_ms;
         if is_announced {
-            return if is_late || !self.learners.iter().any(was_told) { Err(HANDED_OVER) } else { Ok(()) };
+            return if is_late || !self.learners.iter().any(was_told) {
+                Err(HANDED_OVER)
+            } else {
+                Ok(())
+            };
         }
         if rules::may_hand_over(shared.history.outstanding()) {
             if let Some(successor) = self.successor(shared, departure, to) {
-                info!("Server {successor} is to lead next: everything through {} is committed", shared.history.last_committed());
+                info!(
+                    "Server {successor} is to lead next: everything through {} is committed",
+                    shared.history.last_committed()
+                );
                 self.announce(shared, successor);
-                self.hand_over = Some(HandOver { departure, to, deadline_ms: now_ms + GOODBYE_MS, is_announced: true });
+                self.hand_over = Some(HandOver {
+                    departure,
+                    to,
+                    deadline_ms: now_ms + GOODBYE_MS,
+                    is_announced: true,
+                });
                 return Ok(());
             }
             if departure == Departure::Stop && !self.may_have_successor(shared, departure) {
@@ -91,34 +111,50 @@ impl Leading {
         }
     }
 
-    /// Returns whether a follower could take over, or `to` if that is one, while this server goes on as a follower.
+    /// Returns whether a follower could take over, or `to` if that is one, while this server goes
+    /// on as a follower.
     pub fn may_hand_over(&self, shared: &Shared, to: Option<Sid>) -> bool {
-        self.candidates(shared, to).next().is_some() && self.may_have_successor(shared, Departure::Follow)
+        self.candidates(shared, to).next().is_some()
+            && self.may_have_successor(shared, Departure::Follow)
     }
 
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
-        let can_lead = move |l: &&Learner| understands(l) && shared.quorum.weight(l.sid) != 0 && to.is_none_or(|wanted| wanted == l.sid);
+        let can_lead = move |l: &&Learner| {
+            understands(l)
+                && shared.quorum.weight(l.sid) != 0
+                && to.is_none_or(|wanted| wanted == l.sid)
+        };
         self.learners.iter().filter(can_lead)
     }
 
-    /// Returns the follower that can lead at once: it has everything that is committed, and a quorum follows it by this leader's
-    /// word.
+    /// Returns the follower that can lead at once: it has everything that is committed, and a
+    /// quorum follows it by this leader's word.
     fn successor(&self, shared: &Shared, departure: Departure, to: Option<Sid>) -> Option<Sid> {
         let last = shared.history.last_committed();
-        let successor = self.candidates(shared, to).filter(|l| l.has_all_through(last)).map(|learner| learner.sid).max();
+        let successor = self
+            .candidates(shared, to)
+            .filter(|l| l.has_all_through(last))
+            .map(|learner| learner.sid)
+            .max();
         successor.filter(|_| self.may_have_successor(shared, departure))
     }
 
     /// Returns whether those that take a leader's word for its successor are a quorum.
     fn may_have_successor(&self, shared: &Shared, departure: Departure) -> bool {
         let stays = departure == Departure::Follow;
-        shared.is_quorum(|sid| (stays && sid == shared.me()) || self.learners.iter().any(|l| l.sid == sid && understands(l)))
+        shared.is_quorum(|sid| {
+            (stays && sid == shared.me())
+                || self.learners.iter().any(|l| l.sid == sid && understands(l))
+        })
     }
 
     fn announce(&self, shared: &mut Shared, successor: Sid) {
         let data = Heartbeat { successor: Some(successor), ..Heartbeat::default() }.encode();
         for learner in self.learners.iter().filter(|learner| was_told(learner)) {
-            shared.send(learner.link, Packet::with_data(PacketKind::PING, self.last_proposed, data.clone()));
+            shared.send(
+                learner.link,
+                Packet::with_data(PacketKind::PING, self.last_proposed, data.clone()),
+            );
         }
         shared.successor = Some(successor);
     }

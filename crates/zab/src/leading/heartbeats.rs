@@ -1,8 +1,9 @@
 //! The leader's side of the beats: whether leases are granted, and whether a quorum still answers.
 //!
-//! Leases and the short time of silence go together, and are used only while every voter that is connected takes part. A follower
-//! on ZooKeeper keeps a silent leader for syncLimit and serves its clients meanwhile. A faster election could end their sessions
-//! before they know, and may lack a quorum without it.
+//! Leases and the short time of silence go together, and are used only while every voter that is
+//! connected takes part. A follower on ZooKeeper keeps a silent leader for syncLimit and serves its
+//! clients meanwhile. A faster election could end their sessions before they know, and may lack a
+//! quorum without it.
 
 use super::Leading;
 use crate::beat::Beat;
@@ -31,15 +32,23 @@ impl Leading {
     }
 
     fn all_voters(&self, shared: &Shared, is_so: impl Fn(&Learner) -> bool) -> bool {
-        self.learners.iter().filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid)).all(is_so)
+        self.learners
+            .iter()
+            .filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid))
+            .all(is_so)
     }
 
-    /// Returns whether leases can be used. The oracle of two voters decides by the link, not by silence, so there are none with it.
+    /// Returns whether leases can be used. The oracle of two voters decides by the link, not by
+    /// silence, so there are none with it.
     fn may_lease(&self, shared: &Shared) -> bool {
-        self.is_established() && shared.takes_leases() && shared.oracle.is_none() && self.all_voters(shared, |l| l.takes_leases)
+        self.is_established()
+            && shared.takes_leases()
+            && shared.oracle.is_none()
+            && self.all_voters(shared, |l| l.takes_leases)
     }
 
-    /// Returns whether the role is about to end as planned, so that followers are expected to hang up.
+    /// Returns whether the role is about to end as planned, so that followers are expected to hang
+    /// up.
     fn is_departing(&self) -> bool {
         self.is_deposed || self.is_handing_over()
     }
@@ -50,7 +59,9 @@ impl Leading {
         let since_ms = &mut self.heartbeats.leased_since_ms;
         *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
         let mut vitals = shared.vitals.lock();
-        vitals.set_learners(self.learners.iter().filter(|l| l.stage >= Stage::Synchronised).map(|l| l.sid));
+        vitals.set_learners(
+            self.learners.iter().filter(|l| l.stage >= Stage::Synchronised).map(|l| l.sid),
+        );
         vitals.set_unleased(now_ms, is_leased && self.learners.has_unleased());
         vitals.set_limited(now_ms, is_leased);
         vitals.confirm(now_ms);
@@ -71,22 +82,32 @@ impl Leading {
             self.ping(now_ms, shared, false);
         }
         match self.heartbeats.leased_since_ms {
-            Some(since_ms) if !self.is_departing() && !self.is_answered(now_ms, shared, since_ms) => Err(NO_ANSWER),
+            Some(since_ms)
+                if !self.is_departing() && !self.is_answered(now_ms, shared, since_ms) =>
+            {
+                Err(NO_ANSWER)
+            }
             _ => Ok(()),
         }
     }
 
-    /// Returns whether a quorum has been heard within the patience. A learner that is being synchronised may be silent for longer.
+    /// Returns whether a quorum has been heard within the patience. A learner that is being
+    /// synchronised may be silent for longer.
     fn is_answered(&self, now_ms: u64, shared: &Shared, since_ms: u64) -> bool {
         let patience_ms = shared.patience_ms(now_ms);
         self.is_quorum(shared, |learner| {
-            let heard_ms = rules::heard_ms(learner.heard_ms(), shared.vitals.lock().heard_ms(learner.sid)).max(since_ms);
-            learner.gets_broadcasts() && (learner.stage < Stage::Serving || shared.awake.silence_ms(heard_ms, now_ms) < patience_ms)
+            let heard_ms =
+                rules::heard_ms(learner.heard_ms(), shared.vitals.lock().heard_ms(learner.sid))
+                    .max(since_ms);
+            learner.gets_broadcasts()
+                && (learner.stage < Stage::Serving
+                    || shared.awake.silence_ms(heard_ms, now_ms) < patience_ms)
         })
     }
 
-    /// Ends the role at once if the link that has ended was needed for the quorum. Its followers have stopped, or have elected
-    /// another leader while this one was paused. With an oracle the leader may go on alone, which the next round of PINGs decides.
+    /// Ends the role at once if the link that has ended was needed for the quorum. Its followers
+    /// have stopped, or have elected another leader while this one was paused. With an oracle the
+    /// leader may go on alone, which the next round of PINGs decides.
     pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
         let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
         let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
@@ -95,13 +116,15 @@ impl Leading {
 
     /// Answers a beat that has come over a link.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
-        let answer = Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
+        let answer =
+            Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
         if let Some(answer) = answer {
             shared.send(self.learners[at].link, answer.to_packet());
         }
     }
 
-    /// Sends UPTODATE. A learner with a lease is asked for its sessions at once, since none can expire before it has named them.
+    /// Sends UPTODATE. A learner with a lease is asked for its sessions at once, since none can
+    /// expire before it has named them.
     pub(super) fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         let heartbeat = self.heartbeat_for(shared, &self.learners[at], false);
         self.learners[at].heard(now_ms);
@@ -111,7 +134,12 @@ impl Leading {
         }
     }
 
-    fn heartbeat_for(&self, shared: &Shared, learner: &Learner, asks_for_sessions: bool) -> Heartbeat {
+    fn heartbeat_for(
+        &self,
+        shared: &Shared,
+        learner: &Learner,
+        asks_for_sessions: bool,
+    ) -> Heartbeat {
         Heartbeat {
             grants_leases: self.is_leased() && learner.takes_leases,
             hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
@@ -120,13 +148,21 @@ impl Leading {
         }
     }
 
-    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that Java's leaders send, too.
-    pub(super) fn ping_for(&self, shared: &Shared, learner: &Learner, asks_for_sessions: bool) -> Packet {
+    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that Java's leaders
+    /// send, too.
+    pub(super) fn ping_for(
+        &self,
+        shared: &Shared,
+        learner: &Learner,
+        asks_for_sessions: bool,
+    ) -> Packet {
         match learner.past {
             None => Packet::new(PacketKind::PING, self.last_proposed),
-            Some(_) => {
-                Packet::with_data(PacketKind::PING, self.last_proposed, self.heartbeat_for(shared, learner, asks_for_sessions).encode())
-            }
+            Some(_) => Packet::with_data(
+                PacketKind::PING,
+                self.last_proposed,
+                self.heartbeat_for(shared, learner, asks_for_sessions).encode(),
+            ),
         }
     }
 }

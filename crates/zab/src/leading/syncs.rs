@@ -17,8 +17,8 @@ struct PendingSync {
     round: u64,
 }
 
-/// Syncs without an answer, oldest first. Each waits until everything that was proposed before it is committed, and until a
-/// quorum has confirmed the leader since (`sync-confirmed`).
+/// Syncs without an answer, oldest first. Each waits until everything that was proposed before it
+/// is committed, and until a quorum has confirmed the leader since (`sync-confirmed`).
 #[derive(Default)]
 pub(super) struct PendingSyncs {
     /// Bounded by the credit of the ensemble's connections.
@@ -43,10 +43,12 @@ impl PendingSyncs {
         self.next_if(|sync| sync.after < zxid)
     }
 
-    /// Takes the oldest sync if the leader is confirmed for it and nothing behind `committed` precedes it.
+    /// Takes the oldest sync if the leader is confirmed for it and nothing behind `committed`
+    /// precedes it.
     fn next_confirmed(&mut self, committed: Zxid) -> Option<SyncOrigin> {
         let (round, is_round_on) = (self.round, self.is_round_on);
-        let is_confirmed = |sync: &PendingSync| sync.round < round || (sync.round == round && !is_round_on);
+        let is_confirmed =
+            |sync: &PendingSync| sync.round < round || (sync.round == round && !is_round_on);
         self.next_if(|sync| sync.after <= committed && is_confirmed(sync))
     }
 }
@@ -57,7 +59,11 @@ impl Leading {
             return;
         }
         // A round that is on may have been answered before the sync came in.
-        self.syncs.queue.push_back(PendingSync { origin, after: self.last_proposed, round: self.syncs.round + 1 });
+        self.syncs.queue.push_back(PendingSync {
+            origin,
+            after: self.last_proposed,
+            round: self.syncs.round + 1,
+        });
         if !self.syncs.is_round_on {
             self.begin_round(shared);
         }
@@ -79,11 +85,16 @@ impl Leading {
 
     /// Ends the round if a quorum has confirmed the leader.
     fn end_round(&mut self, shared: &mut Shared) {
-        if !self.syncs.is_round_on || !self.is_quorum(shared, |learner| learner.pings.has_confirmed()) {
+        if !self.syncs.is_round_on
+            || !self.is_quorum(shared, |learner| learner.pings.has_confirmed())
+        {
             return;
         }
         self.syncs.is_round_on = false;
-        self.answer_confirmed_syncs(shared, shared.history.last_committed().max(epoch_zxid(self.epoch)));
+        self.answer_confirmed_syncs(
+            shared,
+            shared.history.last_committed().max(epoch_zxid(self.epoch)),
+        );
         if self.syncs.queue.iter().any(|sync| sync.round > self.syncs.round) {
             self.begin_round(shared);
         }
@@ -104,27 +115,43 @@ impl Leading {
 
     pub(super) fn answer_sync(&self, shared: &mut Shared, origin: SyncOrigin) {
         match origin {
-            SyncOrigin::Local(ticket) => shared.outputs.push_back(Output::Client(ClientEvent::SyncDone { ticket })),
-            SyncOrigin::Link(link) if self.learners.find(link).is_some() => shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO),
+            SyncOrigin::Local(ticket) => {
+                shared.outputs.push_back(Output::Client(ClientEvent::SyncDone { ticket }))
+            }
+            SyncOrigin::Link(link) if self.learners.find(link).is_some() => {
+                shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO)
+            }
             SyncOrigin::Link(_) => {}
         }
     }
 
-    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise they only tell the learners that
-    /// take leases whether there are any.
+    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise
+    /// they only tell the learners that take leases whether there are any.
     pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
         for at in 0..self.learners.len() {
             let learner = &self.learners[at];
-            let is_wanted =
-                if asks_for_sessions { learner.gets_broadcasts() } else { learner.stage == Stage::Serving && learner.takes_leases };
+            let is_wanted = if asks_for_sessions {
+                learner.gets_broadcasts()
+            } else {
+                learner.stage == Stage::Serving && learner.takes_leases
+            };
             if is_wanted {
                 self.ping_one(now_ms, shared, at, asks_for_sessions);
             }
         }
     }
 
-    pub(super) fn ping_one(&mut self, now_ms: u64, shared: &mut Shared, at: usize, asks_for_sessions: bool) {
-        shared.send(self.learners[at].link, self.ping_for(shared, &self.learners[at], asks_for_sessions));
+    pub(super) fn ping_one(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        asks_for_sessions: bool,
+    ) {
+        shared.send(
+            self.learners[at].link,
+            self.ping_for(shared, &self.learners[at], asks_for_sessions),
+        );
         let learner = &mut self.learners[at];
         if learner.stage == Stage::Serving {
             learner.pings.sent();
@@ -137,18 +164,34 @@ impl Leading {
     }
 
     /// Takes a learner's answer to a PING, or its wish that this leader hands over.
-    pub(super) fn pinged(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) -> Result<(), Reason> {
+    pub(super) fn pinged(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
         if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
-            return self.begin_hand_over(now_ms, shared, Departure::Follow, Some(self.learners[at].sid));
+            return self.begin_hand_over(
+                now_ms,
+                shared,
+                Departure::Follow,
+                Some(self.learners[at].sid),
+            );
         }
         self.learners[at].pings.answered();
         let confirmed_ms = self.learners[at].pings.confirmed_ms;
-        if confirmed_ms > self.confirmed_ms && self.is_quorum(shared, |learner| learner.pings.confirmed_ms >= confirmed_ms) {
+        if confirmed_ms > self.confirmed_ms
+            && self.is_quorum(shared, |learner| learner.pings.confirmed_ms >= confirmed_ms)
+        {
             self.confirmed_ms = confirmed_ms;
         }
         let sessions = packet::decode_touched(packet.data.as_ref());
         if !sessions.is_empty() {
-            shared.outputs.push_back(Output::Client(ClientEvent::Touched { from: self.learners[at].sid, sessions }));
+            shared.outputs.push_back(Output::Client(ClientEvent::Touched {
+                from: self.learners[at].sid,
+                sessions,
+            }));
         }
         self.end_round(shared);
         Ok(())

@@ -4,20 +4,25 @@ use super::{ElectionCause, Peer, State};
 use crate::quorum::Sid;
 use log::info;
 
-/// How long a named successor waits until a quorum has connected, milliseconds. Then there is an election after all.
+/// How long a named successor waits until a quorum has connected, milliseconds. Then there is an
+/// election after all.
 pub(super) const PATIENCE_MS: u64 = 1000;
 
 impl Peer {
-    /// Whether this server leads and is about to hand over. Requests that need a transaction should wait for the end of its role.
+    /// Whether this server leads and is about to hand over. Requests that need a transaction should
+    /// wait for the end of its role.
     pub fn is_handing_over(&self) -> bool {
         matches!(&self.state, State::Leading(leading) if leading.is_handing_over())
     }
 
-    /// Returns whether [`crate::Input::HandOver`] has an effect now, with a server that goes on. Members on Java's server and on
-    /// release 1 of this one do not understand it, so with one of these the answer may be no.
+    /// Returns whether [`crate::Input::HandOver`] has an effect now, with a server that goes on.
+    /// Members on Java's server and on release 1 of this one do not understand it, so with one of
+    /// these the answer may be no.
     pub fn may_hand_over(&self, to: Option<Sid>) -> bool {
         match &self.state {
-            State::Leading(leading) => leading.is_established() && leading.may_hand_over(&self.shared, to),
+            State::Leading(leading) => {
+                leading.is_established() && leading.may_hand_over(&self.shared, to)
+            }
             State::Following(following) => to == Some(self.me()) && following.may_lead_next(),
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         }
@@ -42,7 +47,11 @@ impl Peer {
         (counts.last_leaderless_ms, counts.last_cause) = (ms, cause);
         if self.election.is_some() {
             let leader = self.upstream().map_or(-1, |sid| sid.0);
-            info!("Leader {leader} of epoch {:x} was found after {ms} ms without one; cause: {}", self.epoch(), cause.name());
+            info!(
+                "Leader {leader} of epoch {:x} was found after {ms} ms without one; cause: {}",
+                self.epoch(),
+                cause.name()
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Ensembles that begin with an earlier state: one server that grows into several, and backups that are restored on all members.
+//! Ensembles that begin with an earlier state: one server that grows into several, and backups that
+//! are restored on all members.
 
 use super::histories::{files, is_history, put};
 use super::*;
@@ -34,7 +35,8 @@ impl Earlier {
     fn new(seed: u64) -> Self {
         let mut faults = ClusterFaults::default();
         faults.0[FaultKind::Blackout as usize] = 200;
-        let mut cluster = Cluster::of(Scenario { faults: Some(faults), is_first: true, ..Scenario::new(seed) });
+        let mut cluster =
+            Cluster::of(Scenario { faults: Some(faults), is_first: true, ..Scenario::new(seed) });
         cluster.live(EARLIER_LIFE);
         cluster.heal();
         for index in 0..CLIENTS {
@@ -52,7 +54,12 @@ impl Earlier {
         cluster.clients.iter_mut().for_each(|client| client.is_done = false);
         cluster.live(EARLIER_LIFE);
         (0..cluster.hosts.len()).for_each(|host| cluster.end(host, None));
-        Self { backup, committed, origin, later: cluster.hosts.iter().map(|host| files(&host.disk)).collect() }
+        Self {
+            backup,
+            committed,
+            origin,
+            later: cluster.hosts.iter().map(|host| files(&host.disk)).collect(),
+        }
     }
 }
 
@@ -68,8 +75,13 @@ impl Cluster {
     /// Begins with the files of an earlier ensemble.
     pub(super) fn begin_with_a_history(&mut self) {
         // With groups the server with the history may have no weight.
-        let first = if self.oracle.config().is_hierarchical() { Beginning::Restored } else { Beginning::Grown };
-        let beginning = [first, Beginning::Restored, Beginning::RestoredOnOld][self.random.below(3) as usize];
+        let first = if self.oracle.config().is_hierarchical() {
+            Beginning::Restored
+        } else {
+            Beginning::Grown
+        };
+        let beginning =
+            [first, Beginning::Restored, Beginning::RestoredOnOld][self.random.below(3) as usize];
         let earlier = Earlier::new(self.random.bits());
         trace!("begins: {beginning:?}, {} transactions", earlier.committed.len());
         // Session ids are made from the time, which must go on.

@@ -3,7 +3,8 @@
 use super::*;
 use oxkeeper_proto::SessionId;
 
-/// A server's socket. It takes a client's requests while the server is paused, and holds them after the client has gone.
+/// A server's socket. It takes a client's requests while the server is paused, and holds them after
+/// the client has gone.
 pub(super) struct Socket {
     host: usize,
     front: usize,
@@ -40,7 +41,8 @@ impl Cluster {
                 client.refused(now_ms);
             }
             if let Some(server) = self.clients[index].take_probed() {
-                let leads_on = self.hosts[server].member.as_ref().is_some_and(|member| member.is_serving);
+                let leads_on =
+                    self.hosts[server].member.as_ref().is_some_and(|member| member.is_serving);
                 self.clients[index].probe_answered(now_ms, leads_on);
             }
             self.let_go(index);
@@ -59,11 +61,14 @@ impl Cluster {
         }
     }
 
-    /// A client does not know that its server is paused: its requests wait in the socket, even if the client is gone before the
-    /// server continues.
+    /// A client does not know that its server is paused: its requests wait in the socket, even if
+    /// the client is gone before the server continues.
     fn ask_a_server_that_stands_still(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        if !matches!(client.line, Line::Up { .. }) || !self.random.one_in(100) || index >= self.scenario.clients {
+        if !matches!(client.line, Line::Up { .. })
+            || !self.random.one_in(100)
+            || index >= self.scenario.clients
+        {
             return;
         }
         if self.random.one_in(3) {
@@ -77,7 +82,10 @@ impl Cluster {
 
     /// Ends a client's connection. The server notices when it has read everything before.
     pub(super) fn break_line(&mut self, index: usize) {
-        let (Line::Up { front, slot } | Line::Asking { front, slot }) = self.clients[index].line else { return };
+        let (Line::Up { front, slot } | Line::Asking { front, slot }) = self.clients[index].line
+        else {
+            return;
+        };
         self.clients[index].hung_up(self.now.mono_ms);
         self.leave(self.at[index], front, slot);
     }
@@ -93,7 +101,8 @@ impl Cluster {
         let now_ms = self.now.mono_ms;
         let late_ms = if self.random.one_in(3) { self.random.below(20_000) } else { 0 };
         let is_reset = self.random.one_in(4);
-        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot))) {
+        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+        {
             socket.over_from_ms = Some(now_ms + late_ms);
             if is_reset {
                 // Unread frames are lost, and the server notices the end whatever it waits for.
@@ -119,27 +128,50 @@ impl Cluster {
     /// Lets servers read what clients have left behind, and notice that they are gone.
     pub(super) fn drain_closed_sockets(&mut self) {
         let now_ms = self.now.mono_ms;
-        let is_due = |socket: &Socket| socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read;
-        let is_running = |host: &Host| host.paused_until_ms <= now_ms && host.paused_since_ms.is_none();
-        let is_silent = |socket: &Socket| socket.moved_ms.max(self.hosts[socket.host].went_on_ms) + socket.patience_ms < now_ms;
-        let silent: Vec<_> = self.sockets.iter().filter(|socket| is_silent(socket) && is_running(&self.hosts[socket.host])).collect();
-        let silent: Vec<_> = silent.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
+        let is_due = |socket: &Socket| {
+            socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read
+        };
+        let is_running =
+            |host: &Host| host.paused_until_ms <= now_ms && host.paused_since_ms.is_none();
+        let is_silent = |socket: &Socket| {
+            socket.moved_ms.max(self.hosts[socket.host].went_on_ms) + socket.patience_ms < now_ms
+        };
+        let silent: Vec<_> = self
+            .sockets
+            .iter()
+            .filter(|socket| is_silent(socket) && is_running(&self.hosts[socket.host]))
+            .collect();
+        let silent: Vec<_> =
+            silent.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
         for (host, front, slot) in silent {
             self.end_line(host, front, slot);
             self.process_outputs(host);
         }
         let has_given_up = |socket: &Socket| {
             let member = self.hosts[socket.host].member.as_ref();
-            socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms) && member.is_some_and(|m| m.is_waiting(socket.front, socket.slot))
+            socket.over_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
+                && member.is_some_and(|m| m.is_waiting(socket.front, socket.slot))
         };
-        let gone: Vec<_> = self.sockets.iter().filter(|socket| has_given_up(socket) && is_running(&self.hosts[socket.host])).collect();
-        let gone: Vec<_> = gone.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
+        let gone: Vec<_> = self
+            .sockets
+            .iter()
+            .filter(|socket| has_given_up(socket) && is_running(&self.hosts[socket.host]))
+            .collect();
+        let gone: Vec<_> =
+            gone.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
         for (host, front, slot) in gone {
             self.hang_up(host, front, slot);
             self.process_outputs(host);
         }
-        let due: Vec<_> = self.sockets.iter().filter(|socket| is_due(socket) && is_running(&self.hosts[socket.host])).collect();
-        let due: Vec<_> = due.into_iter().map(|socket| (socket.host, socket.front, socket.slot, socket.unread.is_empty())).collect();
+        let due: Vec<_> = self
+            .sockets
+            .iter()
+            .filter(|socket| is_due(socket) && is_running(&self.hosts[socket.host]))
+            .collect();
+        let due: Vec<_> = due
+            .into_iter()
+            .map(|socket| (socket.host, socket.front, socket.slot, socket.unread.is_empty()))
+            .collect();
         for (host, front, slot, is_empty) in due {
             if is_empty || self.random.one_in(6) {
                 self.read_frames(host, front, slot);
@@ -157,7 +189,9 @@ impl Cluster {
         let is_quiet = *is_quiet;
         match client.line {
             Line::Down if client.wanted == Some(host) && !client.is_done => {
-                if self.sockets.iter().filter(|socket| socket.host == host).count() >= connection_limit(self.scenario.seed) {
+                if self.sockets.iter().filter(|socket| socket.host == host).count()
+                    >= connection_limit(self.scenario.seed)
+                {
                     self.report.shut_out += 1;
                     return client.refused(now_ms);
                 }
@@ -168,7 +202,8 @@ impl Cluster {
                 let front = self.random.below(FRONTS as u64) as usize;
                 let slot = member.accept(now, front);
                 let patience_ms = client.timeout_ms() + self.options.tick_ms;
-                let (unread, is_read, over_from_ms, moved_ms) = (VecDeque::new(), true, None, now_ms);
+                let (unread, is_read, over_from_ms, moved_ms) =
+                    (VecDeque::new(), true, None, now_ms);
                 self.sockets.push(Socket {
                     host,
                     front,
@@ -237,8 +272,10 @@ impl Cluster {
         if socket.unread.len() > unread && !socket.is_read && is_running {
             // Like a reactor, the server notices that bytes have come in.
             socket.moved_ms = self.now.mono_ms;
-            let (session, timeout_ms, is_up) = (client.session.0, client.timeout_ms(), matches!(client.line, Line::Up { .. }));
-            let (now, awake_ms, now_ms) = (self.local_now(place.0), self.awake_ms(place.0), self.now.mono_ms);
+            let (session, timeout_ms, is_up) =
+                (client.session.0, client.timeout_ms(), matches!(client.line, Line::Up { .. }));
+            let (now, awake_ms, now_ms) =
+                (self.local_now(place.0), self.awake_ms(place.0), self.now.mono_ms);
             let host = &mut self.hosts[place.0];
             if let Some(member) = host.member.as_mut() {
                 member.heard(now, front, slot);
@@ -262,7 +299,11 @@ impl Cluster {
     fn read_frames(&mut self, host: usize, front: usize, slot: u32) {
         let now = self.local_now(host);
         loop {
-            let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot))) else { return };
+            let Some(socket) =
+                self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+            else {
+                return;
+            };
             let next = if socket.is_read { socket.unread.pop_front() } else { return };
             let Some((session, frame)) = next else {
                 if socket.over_from_ms.is_some_and(|from_ms| from_ms <= self.now.mono_ms) {
@@ -278,7 +319,9 @@ impl Cluster {
             match flow {
                 Flow::Continue => {}
                 Flow::Pause => {
-                    if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot))) {
+                    if let Some(socket) =
+                        self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+                    {
                         socket.is_read = false;
                     }
                 }
@@ -304,19 +347,32 @@ impl Cluster {
         let Some(member) = host.member.as_ref().filter(|member| member.is_serving) else { return };
         trace!("   client {index}: {session} sends {frame:?}");
         let (oracle, last) = (&self.oracle, member.tree().last_zxid());
-        self.asked.taken(host.life, session, frame, |name| oracle.zxid_of(name).is_some_and(|zxid| zxid <= last));
+        self.asked.taken(host.life, session, frame, |name| {
+            oracle.zxid_of(name).is_some_and(|zxid| zxid <= last)
+        });
     }
 
-    /// Counts a request as a sign of life if the server has served it. It ignores requests on connections that it is closing.
+    /// Counts a request as a sign of life if the server has served it. It ignores requests on
+    /// connections that it is closing.
     fn note_served(&mut self, host: usize, front: usize, slot: u32) {
         let Some(index) = self.client_at(host, front, slot) else { return };
         let (client, host) = (&self.clients[index], &mut self.hosts[host]);
-        let is_open = host.member.as_ref().is_some_and(|member| member.is_serving && member.is_open(front, slot));
+        let is_open = host
+            .member
+            .as_ref()
+            .is_some_and(|member| member.is_serving && member.is_open(front, slot));
         if is_open && matches!(client.line, Line::Up { .. }) {
-            trace!("   client {index}: heard at {} for {}, {}", self.now.mono_ms, client.timeout_ms(), client.session);
+            trace!(
+                "   client {index}: heard at {} for {}, {}",
+                self.now.mono_ms,
+                client.timeout_ms(),
+                client.session
+            );
             host.lifetimes.heard(client.session.0, self.now.mono_ms, client.timeout_ms());
         }
-        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((self.at[index], front, slot))) {
+        if let Some(socket) =
+            self.sockets.iter_mut().find(|socket| socket.is((self.at[index], front, slot)))
+        {
             socket.pace.heard(self.now.mono_ms);
         }
     }
@@ -339,9 +395,16 @@ impl Cluster {
 
     /// Returns whether a session has a connection that both sides use.
     pub(super) fn is_connected(&self, host: usize, session: i64) -> bool {
-        let Some(member) = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients) else { return false };
+        let Some(member) = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients)
+        else {
+            return false;
+        };
         let is_open = |client: &Client| matches!(client.line, Line::Up { front, slot } if member.is_open(front, slot));
-        (0..CLIENTS).any(|index| self.at[index] == host && self.clients[index].session.0 == session && is_open(&self.clients[index]))
+        (0..CLIENTS).any(|index| {
+            self.at[index] == host
+                && self.clients[index].session.0 == session
+                && is_open(&self.clients[index])
+        })
     }
 
     /// Gives the clients what the reactors have for them.
@@ -351,11 +414,18 @@ impl Cluster {
             for seen in member.take_seen(front) {
                 match seen {
                     Seen::Bytes(slot, bytes) => {
-                        let socket = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)));
+                        let socket =
+                            self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)));
                         socket.into_iter().for_each(|socket| socket.moved_ms = self.now.mono_ms);
                         let Some(index) = self.client_at(host, front, slot) else { continue };
                         if let Some((session, timeout_ms, pace)) = self.holder(index) {
-                            self.told.was_answered(self.now.mono_ms, host, session, timeout_ms, pace);
+                            self.told.was_answered(
+                                self.now.mono_ms,
+                                host,
+                                session,
+                                timeout_ms,
+                                pace,
+                            );
                         }
                         for learned in self.clients[index].receive(self.now.mono_ms, &bytes) {
                             self.check_learned(host, index, learned);
@@ -363,7 +433,9 @@ impl Cluster {
                         self.let_go(index);
                     }
                     Seen::Resume(slot) => {
-                        if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is((host, front, slot))) {
+                        if let Some(socket) =
+                            self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
+                        {
                             socket.is_read = true;
                         }
                     }
@@ -378,8 +450,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the session, the timeout and the pace of a client that is connected with a global session. If it has resumed that with
-    /// another timeout, the shorter one counts.
+    /// Returns the session, the timeout and the pace of a client that is connected with a global
+    /// session. If it has resumed that with another timeout, the shorter one counts.
     fn holder(&self, index: usize) -> Option<(i64, u64, Pace)> {
         let (client, host) = (&self.clients[index], self.at[index]);
         let Line::Up { front, slot } = client.line else { return None };
@@ -392,11 +464,16 @@ impl Cluster {
     fn check_learned(&mut self, host: usize, index: usize, learned: Learned) {
         if let Learned::Session(session) = learned {
             let holders = self.clients.iter().filter(|client| client.session == session).count();
-            assert_eq!(holders, 1, "seed {}: {session} was given to two clients", self.scenario.seed);
+            assert_eq!(
+                holders, 1,
+                "seed {}: {session} was given to two clients",
+                self.scenario.seed
+            );
         }
-        // As in Java, a server without a leader does not know whether sessions are local. Its clients must expect that, even if
-        // there is a leader before the answer arrives.
-        let may_be_reading = self.options.read_only_after_ms.is_some() && self.clients[index].can_be_read_only;
+        // As in Java, a server without a leader does not know whether sessions are local. Its
+        // clients must expect that, even if there is a leader before the answer arrives.
+        let may_be_reading =
+            self.options.read_only_after_ms.is_some() && self.clients[index].can_be_read_only;
         let may_be_denied = self.options.local_sessions != LocalSessions::Off && may_be_reading;
         // The same holds for a client that leaves while its session is being made global.
         if matches!(learned, Learned::NoSession(_)) && (may_be_denied || !self.was_global[index]) {

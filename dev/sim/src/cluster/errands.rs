@@ -23,12 +23,17 @@ enum Stage {
 }
 
 impl Cluster {
-    /// Lets a client make requests and pauses its server; or pauses all others, so that nothing is committed.
+    /// Lets a client make requests and pauses its server; or pauses all others, so that nothing is
+    /// committed.
     pub(super) fn begin_errand(&mut self, chance: &mut Random) {
-        let is_up = |index: usize| matches!(self.clients[index].line, Line::Up { .. }) && self.clients[index].can_ask();
-        let candidates: Vec<usize> = (0..self.scenario.clients).filter(|index| is_up(*index) && self.serves(self.at[*index])).collect();
-        // The observers of a follower share its link to the leader, which cannot notice a session that moves among them. Java has
-        // the same limit.
+        let is_up = |index: usize| {
+            matches!(self.clients[index].line, Line::Up { .. }) && self.clients[index].can_ask()
+        };
+        let candidates: Vec<usize> = (0..self.scenario.clients)
+            .filter(|index| is_up(*index) && self.serves(self.at[*index]))
+            .collect();
+        // The observers of a follower share its link to the leader, which cannot notice a session
+        // that moves among them. Java has the same limit.
         if candidates.is_empty() || self.errand.is_some() || self.options.observer_masters {
             return;
         }
@@ -52,19 +57,27 @@ impl Cluster {
             self.process_outputs(host);
         }
         self.clients[client].heads_for = match stage {
-            Stage::Elsewhere => (0..self.hosts.len()).find(|other| *other != host && self.leads(*other)),
+            Stage::Elsewhere => {
+                (0..self.hosts.len()).find(|other| *other != host && self.leads(*other))
+            }
             Stage::Back => Some(host),
         };
         self.break_line(client);
-        self.errand = Some(Errand { client, host, stage, until_step: self.report.steps + PATIENCE });
+        self.errand =
+            Some(Errand { client, host, stage, until_step: self.report.steps + PATIENCE });
     }
 
     fn serves(&self, host: usize) -> bool {
-        self.hosts[host].paused_until_ms <= self.now.mono_ms && self.hosts[host].member.as_ref().is_some_and(|member| member.is_serving)
+        self.hosts[host].paused_until_ms <= self.now.mono_ms
+            && self.hosts[host].member.as_ref().is_some_and(|member| member.is_serving)
     }
 
     fn leads(&self, host: usize) -> bool {
-        self.serves(host) && self.hosts[host].member.as_ref().is_some_and(|member| member.peer().role() == Role::Leading)
+        self.serves(host)
+            && self.hosts[host]
+                .member
+                .as_ref()
+                .is_some_and(|member| member.peer().role() == Role::Leading)
     }
 
     /// The client continues while the others wait.
@@ -76,7 +89,9 @@ impl Cluster {
             self.process_outputs(at);
         }
         let is_up = matches!(self.clients[client].line, Line::Up { .. });
-        let is_done = is_up && self.clients[client].has_been_answered && (stage == Stage::Back || self.at[client] != host);
+        let is_done = is_up
+            && self.clients[client].has_been_answered
+            && (stage == Stage::Back || self.at[client] != host);
         if !is_done && self.report.steps < until_step && !self.is_healing {
             return;
         }
@@ -87,6 +102,9 @@ impl Cluster {
         }
         self.errand = None;
         let now_ms = self.now.mono_ms;
-        self.hosts.iter_mut().filter(|host| !host.is_quiet).for_each(|host| host.paused_until_ms = host.paused_until_ms.min(now_ms));
+        self.hosts
+            .iter_mut()
+            .filter(|host| !host.is_quiet)
+            .for_each(|host| host.paused_until_ms = host.paused_until_ms.min(now_ms));
     }
 }

@@ -1,5 +1,5 @@
-//! Transactions that only two of three members hold, of which one loses them and the other one stops. The rest must wait for that
-//! one.
+//! Transactions that only two of three members hold, of which one loses them and the other one
+//! stops. The rest must wait for that one.
 
 use super::histories::Change;
 use super::*;
@@ -22,7 +22,8 @@ pub(super) struct Forgetting {
 impl Cluster {
     /// Begins if there are three voters.
     pub(super) fn begin_to_forget(&mut self, host: usize) {
-        let voters: Vec<usize> = self.oracle.config().voters().map(|sid| sid.0 as usize - 1).collect();
+        let voters: Vec<usize> =
+            self.oracle.config().voters().map(|sid| sid.0 as usize - 1).collect();
         let Some(behind) = voters.iter().copied().find(|other| *other != host) else { return };
         if voters.len() != 3 || !voters.contains(&host) || self.forgetting.is_some() {
             return;
@@ -38,14 +39,21 @@ impl Cluster {
 
     /// Continues.
     pub(super) fn continue_forgetting(&mut self) {
-        let Some(Forgetting { host, behind, until_step }) = self.forgetting.filter(|begun| self.report.steps >= begun.until_step) else {
+        let Some(Forgetting { host, behind, until_step }) =
+            self.forgetting.filter(|begun| self.report.steps >= begun.until_step)
+        else {
             return;
         };
         trace!("{host}: forgets after step {until_step}");
         self.forgetting = None;
         let mut chance = Random::new(self.random.bits());
-        if !self.is_healing && self.is_sound(host) && self.exchange_files(host, Change::OlderHistory, &mut chance) {
-            let last = (0..self.hosts.len()).filter(|other| *other != host && *other != behind).collect::<Vec<_>>();
+        if !self.is_healing
+            && self.is_sound(host)
+            && self.exchange_files(host, Change::OlderHistory, &mut chance)
+        {
+            let last = (0..self.hosts.len())
+                .filter(|other| *other != host && *other != behind)
+                .collect::<Vec<_>>();
             for other in last {
                 self.end(other, None);
                 self.hosts[other].restart_at_ms = self.now.mono_ms + AWAY_MS;

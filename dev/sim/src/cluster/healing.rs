@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// How long the ensemble has for a part of its recovery: enough for the longest notification interval and a few elections.
+/// How long the ensemble has for a part of its recovery: enough for the longest notification
+/// interval and a few elections.
 const RECOVERY_MS: u64 = 400_000;
 const RECOVERY_STEPS: usize = 400_000;
 /// How often an operator looks at new servers that wait.
@@ -17,7 +18,8 @@ enum Waited {
 }
 
 impl Cluster {
-    /// Repairs everything, and checks that the ensemble recovers. Returns whether it did, which some runs leave open.
+    /// Repairs everything, and checks that the ensemble recovers. Returns whether it did, which
+    /// some runs leave open.
     pub(super) fn heal(&mut self) -> bool {
         self.repair();
         let before = self.oracle.acknowledged;
@@ -28,20 +30,31 @@ impl Cluster {
                 self.note_stuck();
                 return false;
             }
-            Waited::Late => panic!("seed {}: healed and yet no progress: {}", self.scenario.seed, self.roles()),
+            Waited::Late => {
+                panic!("seed {}: healed and yet no progress: {}", self.scenario.seed, self.roles())
+            }
         }
         self.replace_damaged();
         // Without further requests all members have to become equal.
         self.clients.iter_mut().for_each(|client| client.is_done = true);
         let is_equal = |cluster: &Self| {
             let last = cluster.oracle.last_committed();
-            let has_all = |host: &Host| host.member.as_ref().is_some_and(|m| m.is_serving && m.tree().last_zxid() == last);
-            cluster.oracle.config().members.keys().all(|sid| has_all(&cluster.hosts[sid.0 as usize - 1]))
+            let has_all = |host: &Host| {
+                host.member.as_ref().is_some_and(|m| m.is_serving && m.tree().last_zxid() == last)
+            };
+            cluster
+                .oracle
+                .config()
+                .members
+                .keys()
+                .all(|sid| has_all(&cluster.hosts[sid.0 as usize - 1]))
         };
         match self.wait_until(is_equal) {
             Waited::Done => {}
             Waited::Undecided => return false,
-            Waited::Late => panic!("seed {}: members do not become equal: {}", self.scenario.seed, self.roles()),
+            Waited::Late => {
+                panic!("seed {}: members do not become equal: {}", self.scenario.seed, self.roles())
+            }
         }
         self.oracle.all_equal();
         self.compare_all();
@@ -61,7 +74,8 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|host| self.open_election_links(host));
         for host in &mut self.hosts {
             host.disk.set_capacity(None);
-            (host.is_full, host.armed, host.paused_until_ms, host.slow_until_ms) = (false, None, 0, 0);
+            (host.is_full, host.armed, host.paused_until_ms, host.slow_until_ms) =
+                (false, None, 0, 0);
             host.is_quiet = false;
             (host.awaited_after_cut, host.awaited) = (false, BTreeSet::new());
         }
@@ -93,33 +107,49 @@ impl Cluster {
     /// Counts a run that the known limit of reconfigurations has stopped.
     fn note_stuck(&mut self) {
         trace!("stuck: {}", self.roles());
-        for (at, member) in self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.member.as_ref()?))) {
-            let text = |config: &Config| config.to_text().replace('\n', " ").replace("127.0.0.1:", "");
-            trace!("{at}: in force {}; seen {}", text(member.peer().config()), text(member.peer().last_seen_config()));
+        for (at, member) in
+            self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.member.as_ref()?)))
+        {
+            let text =
+                |config: &Config| config.to_text().replace('\n', " ").replace("127.0.0.1:", "");
+            trace!(
+                "{at}: in force {}; seen {}",
+                text(member.peer().config()),
+                text(member.peer().last_seen_config())
+            );
         }
         self.report.stuck.push(self.scenario.seed);
     }
 
-    /// Empties the members with damaged or foreign files. An observer with a later promise, and a server of Java with one, would stay
-    /// outside for good, since no leader resigns for them.
+    /// Empties the members with damaged or foreign files. An observer with a later promise, and a
+    /// server of Java with one, would stay outside for good, since no leader resigns for them.
     fn replace_damaged(&mut self) {
         for host in 0..self.hosts.len() {
             if self.hosts[host].javas_life.is_some() {
                 self.end(host, None);
             }
             let Host { is_rotten, is_bare, is_stranger, .. } = self.hosts[host];
-            if (is_rotten || is_bare || is_stranger) && self.can_spare(host) && self.others_serve(host) {
+            if (is_rotten || is_bare || is_stranger)
+                && self.can_spare(host)
+                && self.others_serve(host)
+            {
                 self.end(host, None);
                 self.empty(host);
             }
         }
     }
 
-    /// Waits until all others serve, since a directory is emptied only then. Returns whether they do.
+    /// Waits until all others serve, since a directory is emptied only then. Returns whether they
+    /// do.
     fn others_serve(&mut self, host: usize) -> bool {
         let limit_ms = self.now.mono_ms + 100_000;
         while self.now.mono_ms < limit_ms {
-            let serves = |sid: &Sid| self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving);
+            let serves = |sid: &Sid| {
+                self.hosts[sid.0 as usize - 1]
+                    .member
+                    .as_ref()
+                    .is_some_and(|member| member.is_serving)
+            };
             if self.oracle.config().members.keys().all(|sid| *sid == sid_of(host) || serves(sid)) {
                 return true;
             }
@@ -128,15 +158,19 @@ impl Cluster {
         false
     }
 
-    /// Lets an operator confirm new servers that wait for one whose history is gone (`initialize`), and restored ones on which Java has
-    /// taken that file away.
+    /// Lets an operator confirm new servers that wait for one whose history is gone (`initialize`),
+    /// and restored ones on which Java has taken that file away.
     fn count_first_starts(&mut self) {
-        let has = |host: &Host, standing| host.member.as_ref().is_some_and(|member| member.peer().standing() == standing);
+        let has = |host: &Host, standing| {
+            host.member.as_ref().is_some_and(|member| member.peer().standing() == standing)
+        };
         if !self.hosts.iter().any(|host| has(host, Standing::Gap)) {
             return;
         }
         for host in 0..self.hosts.len() {
-            let is_restored = self.is_restored && has(&self.hosts[host], Standing::Gap) && !self.hosts[host].is_rotten;
+            let is_restored = self.is_restored
+                && has(&self.hosts[host], Standing::Gap)
+                && !self.hosts[host].is_rotten;
             if (has(&self.hosts[host], Standing::New) || is_restored) && !self.hosts[host].is_lost {
                 trace!("{host}: is counted");
                 self.end(host, None);
@@ -147,28 +181,42 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the known limit of reconfigurations can prevent an election (`docs/internals/consensus.md`): a member has
-    /// seen a configuration that is not in force, and the others do not vote for servers that only that one names.
+    /// Returns whether the known limit of reconfigurations can prevent an election
+    /// (`docs/internals/consensus.md`): a member has seen a configuration that is not in force, and
+    /// the others do not vote for servers that only that one names.
     ///
     /// It also returns true if the ensemble needs a member whose history is gone.
     pub(super) fn is_changing(&self) -> bool {
-        let has_seen = |member: &Member| member.peer().last_seen_config().version > member.peer().config().version;
+        let has_seen = |member: &Member| {
+            member.peer().last_seen_config().version > member.peer().config().version
+        };
         let is_needed = |host: usize| self.hosts[host].is_lost && !self.can_spare(host);
-        self.hosts.iter().filter_map(|host| host.member.as_ref()).any(has_seen) || (0..self.hosts.len()).any(is_needed)
+        self.hosts.iter().filter_map(|host| host.member.as_ref()).any(has_seen)
+            || (0..self.hosts.len()).any(is_needed)
     }
 
-    /// Returns whether the others have a quorum without this member, by all configurations that a member knows.
+    /// Returns whether the others have a quorum without this member, by all configurations that a
+    /// member knows.
     pub(super) fn can_spare(&self, host: usize) -> bool {
         let is_spared = |config: &Config| decide(config, |sid| sid != sid_of(host));
-        let seen = self.hosts.iter().filter_map(|host| host.member.as_ref()).flat_map(|m| [m.peer().config(), m.peer().last_seen_config()]);
+        let seen = self
+            .hosts
+            .iter()
+            .filter_map(|host| host.member.as_ref())
+            .flat_map(|m| [m.peer().config(), m.peer().last_seen_config()]);
         is_spared(self.oracle.config()) && seen.into_iter().all(is_spared)
     }
 
     /// Returns whether all other members know only the configuration in force.
     pub(super) fn is_settled(&self, but: Option<usize>) -> bool {
         let version = self.oracle.config().version;
-        let knows = |m: &Member| m.peer().config().version == version && m.peer().last_seen_config().version == version;
-        self.hosts.iter().enumerate().all(|(at, host)| Some(at) == but || host.member.as_ref().is_some_and(knows))
+        let knows = |m: &Member| {
+            m.peer().config().version == version && m.peer().last_seen_config().version == version
+        };
+        self.hosts
+            .iter()
+            .enumerate()
+            .all(|(at, host)| Some(at) == but || host.member.as_ref().is_some_and(knows))
     }
 
     /// Compares the trees of all members, and what clients have read and heard, with the history.
@@ -177,10 +225,13 @@ impl Cluster {
         let heard: Vec<&Hearing> = self.clients.iter().map(|client| &client.hearing).collect();
         let model = self.oracle.replay(&heard);
         for sid in self.oracle.config().members.keys() {
-            model.compare(self.hosts[sid.0 as usize - 1].member.as_ref().expect("all are there").tree());
+            model.compare(
+                self.hosts[sid.0 as usize - 1].member.as_ref().expect("all are there").tree(),
+            );
         }
         self.report.reads = heard.iter().map(|hearing| hearing.reads.len()).sum();
-        self.report.watched = heard.iter().map(|hearing| hearing.watches.len() + hearing.stretches.len()).sum();
+        self.report.watched =
+            heard.iter().map(|hearing| hearing.watches.len() + hearing.stretches.len()).sum();
     }
 
     pub(super) fn roles(&self) -> String {

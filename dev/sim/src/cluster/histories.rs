@@ -1,7 +1,8 @@
-//! Exchanged files: directories from an earlier moment, another member or another ensemble, and missing ones.
+//! Exchanged files: directories from an earlier moment, another member or another ensemble, and
+//! missing ones.
 //!
-//! Only one member at a time has such files, and the others have a quorum without it. So nothing that was acknowledged may be
-//! lost, and members that serve are equal.
+//! Only one member at a time has such files, and the others have a quorum without it. So nothing
+//! that was acknowledged may be lost, and members that serve are equal.
 
 use super::*;
 use oxkeeper_store::disk::Disk;
@@ -28,8 +29,15 @@ pub(super) enum Change {
     Vanished,
 }
 
-const CHANGES: [Change; 7] =
-    [Change::Emptied, Change::Older, Change::OlderHistory, Change::Foreign, Change::Borrowed, Change::WithoutLogs, Change::Vanished];
+const CHANGES: [Change; 7] = [
+    Change::Emptied,
+    Change::Older,
+    Change::OlderHistory,
+    Change::Foreign,
+    Change::Borrowed,
+    Change::WithoutLogs,
+    Change::Vanished,
+];
 
 pub(super) fn is_history(name: &str) -> bool {
     name.starts_with("log.") || name.starts_with("snapshot.")
@@ -37,7 +45,9 @@ pub(super) fn is_history(name: &str) -> bool {
 
 /// Returns the files of a member, as in a copy.
 pub(super) fn files(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
-    let read = |directory: &Path, name: &str| Some((name.to_owned(), disk.read(&directory.join(name)).ok()?));
+    let read = |directory: &Path, name: &str| {
+        Some((name.to_owned(), disk.read(&directory.join(name)).ok()?))
+    };
     let of = |directory: PathBuf| {
         let entries = disk.list(&directory).unwrap_or_default().into_iter();
         entries.filter_map(|entry| read(&directory, &entry.name)).collect::<Vec<_>>()
@@ -57,7 +67,10 @@ pub(super) fn remove(disk: &SimDisk, which: impl Fn(&str) -> bool) {
 }
 
 pub(super) fn put(disk: &SimDisk, files: &[(String, Vec<u8>)], which: impl Fn(&str) -> bool) {
-    files.iter().filter(|(name, _)| which(name)).for_each(|(name, bytes)| disk.put(&layout::path_of(disk, name), bytes));
+    files
+        .iter()
+        .filter(|(name, _)| which(name))
+        .for_each(|(name, bytes)| disk.put(&layout::path_of(disk, name), bytes));
 }
 
 /// The highest epoch that a member has promised to a leader.
@@ -90,26 +103,44 @@ impl Cluster {
             return false;
         }
         let is_odd = |host: &Host| host.is_lost || host.is_rotten || host.is_bare;
-        // An emptied member and one without a history would form a new ensemble, since nobody can tell them from two first
-        // starts. Beside a member with a gap an operator waits.
+        // An emptied member and one without a history would form a new ensemble, since nobody can
+        // tell them from two first starts. Beside a member with a gap an operator waits.
         let is_less = |other: &Host| {
-            let is_new = |(_, bytes): &(String, Vec<u8>)| String::from_utf8_lossy(bytes).contains("standing new");
+            let is_new = |(_, bytes): &(String, Vec<u8>)| {
+                String::from_utf8_lossy(bytes).contains("standing new")
+            };
             // Java does not mark servers that no leader has synchronised yet.
             other.javas_life.iter().flatten().any(is_new)
-                || other.member.as_ref().is_none_or(|member| member.peer().standing() != Standing::Whole)
+                || other
+                    .member
+                    .as_ref()
+                    .is_none_or(|member| member.peer().standing() != Standing::Whole)
         };
-        let voters = self.oracle.config().voters().map(|sid| sid.0 as usize - 1).filter(|other| *other != host);
+        let voters = self
+            .oracle
+            .config()
+            .voters()
+            .map(|sid| sid.0 as usize - 1)
+            .filter(|other| *other != host);
         let are_less = voters.into_iter().any(|other| is_less(&self.hosts[other]));
-        !(are_less || self.hosts.iter().any(is_odd) || self.word_for.is_some()) && self.can_spare(host)
+        !(are_less || self.hosts.iter().any(is_odd) || self.word_for.is_some())
+            && self.can_spare(host)
     }
 
     /// Returns whether the member was stopped for it.
-    pub(super) fn exchange_files(&mut self, host: usize, change: Change, chance: &mut Random) -> bool {
+    pub(super) fn exchange_files(
+        &mut self,
+        host: usize,
+        change: Change,
+        chance: &mut Random,
+    ) -> bool {
         let disk = self.hosts[host].disk.clone();
         trace!("{host}: its files are changed: {change:?}");
         if change == Change::Vanished {
             // The process has the files open and does not notice.
-            if self.knows_its_end(host) && self.hosts[host].member.as_ref().is_some_and(Member::remember) {
+            if self.knows_its_end(host)
+                && self.hosts[host].member.as_ref().is_some_and(Member::remember)
+            {
                 remove(&disk, is_history);
                 self.hosts[host].is_bare = true;
             }
@@ -123,16 +154,21 @@ impl Cluster {
         };
         let Some(source) = source else { return false };
         let is_ready = match change {
-            // The member counts as complete and has forgotten promises and writes, so all others must remember them.
+            // The member counts as complete and has forgotten promises and writes, so all others
+            // must remember them.
             Change::Older => self.all_others_hold(host),
-            // A member that holds nothing as committed accepts any history, and Java's server any whose zxids fit.
+            // A member that holds nothing as committed accepts any history, and Java's server any
+            // whose zxids fit.
             Change::Foreign => {
-                let is_known = self.all_others_hold(host) && self.oracle.last_committed() > Zxid::ZERO && !source.is_empty();
+                let is_known = self.all_others_hold(host)
+                    && self.oracle.last_committed() > Zxid::ZERO
+                    && !source.is_empty();
                 is_known && self.hosts.iter().all(|host| host.javas_life.is_none())
             }
             // Transactions that it has acknowledged but not seen committed are not missed.
             Change::OlderHistory | Change::WithoutLogs => self.knows_its_end(host),
-            // A new server has forgotten its promises. Where nobody else in a quorum knows the epoch, the one that does stays outside.
+            // A new server has forgotten its promises. Where nobody else in a quorum knows the
+            // epoch, the one that does stays outside.
             Change::Emptied | Change::Borrowed => self.all_others_promised(host),
             _ => true,
         };
@@ -158,7 +194,8 @@ impl Cluster {
         }
         disk.set_capacity(None);
         let host_state = &mut self.hosts[host];
-        (host_state.is_full, host_state.is_lost, host_state.is_stranger) = (false, true, change == Change::Foreign);
+        (host_state.is_full, host_state.is_lost, host_state.is_stranger) =
+            (false, true, change == Change::Foreign);
         host_state.is_odd = true;
         host_state.tidied_at_step = self.report.steps + 600;
         self.oracle.exchanged(host);
@@ -168,29 +205,48 @@ impl Cluster {
 
     /// Returns whether a member has seen everything committed that it has logged.
     fn knows_its_end(&self, host: usize) -> bool {
-        let Host { member: Some(member), javas_life: None, .. } = &self.hosts[host] else { return false };
-        member.peer().to_remember().is_some_and(|(held, _)| held.zxid == member.peer().last_logged())
+        let Host { member: Some(member), javas_life: None, .. } = &self.hosts[host] else {
+            return false;
+        };
+        member
+            .peer()
+            .to_remember()
+            .is_some_and(|(held, _)| held.zxid == member.peer().last_logged())
     }
 
     /// Returns whether every other voter has promised the epochs that this member has.
     fn all_others_promised(&self, host: usize) -> bool {
         let promised = promised_epoch(&self.hosts[host].disk);
-        let others = self.oracle.config().voters().map(|sid| sid.0 as usize - 1).filter(|other| *other != host);
+        let others = self
+            .oracle
+            .config()
+            .voters()
+            .map(|sid| sid.0 as usize - 1)
+            .filter(|other| *other != host);
         others.into_iter().all(|other| promised_epoch(&self.hosts[other].disk) >= promised)
     }
 
-    /// Returns whether every other member serves, and has everything committed and the epoch that this one has promised, durably.
+    /// Returns whether every other member serves, and has everything committed and the epoch that
+    /// this one has promised, durably.
     fn all_others_hold(&self, host: usize) -> bool {
         let promised = promised_epoch(&self.hosts[host].disk);
-        let others = self.oracle.config().members.keys().map(|sid| sid.0 as usize - 1).filter(|other| *other != host);
+        let others = self
+            .oracle
+            .config()
+            .members
+            .keys()
+            .map(|sid| sid.0 as usize - 1)
+            .filter(|other| *other != host);
         others.into_iter().all(|other| {
             let serves = self.hosts[other].member.as_ref().is_some_and(|member| member.is_serving);
-            serves && self.oracle.holds_all(other) && promised_epoch(&self.hosts[other].disk) >= promised
+            serves
+                && self.oracle.holds_all(other)
+                && promised_epoch(&self.hosts[other].disk) >= promised
         })
     }
 
-    /// Makes a copy of a member's files now and then, and lets an operator move the files of a refused member aside, as its log
-    /// says.
+    /// Makes a copy of a member's files now and then, and lets an operator move the files of a
+    /// refused member aside, as its log says.
     pub(super) fn maintain_files(&mut self) {
         if self.faults.of(FaultKind::Files) == 0 {
             return;
@@ -203,7 +259,8 @@ impl Cluster {
             }
         }
         for host in 0..self.hosts.len() {
-            if self.hosts[host].is_stranger && self.report.steps >= self.hosts[host].tidied_at_step {
+            if self.hosts[host].is_stranger && self.report.steps >= self.hosts[host].tidied_at_step
+            {
                 self.end(host, None);
                 self.empty(host);
             }
@@ -215,7 +272,11 @@ impl Cluster {
 fn of_another_ensemble(host: usize, chance: &mut Random) -> Vec<(String, Vec<u8>)> {
     let mut faults = ClusterFaults::default();
     faults.0[FaultKind::Blackout as usize] = 60 + chance.below(200);
-    let mut other = Cluster::of(Scenario { faults: Some(faults), is_first: true, ..Scenario::new(chance.bits()) });
+    let mut other = Cluster::of(Scenario {
+        faults: Some(faults),
+        is_first: true,
+        ..Scenario::new(chance.bits())
+    });
     other.live(OTHER_LIFE);
     if other.oracle.begins_late() {
         // Without a transaction the files would not identify that ensemble.

@@ -6,11 +6,13 @@ use oxkeeper_zab::Departure;
 impl Cluster {
     pub(super) fn fault(&mut self) {
         if self.is_growing {
-            // The first server has the history, and the others must hear of it before anything fails.
+            // The first server has the history, and the others must hear of it before anything
+            // fails.
             self.is_growing = self.oracle.leads == 0;
             return;
         }
-        let is_waiting = self.hosts.iter().any(|host| host.is_quiet && host.paused_until_ms > self.now.mono_ms);
+        let is_waiting =
+            self.hosts.iter().any(|host| host.is_quiet && host.paused_until_ms > self.now.mono_ms);
         for (kind, name, ..) in FaultKind::ALL {
             if !self.chance.one_in(self.faults.of(kind)) {
                 continue;
@@ -37,8 +39,12 @@ impl Cluster {
         let now_ms = self.now.mono_ms;
         match kind {
             FaultKind::PowerCut => self.end(host, Some(chance.bits())),
-            FaultKind::PowerCutInside if chance.one_in(3) => self.hosts[host].disk.stop_before(chance.below(60)),
-            FaultKind::Blackout => (0..self.hosts.len()).for_each(|host| self.end(host, Some(chance.bits()))),
+            FaultKind::PowerCutInside if chance.one_in(3) => {
+                self.hosts[host].disk.stop_before(chance.below(60))
+            }
+            FaultKind::Blackout => {
+                (0..self.hosts.len()).for_each(|host| self.end(host, Some(chance.bits())))
+            }
             FaultKind::Kill => self.end(host, None),
             FaultKind::Pause => {
                 self.hosts[host].paused_until_ms = now_ms + chance.below(10_000);
@@ -59,7 +65,9 @@ impl Cluster {
                 }
             }
             FaultKind::PowerCutInside => self.hosts[host].armed = Some(kind),
-            FaultKind::Sync | FaultKind::Write if chance.one_in(2) => self.hosts[host].armed = Some(kind),
+            FaultKind::Sync | FaultKind::Write if chance.one_in(2) => {
+                self.hosts[host].armed = Some(kind)
+            }
             FaultKind::Sync => self.hosts[host].disk.fail_sync(chance.below(6)),
             FaultKind::Write => self.hosts[host].disk.fail_write(chance.below(10)),
             FaultKind::Slow => self.hosts[host].slow_until_ms = now_ms + chance.below(3000),
@@ -69,15 +77,21 @@ impl Cluster {
                 let room = chance.below(24 << 10);
                 host.disk.set_capacity(host.is_full.then(|| host.disk.used_bytes() + room));
             }
-            FaultKind::Clock => self.hosts[host].wall_offset_ms = chance.below(20_000_000) as i64 - 10_000_000,
+            FaultKind::Clock => {
+                self.hosts[host].wall_offset_ms = chance.below(20_000_000) as i64 - 10_000_000
+            }
             FaultKind::Rot => self.rot(host, chance),
             FaultKind::Java => self.hosts[host].is_javas_turn = true,
-            FaultKind::PowerCutAt => match Moment::ALL[chance.below(Moment::ALL.len() as u64) as usize] {
-                Moment::During(moment) => drop(self.hosts[host].awaited.insert(moment)),
-                // For whichever member comes to it, since truncations are rare.
-                Moment::AfterCut => self.hosts.iter_mut().for_each(|host| host.awaited_after_cut = true),
-                Moment::Rename(name) => self.hosts[host].disk.stop_before_rename(name),
-            },
+            FaultKind::PowerCutAt => {
+                match Moment::ALL[chance.below(Moment::ALL.len() as u64) as usize] {
+                    Moment::During(moment) => drop(self.hosts[host].awaited.insert(moment)),
+                    // For whichever member comes to it, since truncations are rare.
+                    Moment::AfterCut => {
+                        self.hosts.iter_mut().for_each(|host| host.awaited_after_cut = true)
+                    }
+                    Moment::Rename(name) => self.hosts[host].disk.stop_before_rename(name),
+                }
+            }
             FaultKind::Isolation => self.isolation = true,
             FaultKind::Files => self.change_files(host, chance),
             FaultKind::HandOver => {
@@ -92,15 +106,18 @@ impl Cluster {
         }
     }
 
-    /// The next leader without an uncommitted proposal is cut off. Its clients then send only syncs, since one behind a proposal
-    /// that nobody acknowledges is never answered.
+    /// The next leader without an uncommitted proposal is cut off. Its clients then send only
+    /// syncs, since one behind a proposal that nobody acknowledges is never answered.
     pub(super) fn isolate(&mut self) {
         for at in 0..self.hosts.len() {
             let host = &self.hosts[at];
             if !host.is_quiet || host.paused_until_ms <= self.now.mono_ms {
                 continue;
             }
-            let is_behind = host.member.as_ref().is_some_and(|member| member.tree().last_zxid().0 < self.oracle.highest_learned);
+            let is_behind = host
+                .member
+                .as_ref()
+                .is_some_and(|member| member.tree().last_zxid().0 < self.oracle.highest_learned);
             if is_behind || self.report.steps >= host.quiet_until_step {
                 self.hosts[at].paused_until_ms = 0;
             } else if self.oracle.is_last_leader(at) {
@@ -111,8 +128,11 @@ impl Cluster {
         if !self.isolation {
             return;
         }
-        let leads = |host: &Host| host.member.as_ref().is_some_and(|m| m.is_serving && m.peer().role() == Role::Leading);
-        let found = (0..self.hosts.len()).find(|host| leads(&self.hosts[*host]) && self.oracle.has_nothing_outstanding(*host));
+        let leads = |host: &Host| {
+            host.member.as_ref().is_some_and(|m| m.is_serving && m.peer().role() == Role::Leading)
+        };
+        let found = (0..self.hosts.len())
+            .find(|host| leads(&self.hosts[*host]) && self.oracle.has_nothing_outstanding(*host));
         let Some(host) = found else { return };
         self.isolation = false;
         for other in 0..self.hosts.len() {
@@ -133,7 +153,8 @@ impl Cluster {
             (next, joining, leaving) = (config.clone(), Vec::new(), Vec::new());
             for _ in 0..if chance.one_in(4) { 2 } else { 1 } {
                 let sid = 1 + chance.below(self.hosts.len() as u64) as usize;
-                let role = if chance.one_in(4) { MemberRole::Observer } else { MemberRole::Participant };
+                let role =
+                    if chance.one_in(4) { MemberRole::Observer } else { MemberRole::Participant };
                 if next.members.contains_key(&Sid(sid as i64)) && chance.one_in(2) {
                     next.members.remove(&Sid(sid as i64));
                     leaving.push(sid.to_string());
@@ -157,8 +178,11 @@ impl Cluster {
             1..4 => config.version.cast_signed(),
             _ => -1,
         };
-        // A member whose history is gone has no vote, so an operator makes no ensemble that needs it.
-        let has_vote = |sid: Sid| !self.hosts[sid.0 as usize - 1].is_lost && !self.hosts[sid.0 as usize - 1].is_rotten;
+        // A member whose history is gone has no vote, so an operator makes no ensemble that needs
+        // it.
+        let has_vote = |sid: Sid| {
+            !self.hosts[sid.0 as usize - 1].is_lost && !self.hosts[sid.0 as usize - 1].is_rotten
+        };
         if !decide(&next, has_vote) {
             return;
         }
@@ -177,8 +201,8 @@ impl Cluster {
         }
     }
 
-    /// Makes a server that has left anew, with the configuration of today. All others must know that it has left, since otherwise
-    /// its vote, and so what it has forgotten, still counts.
+    /// Makes a server that has left anew, with the configuration of today. All others must know
+    /// that it has left, since otherwise its vote, and so what it has forgotten, still counts.
     pub(super) fn replace(&mut self, host: usize) {
         let config = self.oracle.config();
         if config.members.contains_key(&sid_of(host)) {
@@ -192,7 +216,12 @@ impl Cluster {
         let disk = layout::empty_disk(has_separate_logs(self.scenario.seed));
         ConfigFiles::write_first(&disk, &config, has_read_only_files(self.scenario.seed));
         let restart_at_ms = self.hosts[host].restart_at_ms;
-        self.hosts[host] = Host { disk, restart_at_ms, wall_offset_ms: self.hosts[host].wall_offset_ms, ..Host::new() };
+        self.hosts[host] = Host {
+            disk,
+            restart_at_ms,
+            wall_offset_ms: self.hosts[host].wall_offset_ms,
+            ..Host::new()
+        };
         self.oracle.replaced(host);
         self.report.replaced += 1;
     }
@@ -210,12 +239,19 @@ impl Cluster {
         }
     }
 
-    /// Damages a byte of a file, on one member at a time. What it holds alone may be lost with it, so only what all others hold
-    /// counts until a leader has synchronised it.
+    /// Damages a byte of a file, on one member at a time. What it holds alone may be lost with it,
+    /// so only what all others hold counts until a leader has synchronised it.
     pub(super) fn rot(&mut self, host: usize, chance: &mut Random) {
-        let has_gap = |other: &Host| other.member.as_ref().is_some_and(|member| member.peer().standing() == Standing::Gap);
+        let has_gap = |other: &Host| {
+            other.member.as_ref().is_some_and(|member| member.peer().standing() == Standing::Gap)
+        };
         let is_odd = |other: &Host| other.is_rotten || has_gap(other);
-        if self.hosts.iter().enumerate().any(|(at, other)| other.is_lost || other.is_bare || (at != host && is_odd(other))) {
+        if self
+            .hosts
+            .iter()
+            .enumerate()
+            .any(|(at, other)| other.is_lost || other.is_bare || (at != host && is_odd(other)))
+        {
             return;
         }
         if self.options.reconfig_enabled && !(self.is_settled(None) && self.can_spare(host)) {
@@ -225,21 +261,27 @@ impl Cluster {
         let disk = &self.hosts[host].disk;
         let listed = layout::of_history(disk).into_iter().flat_map(|directory| {
             let files = disk.list(&directory).unwrap_or_default();
-            files.into_iter().filter(|file| file.size > 0).map(move |file| (directory.join(&file.name), file.name))
+            files
+                .into_iter()
+                .filter(|file| file.size > 0)
+                .map(move |file| (directory.join(&file.name), file.name))
         });
         let files: Vec<_> = listed.collect();
         if files.is_empty() {
             return;
         }
         let (path, name) = &files[chance.below(files.len() as u64) as usize];
-        // Two epoch files with the same damage look like Java's work, and two damaged bytes in a short log like an unfinished
-        // write.
+        // Two epoch files with the same damage look like Java's work, and two damaged bytes in a
+        // short log like an unfinished write.
         let is_fatal_twice = name.to_lowercase().contains("epoch") || name.starts_with("log.");
         if self.hosts[host].is_rotten && is_fatal_twice {
             return;
         }
         // Most of a log is padding, so offsets are drawn from its data.
-        let used = disk.open(path, OpenMode::Read).and_then(|file| read_without_trailing_hole(&*file)).map_or(0, |(bytes, _)| bytes.len());
+        let used = disk
+            .open(path, OpenMode::Read)
+            .and_then(|file| read_without_trailing_hole(&*file))
+            .map_or(0, |(bytes, _)| bytes.len());
         let bit = 1 << chance.below(8);
         let offset = chance.below(used.max(1) as u64);
         trace!("{host}: byte {offset} of {name} rots");

@@ -34,7 +34,12 @@ impl Cluster {
         self.election.retain(|(from, to), _| *from != host && *to != host);
         self.beats.retain(|(to, from), _| *from != host && *to != host);
         self.held_back.retain(|(from, to), _| *from != host && *to != host);
-        let ids: Vec<u64> = self.links.iter().filter(|(_, l)| l.leader.0 == host || l.learner.0 == host).map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = self
+            .links
+            .iter()
+            .filter(|(_, l)| l.leader.0 == host || l.learner.0 == host)
+            .map(|(id, _)| *id)
+            .collect();
         for id in ids {
             let Some(link) = self.links.get_mut(&id) else { continue };
             let side = usize::from(link.learner.0 == host);
@@ -74,7 +79,11 @@ impl Cluster {
                 // Java would not notice what is missing.
                 let is_sound = !(self.hosts[host].is_lost || self.hosts[host].is_rotten);
                 let has_stranger = self.hosts.iter().any(|host| host.is_stranger);
-                if is_sound && self.faults.of(FaultKind::Files) > 0 && self.random.one_in(2) && !has_stranger {
+                if is_sound
+                    && self.faults.of(FaultKind::Files) > 0
+                    && self.random.one_in(2)
+                    && !has_stranger
+                {
                     self.hosts[host].javas_life = Some(hide_ours(&self.hosts[host].disk));
                     (self.had_java, self.told.is_off) = (true, true);
                 }
@@ -83,8 +92,16 @@ impl Cluster {
             // An operator who empties a damaged directory also turns `db.autocreate` off.
             let (disk, was_more): (DiskRef, bool) = (mutants::disk(disk), *is_lost && !*is_odd);
             let (now, draw) = (self.local_now(host), self.random.bits());
-            let silence_ms = if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
-            let started = Member::start(&disk, sid_of(host), &MemberOptions { silence_ms, ..self.options.clone() }, now, draw, was_more);
+            let silence_ms =
+                if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
+            let started = Member::start(
+                &disk,
+                sid_of(host),
+                &MemberOptions { silence_ms, ..self.options.clone() },
+                now,
+                draw,
+                was_more,
+            );
             if self.hosts[host].disk.stopped_before().is_some() {
                 let power_cut = Some(self.random.bits());
                 self.end(host, power_cut);
@@ -101,13 +118,20 @@ impl Cluster {
                     self.open_election_links(host);
                     return;
                 }
-                Err(Death::Damaged(reason)) if is_undecidable(&reason) && !self.can_be_emptied() => {
+                Err(Death::Damaged(reason))
+                    if is_undecidable(&reason) && !self.can_be_emptied() =>
+                {
                     self.is_undecided = true;
                     return;
                 }
                 Err(Death::Damaged(reason)) => {
-                    let may_be = self.hosts[host].is_rotten || self.hosts[host].is_odd || is_undecidable(&reason);
-                    assert!(may_be, "seed {seed}: nothing rots here, and yet member {host}: {reason}");
+                    let may_be = self.hosts[host].is_rotten
+                        || self.hosts[host].is_odd
+                        || is_undecidable(&reason);
+                    assert!(
+                        may_be,
+                        "seed {seed}: nothing rots here, and yet member {host}: {reason}"
+                    );
                     assert!(
                         !self.hosts[host].is_lost || self.hosts[host].is_odd,
                         "seed {seed}: member {host} was emptied, and yet: {reason}"
@@ -128,8 +152,8 @@ impl Cluster {
         panic!("seed {seed}: member {host} does not start");
     }
 
-    /// Returns whether the ensemble has a quorum without a member whose history is gone. During a reconfiguration two members may
-    /// be all there are.
+    /// Returns whether the ensemble has a quorum without a member whose history is gone. During a
+    /// reconfiguration two members may be all there are.
     pub(super) fn can_be_emptied(&self) -> bool {
         !self.options.reconfig_enabled && any_can_be_spared(self.oracle.config())
     }
@@ -141,12 +165,15 @@ impl Cluster {
         let disk = layout::empty_disk(has_separate_logs(self.scenario.seed));
         ConfigFiles::copy(&self.hosts[host].disk, &disk);
         self.hosts[host].disk = disk;
-        (self.hosts[host].is_odd, self.hosts[host].is_stranger, self.hosts[host].javas_life) = (false, false, None);
-        (self.hosts[host].is_rotten, self.hosts[host].is_lost, self.hosts[host].is_full) = (false, true, false);
+        (self.hosts[host].is_odd, self.hosts[host].is_stranger, self.hosts[host].javas_life) =
+            (false, false, None);
+        (self.hosts[host].is_rotten, self.hosts[host].is_lost, self.hosts[host].is_full) =
+            (false, true, false);
         self.oracle.emptied(host);
     }
 
-    /// Lets Java run for a moment. At each start it takes a snapshot of the whole log, committed or not.
+    /// Lets Java run for a moment. At each start it takes a snapshot of the whole log, committed or
+    /// not.
     pub(super) fn run_java(&mut self, host: usize) {
         let disk: DiskRef = Arc::new(self.hosts[host].disk.clone());
         // Java would use the operator's file itself.
@@ -154,9 +181,15 @@ impl Cluster {
         if self.hosts[host].is_rotten || self.hosts[host].is_lost || is_initialized {
             return;
         }
-        let Ok((mut store, mut tree, begun)) = machine::open(&disk, &OpenOptions::default()) else { return };
+        let Ok((mut store, mut tree, begun)) = machine::open(&disk, &OpenOptions::default()) else {
+            return;
+        };
         let seed = self.scenario.seed;
-        assert!(store.epochs().suit_java(begun.last), "seed {seed}: Java does not start on what member {host} has left at {}", begun.last);
+        assert!(
+            store.epochs().suit_java(begun.last),
+            "seed {seed}: Java does not start on what member {host} has left at {}",
+            begun.last
+        );
         self.oracle.begun(host, &begun);
         // The snapshot may exist although writing it has failed.
         self.oracle.java_was_here(host, begun.last);

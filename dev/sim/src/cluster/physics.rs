@@ -1,5 +1,6 @@
-//! What takes time between and within members: the delay and bandwidth of links, and the cost of transactions. Beats pass both
-//! the data that waits on a link and the work that a member is busy with, as they do in the server.
+//! What takes time between and within members: the delay and bandwidth of links, and the cost of
+//! transactions. Beats pass both the data that waits on a link and the work that a member is busy
+//! with, as they do in the server.
 
 use super::*;
 
@@ -22,7 +23,11 @@ impl Physics {
     pub fn draw(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x0f15_1c50);
         match random.one_in(4) {
-            true => Self { delay_ms: random.below(20), bytes_per_ms: 100 + random.below(2000), kilobyte_ms: random.below(20) },
+            true => Self {
+                delay_ms: random.below(20),
+                bytes_per_ms: 100 + random.below(2000),
+                kilobyte_ms: random.below(20),
+            },
             false => Self::default(),
         }
     }
@@ -58,7 +63,10 @@ impl<T> InTransit<T> {
 
     /// Takes the next one that has arrived.
     pub fn take(&mut self, now_ms: u64) -> Option<T> {
-        self.has_arrived(now_ms).then(|| self.queue.pop_front()).flatten().map(|(_, message)| message)
+        self.has_arrived(now_ms)
+            .then(|| self.queue.pop_front())
+            .flatten()
+            .map(|(_, message)| message)
     }
 
     /// Puts back what is left of a message.
@@ -90,7 +98,8 @@ impl InTransit<Vec<u8>> {
 }
 
 impl Cluster {
-    /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but for its beats.
+    /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but
+    /// for its beats.
     pub(super) fn charge(&mut self, host: usize, bytes: usize) {
         self.keep_busy(host, self.physics.kilobyte_ms * (bytes as u64 >> 10));
     }
@@ -105,10 +114,14 @@ impl Cluster {
         }
     }
 
-    /// Lets a member answer the beats that have come in, and send those that are due, unless its whole process is paused.
+    /// Lets a member answer the beats that have come in, and send those that are due, unless its
+    /// whole process is paused.
     pub(super) fn beat(&mut self, host: usize) {
         let (now_ms, local_ms) = (self.now.mono_ms, self.local_now(host).mono_ms);
-        let Host { member: Some(member), paused_until_ms, busy_until_ms, .. } = &self.hosts[host] else { return };
+        let Host { member: Some(member), paused_until_ms, busy_until_ms, .. } = &self.hosts[host]
+        else {
+            return;
+        };
         if *paused_until_ms > now_ms.max(*busy_until_ms) {
             return;
         }
@@ -123,7 +136,10 @@ impl Cluster {
         for beat in beats {
             let to = beat.to().0 as usize - 1;
             let is_heard = |other: &Host| other.member.is_some() && other.javas_life.is_none();
-            if self.hosts.get(to).is_some_and(is_heard) && !self.is_cut(host, to) && !self.are_beats_lost {
+            if self.hosts.get(to).is_some_and(is_heard)
+                && !self.is_cut(host, to)
+                && !self.are_beats_lost
+            {
                 self.beats.entry((to, host)).or_default().send(now_ms, self.physics, beat);
             }
         }

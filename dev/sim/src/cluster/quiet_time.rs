@@ -1,13 +1,14 @@
-//! A quiet time at the end of a run. Every member does all its work in each interval, as on idle machines, so that times mean
-//! something: whether a short pause or one bad link elects anybody, how soon a silent leader is left, and what a planned hand-over
-//! costs.
+//! A quiet time at the end of a run. Every member does all its work in each interval, as on idle
+//! machines, so that times mean something: whether a short pause or one bad link elects anybody,
+//! how soon a silent leader is left, and what a planned hand-over costs.
 
 use super::*;
 use oxkeeper_zab::Departure;
 
 /// The length of an interval while times are measured.
 pub(super) const INTERVAL_MS: u64 = 10;
-/// The intervals in which the ensemble only waits. A shorter one than the standstill that members notice.
+/// The intervals in which the ensemble only waits. A shorter one than the standstill that members
+/// notice.
 const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
 const CALM_MS: u64 = 61_000;
@@ -46,8 +47,16 @@ enum Experiment {
 pub(super) struct Disturbed;
 
 impl Experiment {
-    const ALL: [Self; 8] =
-        [Self::Pause, Self::Standstill, Self::BadLink, Self::SilentLeader, Self::HandOver, Self::Partition, Self::Partition, Self::Burden];
+    const ALL: [Self; 8] = [
+        Self::Pause,
+        Self::Standstill,
+        Self::BadLink,
+        Self::SilentLeader,
+        Self::HandOver,
+        Self::Partition,
+        Self::Partition,
+        Self::Burden,
+    ];
 }
 
 impl Cluster {
@@ -72,17 +81,25 @@ impl Cluster {
             self.work_for(CALM_MS, WAITING_INTERVAL_MS)?;
             leader = self.quiet_leader().ok_or(Disturbed)?;
         }
-        // A member may first have to notice that its link has died before, and find the leader again.
+        // A member may first have to notice that its link has died before, and find the leader
+        // again.
         let mut lives = None;
         while lives.replace(self.lives) != Some(self.lives) {
             self.work_for(CALM_MS, WAITING_INTERVAL_MS)?;
         }
         if self.oracle.config().version != version {
-            // The last change of the ensemble was still on its way, and may have taken the leader out.
+            // The last change of the ensemble was still on its way, and may have taken the leader
+            // out.
             return Err(Disturbed);
         }
         // A session may have ended, or an observer have come back. The leader stays.
-        assert_eq!(self.quiet_leader(), Some(leader), "seed {}: {} during a minute without faults", self.scenario.seed, self.roles());
+        assert_eq!(
+            self.quiet_leader(),
+            Some(leader),
+            "seed {}: {} during a minute without faults",
+            self.scenario.seed,
+            self.roles()
+        );
         trace!("quiet time: {experiment:?}, {leader} leads");
         self.report.experiments[experiment as usize] += 1;
         let before = self.followed_leaders();
@@ -96,20 +113,30 @@ impl Cluster {
             Experiment::Standstill => {
                 let config = self.oracle.config();
                 // Observers are heard only twice in a tick.
-                let unheard_ms = if config.members.keys().all(|sid| config.is_voter(*sid)) { 0 } else { self.options.tick_ms };
-                let longest_ms = self.sync_limit_ms().saturating_sub(unheard_ms + 2 * WAITING_INTERVAL_MS);
+                let unheard_ms = if config.members.keys().all(|sid| config.is_voter(*sid)) {
+                    0
+                } else {
+                    self.options.tick_ms
+                };
+                let longest_ms =
+                    self.sync_limit_ms().saturating_sub(unheard_ms + 2 * WAITING_INTERVAL_MS);
                 self.pass(chance.below(longest_ms.max(1)));
                 self.work_for(2 * SILENCE_BOUND_MS, INTERVAL_MS)?;
                 self.assert_unchanged(&before, "a standstill of all members");
             }
             Experiment::BadLink => {
-                let others: Vec<usize> = (0..self.hosts.len()).filter(|host| *host != leader && self.is_voter(*host)).collect();
+                let others: Vec<usize> = (0..self.hosts.len())
+                    .filter(|host| *host != leader && self.is_voter(*host))
+                    .collect();
                 let other = others[chance.below(others.len() as u64) as usize];
                 let directions = 1 + chance.below(3);
                 self.set_cut(leader, other, directions & 1 != 0);
                 self.set_cut(other, leader, directions & 2 != 0);
                 // Afterwards the two give each other up, as in Java.
-                self.work_for(BAD_LINK_MS.min(self.sync_limit_ms() - 2 * WAITING_INTERVAL_MS), INTERVAL_MS)?;
+                self.work_for(
+                    BAD_LINK_MS.min(self.sync_limit_ms() - 2 * WAITING_INTERVAL_MS),
+                    INTERVAL_MS,
+                )?;
                 self.assert_unchanged(&before, "one bad link");
             }
             Experiment::SilentLeader => {
@@ -153,8 +180,8 @@ impl Cluster {
         self.assert_successor(excluded, "the leader has handed over");
         self.await_answers()?;
         if self.options.observer_masters || self.options.local_sessions != LocalSessions::Off {
-            // A follower closes the links of the observers that it feeds, and loses what is on its way there. Refusals on local
-            // sessions are answers that the oracle does not count.
+            // A follower closes the links of the observers that it feeds, and loses what is on its
+            // way there. Refusals on local sessions are answers that the oracle does not count.
             return Ok(());
         }
         assert_eq!(
@@ -166,22 +193,38 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the leader if everybody serves in its epoch, and the ensemble can do without any voter. The patience must fit into
-    /// syncLimit.
+    /// Returns the leader if everybody serves in its epoch, and the ensemble can do without any
+    /// voter. The patience must fit into syncLimit.
     fn quiet_leader(&self) -> Option<usize> {
         let config = self.oracle.config();
-        let serves = |sid: &Sid| self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving);
+        let serves = |sid: &Sid| {
+            self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving)
+        };
         let is_ours = self.hosts.iter().all(|host| host.javas_life.is_none() && !host.is_full);
         // An epoch whose counter ends early ends with an election.
-        let is_ours = is_ours && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
-        let is_possible = self.word_for.is_none() && is_ours && self.sync_limit_ms() >= SILENCE_BOUND_MS && any_can_be_spared(config);
-        let leads = |host: &Host| host.member.as_ref().is_some_and(|member| member.is_serving && member.peer().role() == Role::Leading);
+        let is_ours =
+            is_ours && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
+        let is_possible = self.word_for.is_none()
+            && is_ours
+            && self.sync_limit_ms() >= SILENCE_BOUND_MS
+            && any_can_be_spared(config);
+        let leads = |host: &Host| {
+            host.member
+                .as_ref()
+                .is_some_and(|member| member.is_serving && member.peer().role() == Role::Leading)
+        };
         let leader = self.hosts.iter().position(leads);
-        let epoch = |host: usize| self.hosts[host].member.as_ref().map(|member| member.peer().epoch());
+        let epoch =
+            |host: usize| self.hosts[host].member.as_ref().map(|member| member.peer().epoch());
         // A new leader may have a quorum, and the last one has not heard of it yet.
-        let follows = |leader: usize, sid: &Sid| serves(sid) && epoch(sid.0 as usize - 1) == epoch(leader);
+        let follows =
+            |leader: usize, sid: &Sid| serves(sid) && epoch(sid.0 as usize - 1) == epoch(leader);
         // One that the last change takes out is about to leave.
-        leader.filter(|leader| is_possible && self.is_voter(*leader) && config.members.keys().all(|sid| follows(*leader, sid)))
+        leader.filter(|leader| {
+            is_possible
+                && self.is_voter(*leader)
+                && config.members.keys().all(|sid| follows(*leader, sid))
+        })
     }
 
     pub(super) fn sync_limit_ms(&self) -> u64 {
@@ -194,21 +237,42 @@ impl Cluster {
 
     /// Returns the epoch and the upstream of each member that serves.
     pub(super) fn followed_leaders(&self) -> Vec<Option<(i64, Option<Sid>)>> {
-        let of = |host: &Host| host.member.as_ref().filter(|member| member.is_serving).map(|m| (m.peer().epoch(), m.peer().upstream()));
+        let of = |host: &Host| {
+            host.member
+                .as_ref()
+                .filter(|member| member.is_serving)
+                .map(|m| (m.peer().epoch(), m.peer().upstream()))
+        };
         self.hosts.iter().map(of).collect()
     }
 
     pub(super) fn assert_unchanged(&self, before: &[Option<(i64, Option<Sid>)>], why: &str) {
         let now = self.followed_leaders();
         // Spare servers that are not members come and go.
-        let is_same = |host: usize| !self.oracle.config().members.contains_key(&sid_of(host)) || now[host] == before[host];
-        assert!((0..now.len()).all(is_same), "seed {}: {why} has cost a leader: {before:?}, and then {now:?}", self.scenario.seed);
+        let is_same = |host: usize| {
+            !self.oracle.config().members.contains_key(&sid_of(host)) || now[host] == before[host]
+        };
+        assert!(
+            (0..now.len()).all(is_same),
+            "seed {}: {why} has cost a leader: {before:?}, and then {now:?}",
+            self.scenario.seed
+        );
     }
 
     fn assert_successor(&self, excluded: Option<usize>, why: &str) {
-        let leads = |host: &Host| host.member.as_ref().is_some_and(|member| member.is_serving && member.peer().role() == Role::Leading);
-        let is_found = self.hosts.iter().enumerate().any(|(at, host)| Some(at) != excluded && leads(host));
-        assert!(is_found, "seed {}: {why}, and nobody has taken over in time: {}", self.scenario.seed, self.roles());
+        let leads = |host: &Host| {
+            host.member
+                .as_ref()
+                .is_some_and(|member| member.is_serving && member.peer().role() == Role::Leading)
+        };
+        let is_found =
+            self.hosts.iter().enumerate().any(|(at, host)| Some(at) != excluded && leads(host));
+        assert!(
+            is_found,
+            "seed {}: {why}, and nobody has taken over in time: {}",
+            self.scenario.seed,
+            self.roles()
+        );
     }
 
     fn pause(&mut self, host: usize, ms: u64) {
@@ -233,9 +297,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets a member read everything that has come in, and then look at the clock, as the server does in each turn.
+    /// Lets a member read everything that has come in, and then look at the clock, as the server
+    /// does in each turn.
     fn work(&mut self, host: usize) -> Result<(), Disturbed> {
-        if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms {
+        if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms
+        {
             return Ok(());
         }
         self.end_pause(host);
@@ -266,7 +332,9 @@ impl Cluster {
 
     /// Returns whether a member has something to read or to write.
     fn has_mail(&self, host: usize) -> bool {
-        self.election.iter().any(|((_, to), queue)| *to == host && queue.has_arrived(self.now.mono_ms))
+        self.election
+            .iter()
+            .any(|((_, to), queue)| *to == host && queue.has_arrived(self.now.mono_ms))
             || self.links.values().any(|link| link.has_bytes_for(host, self.now.mono_ms))
             || self.hosts[host].member.as_ref().is_some_and(Member::has_work)
     }
@@ -287,7 +355,9 @@ impl Cluster {
             let now_ms = self.now.mono_ms;
             match self.clients[index].line {
                 Line::Down => {
-                    if let Some(host) = self.clients[index].wanted.filter(|host| self.hosts[*host].member.is_some()) {
+                    if let Some(host) =
+                        self.clients[index].wanted.filter(|host| self.hosts[*host].member.is_some())
+                    {
                         self.client_step(index, host);
                         self.process_outputs(host);
                     }
@@ -310,6 +380,10 @@ impl Cluster {
             }
             self.work_for(INTERVAL_MS, INTERVAL_MS)?;
         }
-        panic!("seed {}: requests without an answer in quiet time: {}", self.scenario.seed, self.roles());
+        panic!(
+            "seed {}: requests without an answer in quiet time: {}",
+            self.scenario.seed,
+            self.roles()
+        );
     }
 }

@@ -16,7 +16,8 @@ pub struct ClusterReport {
     pub reconfigurations: usize,
     /// Servers that were emptied after they had left.
     pub replaced: usize,
-    /// The seeds of runs that have ended without a leader, because of the known limit of reconfigurations.
+    /// The seeds of runs that have ended without a leader, because of the known limit of
+    /// reconfigurations.
     pub stuck: Vec<u64>,
     /// Members whose files were exchanged.
     pub exchanged: usize,
@@ -50,10 +51,12 @@ pub struct ClusterReport {
     pub behind_writes: usize,
     /// Answers of members without a leader.
     pub read_only: usize,
-    /// Connections that were kept when a role had ended, and requests that were handed on to another leader.
+    /// Connections that were kept when a role had ended, and requests that were handed on to
+    /// another leader.
     pub kept: usize,
     pub handed_on: usize,
-    /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a hand-over.
+    /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a
+    /// hand-over.
     pub experiments: [usize; 7],
     /// Expiries at which it was checked that the client had been told.
     pub expiries: usize,
@@ -149,8 +152,14 @@ impl ClusterReport {
             ("refused to start", self.refused as u64),
         ];
         let numbers = numbers.map(|(name, number)| (name.to_owned(), number));
-        let faults = FaultKind::ALL.iter().zip(self.faults).map(|((_, name, ..), count)| ((*name).to_owned(), count as u64));
-        let moments = self.power_gone.iter().map(|(moment, count)| (format!("power gone: {moment}"), *count as u64));
+        let faults = FaultKind::ALL
+            .iter()
+            .zip(self.faults)
+            .map(|((_, name, ..), count)| ((*name).to_owned(), count as u64));
+        let moments = self
+            .power_gone
+            .iter()
+            .map(|(moment, count)| (format!("power gone: {moment}"), *count as u64));
         numbers.into_iter().chain(faults).chain(moments).collect()
     }
 }

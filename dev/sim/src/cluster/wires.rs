@@ -7,7 +7,8 @@ use oxkeeper_zab::{Doubt, PacketKind, PeerStep, SyncJob};
 impl Link {
     /// Returns whether bytes have arrived at a member's end.
     pub(super) fn has_bytes_for(&self, host: usize, now_ms: u64) -> bool {
-        (self.leader.0 == host && self.to_leader.has_arrived(now_ms)) || (self.learner.0 == host && self.to_learner.has_arrived(now_ms))
+        (self.leader.0 == host && self.to_leader.has_arrived(now_ms))
+            || (self.learner.0 == host && self.to_learner.has_arrived(now_ms))
     }
 }
 
@@ -19,13 +20,18 @@ impl Cluster {
         self.cuts.insert((from, to), cut);
         if cut {
             self.beats.remove(&(to, from));
-            // Messages in transit are lost, except the newest, which is sent again when the way is open.
+            // Messages in transit are lost, except the newest, which is sent again when the way is
+            // open.
             if let Some(last) = self.election.remove(&(from, to)).and_then(InTransit::into_last) {
                 self.held_back.insert((from, to), last);
             }
         } else {
             if let Some(message) = self.held_back.remove(&(from, to)) {
-                self.election.entry((from, to)).or_default().send(self.now.mono_ms, self.physics, message);
+                self.election.entry((from, to)).or_default().send(
+                    self.now.mono_ms,
+                    self.physics,
+                    message,
+                );
             }
             if !self.is_cut(to, from) {
                 self.connect(from, to, true);
@@ -67,14 +73,28 @@ impl Cluster {
 
     pub(super) fn deliver_election(&mut self, to: usize) {
         let now_ms = self.now.mono_ms;
-        let from: Vec<usize> =
-            self.election.iter().filter(|((_, t), queue)| *t == to && queue.has_arrived(now_ms)).map(|((f, _), _)| *f).collect();
+        let from: Vec<usize> = self
+            .election
+            .iter()
+            .filter(|((_, t), queue)| *t == to && queue.has_arrived(now_ms))
+            .map(|((f, _), _)| *f)
+            .collect();
         if from.is_empty() {
             return;
         }
-        let from = if self.is_growing { from[0] } else { from[self.random.below(from.len() as u64) as usize] };
-        let message = self.election.get_mut(&(from, to)).and_then(|queue| queue.take(now_ms)).expect("it has arrived");
-        if Doubt::decode(&message).is_some() && [from, to].iter().any(|end| self.hosts[*end].javas_life.is_some()) {
+        let from = if self.is_growing {
+            from[0]
+        } else {
+            from[self.random.below(from.len() as u64) as usize]
+        };
+        let message = self
+            .election
+            .get_mut(&(from, to))
+            .and_then(|queue| queue.take(now_ms))
+            .expect("it has arrived");
+        if Doubt::decode(&message).is_some()
+            && [from, to].iter().any(|end| self.hosts[*end].javas_life.is_some())
+        {
             // Java neither sends nor reads this.
             return;
         }
@@ -85,7 +105,12 @@ impl Cluster {
     /// Delivers some of the bytes on one of a member's links.
     pub(super) fn deliver_packets(&mut self, host: usize) {
         let now_ms = self.now.mono_ms;
-        let ids: Vec<u64> = self.links.iter().filter(|(_, link)| link.has_bytes_for(host, now_ms)).map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = self
+            .links
+            .iter()
+            .filter(|(_, link)| link.has_bytes_for(host, now_ms))
+            .map(|(id, _)| *id)
+            .collect();
         if ids.is_empty() {
             return;
         }
@@ -108,7 +133,9 @@ impl Cluster {
                 queue.put_back(rest);
             }
             let store = if is_leader { None } else { store.as_deref() };
-            failed |= link.readers[side].feed(&piece, LONGEST, store, |arrival| arrivals.push(arrival)).is_err();
+            failed |= link.readers[side]
+                .feed(&piece, LONGEST, store, |arrival| arrivals.push(arrival))
+                .is_err();
         }
         if !link.open[side] {
             return;
@@ -125,7 +152,11 @@ impl Cluster {
             match arrival {
                 Arrival::Packet(packet) => {
                     let packet = if is_javas { as_java_has_it(packet, is_leader) } else { packet };
-                    self.report.trace = self.report.trace.wrapping_mul(31).wrapping_add(packet.zxid.0 as u64 ^ packet.kind.0 as u64);
+                    self.report.trace = self
+                        .report
+                        .trace
+                        .wrapping_mul(31)
+                        .wrapping_add(packet.zxid.0 as u64 ^ packet.kind.0 as u64);
                     let reported = is_leader.then(|| packet.clone());
                     member.handle(now, vec![Input::Packet { link: number, packet }]);
                     if let Some(packet) = reported {
@@ -158,7 +189,9 @@ impl Cluster {
             PeerStep::Notify { to, message } => {
                 let to = to.0 as usize - 1;
                 assert_ne!(to, host, "nobody sends to himself over the network");
-                if self.hosts.get(to).is_none_or(|other| other.member.is_none()) || self.is_cut(host, to) {
+                if self.hosts.get(to).is_none_or(|other| other.member.is_none())
+                    || self.is_cut(host, to)
+                {
                     self.held_back.insert((host, to), message);
                 } else {
                     // A newer message replaces the one that was held back.
@@ -264,9 +297,13 @@ impl Cluster {
         }
     }
 
-    /// Finds the link that a member has open under this number. One of its earlier lives may have had another.
+    /// Finds the link that a member has open under this number. One of its earlier lives may have
+    /// had another.
     pub(super) fn find(&self, host: usize, number: LinkId) -> Option<u64> {
-        let is_its = |link: &Link| (link.leader == (host, number) && link.open[0]) || (link.learner == (host, number) && link.open[1]);
+        let is_its = |link: &Link| {
+            (link.leader == (host, number) && link.open[0])
+                || (link.learner == (host, number) && link.open[1])
+        };
         self.links.iter().find(|(_, link)| is_its(link)).map(|(id, _)| *id)
     }
 
@@ -278,22 +315,38 @@ impl Cluster {
         packet.encode(&mut bytes);
         let is_on_its_way = self.push(host, link, bytes);
         if is_on_its_way && names_sessions(packet) {
-            // Reports can be lost with a link. Behind it, a member vouches only for the clients that it has kept.
-            let is_serving = self.hosts[host].member.as_ref().is_some_and(|member| member.is_serving);
-            let signs = self.hosts[host].lifetimes.report(|session| is_serving || self.is_connected(host, session));
+            // Reports can be lost with a link. Behind it, a member vouches only for the clients
+            // that it has kept.
+            let is_serving =
+                self.hosts[host].member.as_ref().is_some_and(|member| member.is_serving);
+            let signs = self.hosts[host]
+                .lifetimes
+                .report(|session| is_serving || self.is_connected(host, session));
             let link = self.links.values_mut().find(|other| other.learner == (host, link));
             link.into_iter().for_each(|link| link.signs.push_back(signs.clone()));
         }
     }
 
-    /// Checks that a write goes to two leaders at most (`handed-on-once`). Only marked ones can be told apart.
+    /// Checks that a write goes to two leaders at most (`handed-on-once`). Only marked ones can be
+    /// told apart.
     fn count_forwarded(&mut self, host: usize, packet: &Packet) {
-        let is_relayed = self.hosts[host].member.as_ref().is_some_and(|member| member.peer().is_observer_master());
-        let Some(RequestData { session, body, .. }) = RequestData::decode(packet.data.as_ref()).filter(|_| !is_relayed) else { return };
+        let is_relayed = self.hosts[host]
+            .member
+            .as_ref()
+            .is_some_and(|member| member.peer().is_observer_master());
+        let Some(RequestData { session, body, .. }) =
+            RequestData::decode(packet.data.as_ref()).filter(|_| !is_relayed)
+        else {
+            return;
+        };
         if body.windows(5).any(|bytes| bytes == [crate::client::MARK, 0, 0, 0, 0]) {
             let count = self.forwarded.entry((session.0, body)).or_default();
             *count += 1;
-            assert!(*count <= 2, "seed {}: member {host} hands a write of {session} on for the second time", self.scenario.seed);
+            assert!(
+                *count <= 2,
+                "seed {}: member {host} hands a write of {session} on for the second time",
+                self.scenario.seed
+            );
         }
     }
 
@@ -309,7 +362,11 @@ impl Cluster {
         if names_sessions(packet)
             && let Some(signs) = self.links.get_mut(&id).and_then(|link| link.signs.pop_front())
         {
-            trace!("{host}: hears from {:?} at {}", decode_touched(packet.data.as_ref()), self.now.mono_ms);
+            trace!(
+                "{host}: hears from {:?} at {}",
+                decode_touched(packet.data.as_ref()),
+                self.now.mono_ms
+            );
             self.hosts[host].lifetimes.reported(signs);
         }
     }
@@ -322,11 +379,16 @@ impl Cluster {
         let other = if to_leader { link.leader.0 } else { link.learner.0 };
         if self.is_cut(host, other) {
             // A stream cannot lose its middle, so nothing arrives any more, and nobody knows.
-            self.links.get_mut(&id).expect("found just now").stalled[usize::from(!to_leader)] = true;
+            self.links.get_mut(&id).expect("found just now").stalled[usize::from(!to_leader)] =
+                true;
             return false;
         }
         let link = self.links.get_mut(&id).expect("found just now");
-        let (queue, stalled) = if to_leader { (&mut link.to_leader, link.stalled[0]) } else { (&mut link.to_learner, link.stalled[1]) };
+        let (queue, stalled) = if to_leader {
+            (&mut link.to_leader, link.stalled[0])
+        } else {
+            (&mut link.to_learner, link.stalled[1])
+        };
         if !stalled {
             queue.send_bytes(self.now.mono_ms, self.physics, bytes);
         }
@@ -334,9 +396,11 @@ impl Cluster {
     }
 }
 
-/// Returns whether a learner names the sessions that it has heard from. The answer to a heartbeat does not.
+/// Returns whether a learner names the sessions that it has heard from. The answer to a heartbeat
+/// does not.
 fn names_sessions(packet: &Packet) -> bool {
-    packet.kind == PacketKind::PING && packet.data.as_deref().is_some_and(|data| data != WANTS_TO_LEAD)
+    packet.kind == PacketKind::PING
+        && packet.data.as_deref().is_some_and(|data| data != WANTS_TO_LEAD)
 }
 
 /// Removes from a packet what Java does not send or read.
@@ -348,6 +412,9 @@ fn as_java_has_it(mut packet: Packet, is_of_learner: bool) -> Packet {
         PacketKind::DIFF | PacketKind::TRUNC | PacketKind::SNAP => 0,
         _ => return packet,
     };
-    packet.data = packet.data.map(|data| data.slice(..length.min(data.len()))).filter(|data| !data.is_empty());
+    packet.data = packet
+        .data
+        .map(|data| data.slice(..length.min(data.len())))
+        .filter(|data| !data.is_empty());
     packet
 }

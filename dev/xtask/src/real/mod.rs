@@ -1,7 +1,9 @@
-//! `cargo xtask real spark|flink|clickhouse`: runs a system on three of our servers and kills the one that leads with SIGKILL. The
-//! system knows only the other two, and must not notice. CI does not run this.
+//! `cargo xtask real spark|flink|clickhouse`: runs a system on three of our servers and kills the
+//! one that leads with SIGKILL. The system knows only the other two, and must not notice. CI does
+//! not run this.
 //!
-//! `OXKEEPER_REAL_SERVER` may name another command that starts a ZooKeeper server; it gets zoo.cfg as its argument.
+//! `OXKEEPER_REAL_SERVER` may name another command that starts a ZooKeeper server; it gets zoo.cfg
+//! as its argument.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -33,13 +35,20 @@ pub fn run(name: &str) -> Result<(), String> {
         "spark" => spark::run,
         "flink" => flink::run,
         "clickhouse" => clickhouse::run,
-        _ => return Err("usage: cargo xtask real hbase|hbase-kerberos|kafka|spark|flink|clickhouse".to_owned()),
+        _ => {
+            return Err("usage: cargo xtask real \
+                        hbase|hbase-kerberos|kafka|spark|flink|clickhouse"
+                .to_owned());
+        }
     };
     let scratch = std::env::temp_dir().join(format!("oxkeeper-real-{name}-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
     let outcome = Ensemble::start(&scratch).and_then(|mut ensemble| {
         let leader = ensemble.wait_for_leader()?;
-        let others: Vec<String> = (0..MEMBERS).filter(|index| *index != leader).map(|index| ensemble.address(index)).collect();
+        let others: Vec<String> = (0..MEMBERS)
+            .filter(|index| *index != leader)
+            .map(|index| ensemble.address(index))
+            .collect();
         system(&scratch, &others.join(","), &mut || ensemble.kill(leader))
     });
     match outcome {
@@ -70,14 +79,21 @@ struct Ensemble {
 impl Ensemble {
     fn start(scratch: &Path) -> Result<Ensemble, String> {
         let ports = (0..3 * MEMBERS).map(|_| free_port()).collect::<Result<Vec<u16>, String>>()?;
-        let server = |index: usize| format!("server.{}=127.0.0.1:{}:{}\n", index + 1, ports[MEMBERS + index], ports[2 * MEMBERS + index]);
+        let server = |index: usize| {
+            format!(
+                "server.{}=127.0.0.1:{}:{}\n",
+                index + 1,
+                ports[MEMBERS + index],
+                ports[2 * MEMBERS + index]
+            )
+        };
         let servers: String = (0..MEMBERS).map(server).collect();
         let mut members = Vec::new();
         for (index, port) in ports[..MEMBERS].iter().enumerate() {
             let directory = scratch.join(format!("zookeeper-{}", index + 1));
             let text = format!(
-                "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n\
-                 admin.enableServer=false\n{servers}",
+                "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\n\
+                 clientPortAddress=127.0.0.1\nadmin.enableServer=false\n{servers}",
                 directory.display()
             );
             write(&directory.join("myid"), &format!("{}\n", index + 1))?;
@@ -91,7 +107,8 @@ impl Ensemble {
                 Err(_) => Command::new(crate::clients::oxkeeper()?),
             };
             command.arg(directory.join("zoo.cfg"));
-            members.push((*port, Some(spawn(command, scratch, &format!("zookeeper-{}", index + 1))?)));
+            members
+                .push((*port, Some(spawn(command, scratch, &format!("zookeeper-{}", index + 1))?)));
         }
         Ok(Ensemble { members })
     }
@@ -102,9 +119,11 @@ impl Ensemble {
 
     /// Waits until one running member leads and all others follow.
     fn wait_for_leader(&self) -> Result<usize, String> {
-        let running = || self.members.iter().enumerate().filter(|(_, (_, member))| member.is_some());
+        let running =
+            || self.members.iter().enumerate().filter(|(_, (_, member))| member.is_some());
         wait_until("the ensemble has a leader", || {
-            let modes: Vec<(usize, String)> = running().filter_map(|(index, (port, _))| Some((index, mode(*port)?))).collect();
+            let modes: Vec<(usize, String)> =
+                running().filter_map(|(index, (port, _))| Some((index, mode(*port)?))).collect();
             let leader = modes.iter().find(|(_, mode)| mode == "leader")?.0;
             (modes.len() == running().count()).then_some(leader)
         })
@@ -115,7 +134,12 @@ impl Ensemble {
         self.members[index].1 = None;
         let killed = Instant::now();
         let leader = self.wait_for_leader()?;
-        println!("server {} was killed; server {} leads after {} ms", index + 1, leader + 1, killed.elapsed().as_millis());
+        println!(
+            "server {} was killed; server {} leads after {} ms",
+            index + 1,
+            leader + 1,
+            killed.elapsed().as_millis()
+        );
         thread::sleep(AFTERMATH);
         Ok(())
     }
@@ -144,13 +168,24 @@ fn wait_until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> Result<T, St
     }
 }
 
-/// Runs a client program. Once it has printed "ready", `meanwhile` runs; then the program gets a line of input, and its end says
-/// whether all went well.
-fn converse(mut command: Command, scratch: &Path, name: &str, meanwhile: &mut dyn FnMut() -> Result<(), String>) -> Result<(), String> {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log(scratch, name)?).current_dir(scratch);
+/// Runs a client program. Once it has printed "ready", `meanwhile` runs; then the program gets a
+/// line of input, and its end says whether all went well.
+fn converse(
+    mut command: Command,
+    scratch: &Path,
+    name: &str,
+    meanwhile: &mut dyn FnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(log(scratch, name)?)
+        .current_dir(scratch);
     let mut client = Running(command.spawn().map_err(|error| format!("{name}: {error}"))?);
     let mut input = client.0.stdin.take().expect("input of the client");
-    let mut lines = BufReader::new(client.0.stdout.take().expect("output of the client")).lines().map_while(Result::ok);
+    let mut lines = BufReader::new(client.0.stdout.take().expect("output of the client"))
+        .lines()
+        .map_while(Result::ok);
     if !lines.by_ref().inspect(|line| println!("{name}: {line}")).any(|line| line == "ready") {
         return Err(format!("{name} ended before it was ready"));
     }
@@ -164,20 +199,42 @@ fn converse(mut command: Command, scratch: &Path, name: &str, meanwhile: &mut dy
 }
 
 /// Compiles `clients/<name>/src/<class>.java` and returns the command that runs it.
-fn java_program(scratch: &Path, name: &str, class: &str, options: &[&str]) -> Result<Command, String> {
+fn java_program(
+    scratch: &Path,
+    name: &str,
+    class: &str,
+    options: &[&str],
+) -> Result<Command, String> {
     let classes = scratch.join("classes");
     let source = crate::clients::sources().join(name).join(format!("src/{class}.java"));
     let jars = format!("{}/*", crate::clients::directory(name).display());
-    crate::process::execute(Command::new("javac").arg("-nowarn").arg("-d").arg(&classes).arg("-cp").arg(&jars).arg(source))?;
+    crate::process::execute(
+        Command::new("javac")
+            .arg("-nowarn")
+            .arg("-d")
+            .arg(&classes)
+            .arg("-cp")
+            .arg(&jars)
+            .arg(source),
+    )?;
     let mut command = java(name, options);
-    command.env("CLASSPATH", format!("{}:{}:{jars}", classes.display(), scratch.display())).arg(class);
+    command
+        .env("CLASSPATH", format!("{}:{}:{jars}", classes.display(), scratch.display()))
+        .arg(class);
     Ok(command)
 }
 
 /// The command that runs a class of the system whose jars are in this directory.
 fn java(name: &str, options: &[&str]) -> Command {
     let mut command = Command::new("java");
-    command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Djava.net.preferIPv4Stack=true"]).args(options);
+    command
+        .args([
+            "-XX:+UseSerialGC",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:-UsePerfData",
+            "-Djava.net.preferIPv4Stack=true",
+        ])
+        .args(options);
     command.env("CLASSPATH", format!("{}/*", crate::clients::directory(name).display()));
     command
 }
@@ -198,11 +255,15 @@ fn log(scratch: &Path, name: &str) -> Result<File, String> {
 
 fn spawn(mut command: Command, scratch: &Path, name: &str) -> Result<Running, String> {
     let log = log(scratch, name)?;
-    command.stdin(Stdio::null()).stdout(log.try_clone().map_err(|error| error.to_string())?).stderr(log);
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().map_err(|error| error.to_string())?)
+        .stderr(log);
     command.current_dir(scratch).spawn().map(Running).map_err(|error| format!("{name}: {error}"))
 }
 
 fn free_port() -> Result<u16, String> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|error| error.to_string())?;
+    let listener =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|error| error.to_string())?;
     listener.local_addr().map(|address| address.port()).map_err(|error| error.to_string())
 }

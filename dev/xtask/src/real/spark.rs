@@ -1,5 +1,6 @@
-//! Spark 3.5 as a standalone cluster: two masters that are elected through ZooKeeper, a worker, and an application. A master that
-//! loses its connection loses its leadership and ends. The application is `compat-tests/clients/spark/src/Load.java`.
+//! Spark 3.5 as a standalone cluster: two masters that are elected through ZooKeeper, a worker, and
+//! an application. A master that loses its connection loses its leadership and ends. The
+//! application is `compat-tests/clients/spark/src/Load.java`.
 
 use std::fs;
 use std::path::Path;
@@ -29,14 +30,24 @@ const REVOKED: &str = "Leadership has been revoked";
 
 /// A command of Spark's, with what its start scripts set.
 fn home_of(command: &mut Command, scratch: &Path) {
-    command.env("SPARK_HOME", scratch.join("home")).env("SPARK_SCALA_VERSION", "2.12").env("SPARK_LOCAL_IP", "127.0.0.1");
+    command
+        .env("SPARK_HOME", scratch.join("home"))
+        .env("SPARK_SCALA_VERSION", "2.12")
+        .env("SPARK_LOCAL_IP", "127.0.0.1");
 }
 
-pub(super) fn run(scratch: &Path, hosts: &str, kill_leader: &mut dyn FnMut() -> Result<(), String>) -> Result<(), String> {
+pub(super) fn run(
+    scratch: &Path,
+    hosts: &str,
+    kill_leader: &mut dyn FnMut() -> Result<(), String>,
+) -> Result<(), String> {
     crate::clients::fetch_jars("spark", "spark", &[])?;
     let home = scratch.join("home");
-    let jars = std::path::absolute(crate::clients::directory("spark")).map_err(|error| error.to_string())?;
-    fs::create_dir_all(&home).and_then(|()| std::os::unix::fs::symlink(jars, home.join("jars"))).map_err(|error| error.to_string())?;
+    let jars = std::path::absolute(crate::clients::directory("spark"))
+        .map_err(|error| error.to_string())?;
+    fs::create_dir_all(&home)
+        .and_then(|()| std::os::unix::fs::symlink(jars, home.join("jars")))
+        .map_err(|error| error.to_string())?;
     let recovery = [
         "-Dspark.deploy.recoveryMode=ZOOKEEPER".to_owned(),
         format!("-Dspark.deploy.zookeeper.url={hosts}"),
@@ -52,16 +63,29 @@ pub(super) fn run(scratch: &Path, hosts: &str, kill_leader: &mut dyn FnMut() -> 
     let (mut masters, mut addresses) = (Vec::new(), Vec::new());
     for name in names {
         let port = free_port()?.to_string();
-        masters.push(start(name, "master.Master", &recovery, &["--host", "127.0.0.1", "--port", &port, "--webui-port", "0"])?);
+        masters.push(start(
+            name,
+            "master.Master",
+            &recovery,
+            &["--host", "127.0.0.1", "--port", &port, "--webui-port", "0"],
+        )?);
         addresses.push(format!("127.0.0.1:{port}"));
     }
-    let logged = |name: &str, text: &str| fs::read_to_string(log_path(scratch, name)).is_ok_and(|log| log.contains(text));
-    let leader = wait_until("a master leads", || names.iter().position(|name| logged(name, ELECTED)))?;
+    let logged = |name: &str, text: &str| {
+        fs::read_to_string(log_path(scratch, name)).is_ok_and(|log| log.contains(text))
+    };
+    let leader =
+        wait_until("a master leads", || names.iter().position(|name| logged(name, ELECTED)))?;
     let url = format!("spark://{}", addresses.join(","));
-    let _worker =
-        start("worker", "worker.Worker", &[], &["--host", "127.0.0.1", "--webui-port", "0", "--cores", "1", "--memory", "512m", &url])?;
+    let _worker = start(
+        "worker",
+        "worker.Worker",
+        &[],
+        &["--host", "127.0.0.1", "--webui-port", "0", "--cores", "1", "--memory", "512m", &url],
+    )?;
 
-    let mut application = java_program(scratch, "spark", "Load", &[OPENED, &["-Xmx512m"]].concat())?;
+    let mut application =
+        java_program(scratch, "spark", "Load", &[OPENED, &["-Xmx512m"]].concat())?;
     home_of(&mut application, scratch);
     application.arg(&url);
     converse(application, scratch, "application", kill_leader)?;

@@ -1,6 +1,8 @@
-//! What has changed in the last hour: throughput, latency and syncs every five seconds, and what was wrong meanwhile.
+//! What has changed in the last hour: throughput, latency and syncs every five seconds, and what
+//! was wrong meanwhile.
 //!
-//! A thread records it, whether or not somebody looks. Its memory is bounded by [`MOST_SAMPLES`] and [`MOST_EVENTS`].
+//! A thread records it, whether or not somebody looks. Its memory is bounded by [`MOST_SAMPLES`]
+//! and [`MOST_EVENTS`].
 
 use super::super::dispatcher::Dispatcher;
 use super::super::health::story_of_election;
@@ -24,7 +26,8 @@ const MOST_SAMPLES: usize = 720;
 const MOST_EVENTS: usize = 200;
 
 /// Names of the numbers in a sample. Latencies are in milliseconds.
-const COLUMNS: [&str; 7] = ["reads", "writes", "read_p50", "read_p99", "write_p50", "write_p99", "sync_p99"];
+const COLUMNS: [&str; 7] =
+    ["reads", "writes", "read_p50", "read_p99", "write_p50", "write_p99", "sync_p99"];
 
 struct Sample {
     at_ms: i64,
@@ -70,7 +73,9 @@ impl History {
         let (end, ended) = mpsc::channel();
         let run = move || {
             let mut recorder = Recorder::new(own, dispatcher);
-            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) && recorder.look() {}
+            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && recorder.look()
+            {}
         };
         let thread = std::thread::Builder::new().name("History".to_owned()).spawn(run);
         Self { records, thread: thread.ok().map(|thread| (end, thread)) }
@@ -86,7 +91,9 @@ impl History {
                 json.array(|json| {
                     json.integer(sample.at_ms);
                     // Two decimals are more than a chart shows.
-                    sample.values.iter().for_each(|value| json.decimal((f64::from(*value) * 100.0).round() / 100.0));
+                    sample.values.iter().for_each(|value| {
+                        json.decimal((f64::from(*value) * 100.0).round() / 100.0)
+                    });
                 });
             }
         });
@@ -123,7 +130,8 @@ impl Records {
             }
         }
         for Condition { key, what } in conditions {
-            match self.events.iter_mut().find(|event| event.until_ms.is_none() && event.key == key) {
+            match self.events.iter_mut().find(|event| event.until_ms.is_none() && event.key == key)
+            {
                 Some(known) => known.what = what,
                 None => self.push(Event { key, at_ms: now_ms, until_ms: None, what }),
             }
@@ -142,7 +150,11 @@ impl Records {
     }
 
     fn forget_before(&mut self, at_ms: i64) {
-        while self.events.front().is_some_and(|event| event.until_ms.is_some_and(|until_ms| until_ms < at_ms)) {
+        while self
+            .events
+            .front()
+            .is_some_and(|event| event.until_ms.is_some_and(|until_ms| until_ms < at_ms))
+        {
             self.events.pop_front();
         }
     }
@@ -170,10 +182,15 @@ impl Known {
 
     /// Returns the numbers of a sample after so many seconds.
     fn sample(&self, earlier: &Self, seconds: f64) -> [f32; COLUMNS.len()] {
-        let [reads, writes, syncs] = [(&self.reads, &earlier.reads), (&self.writes, &earlier.writes), (&self.syncs, &earlier.syncs)]
-            .map(|(now, then)| now.since(then));
+        let [reads, writes, syncs] = [
+            (&self.reads, &earlier.reads),
+            (&self.writes, &earlier.writes),
+            (&self.syncs, &earlier.syncs),
+        ]
+        .map(|(now, then)| now.since(then));
         let rate = |of: &Distribution| (of.count() as f64 / seconds) as f32;
-        let quantile = |of: &Distribution, part| if of.count() == 0 { 0.0 } else { of.quantile(part) as f32 };
+        let quantile =
+            |of: &Distribution, part| if of.count() == 0 { 0.0 } else { of.quantile(part) as f32 };
         [
             rate(&reads),
             rate(&writes),
@@ -203,13 +220,18 @@ impl Recorder {
 
     /// Looks at the server once. Returns whether it still runs.
     fn look(&mut self) -> bool {
-        let Some(dispatcher) = self.dispatcher.upgrade().filter(|dispatcher| !dispatcher.services.is_stopping()) else { return false };
+        let Some(dispatcher) =
+            self.dispatcher.upgrade().filter(|dispatcher| !dispatcher.services.is_stopping())
+        else {
+            return false;
+        };
         let now = dispatcher.services.now();
         let found = leader(&dispatcher);
         let conditions = conditions(&dispatcher);
         {
             let mut records = unpoisoned(self.records.lock());
-            if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader)) {
+            if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader))
+            {
                 records.note_moment(now.wall_ms, story_of_election(leader, &counts));
                 self.leader = Some(leader);
             }
@@ -229,16 +251,30 @@ impl Recorder {
         let mut records = unpoisoned(self.records.lock());
         let slow = self.known.slow_syncs.saturating_sub(earlier.slow_syncs);
         if slow > 0 && self.looks > 0 {
-            records.note_moment(wall_ms, format!("{slow} slow {} of the transaction log", if slow == 1 { "sync" } else { "syncs" }));
+            records.note_moment(
+                wall_ms,
+                format!(
+                    "{slow} slow {} of the transaction log",
+                    if slow == 1 { "sync" } else { "syncs" }
+                ),
+            );
         }
         // The first look has nothing to compare with.
         if self.looks > 0 {
             if records.samples.len() == MOST_SAMPLES {
                 records.samples.pop_front();
             }
-            records.samples.push_back(Sample { at_ms: wall_ms, values: self.known.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0) });
+            records.samples.push_back(Sample {
+                at_ms: wall_ms,
+                values: self.known.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0),
+            });
         }
-        records.forget_before(wall_ms - LOOK_INTERVAL.as_millis() as i64 * i64::from(LOOKS_PER_SAMPLE) * MOST_SAMPLES as i64);
+        records.forget_before(
+            wall_ms
+                - LOOK_INTERVAL.as_millis() as i64
+                    * i64::from(LOOKS_PER_SAMPLE)
+                    * MOST_SAMPLES as i64,
+        );
     }
 }
 
@@ -254,7 +290,10 @@ fn leader(dispatcher: &Dispatcher) -> Option<(Sid, PeerCounts)> {
 fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
     let health = dispatcher.services.health.check(dispatcher);
     let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());
-    let of = |finding: Finding| Condition { key: format!("{} {}", finding.kind.name(), member(&finding)), what: finding.what };
+    let of = |finding: Finding| Condition {
+        key: format!("{} {}", finding.kind.name(), member(&finding)),
+        what: finding.what,
+    };
     health.findings.into_iter().map(of).collect()
 }
 
@@ -265,12 +304,15 @@ mod tests {
     #[test]
     fn what_is_wrong_has_a_beginning_and_an_end() {
         let mut records = Records::default();
-        let missing = || vec![Condition { key: "missing 2".to_owned(), what: "server 2 is missing".to_owned() }];
+        let missing = || {
+            vec![Condition { key: "missing 2".to_owned(), what: "server 2 is missing".to_owned() }]
+        };
         records.note_conditions(10, missing());
         records.note_conditions(20, missing());
         records.note_conditions(30, Vec::new());
         records.note_conditions(40, missing());
-        let events: Vec<(i64, Option<i64>)> = records.events.iter().map(|event| (event.at_ms, event.until_ms)).collect();
+        let events: Vec<(i64, Option<i64>)> =
+            records.events.iter().map(|event| (event.at_ms, event.until_ms)).collect();
         assert_eq!(events, [(10, Some(30)), (40, None)]);
         records.forget_before(1000);
         assert_eq!(records.events.len(), 1, "what lasts is kept");
@@ -283,7 +325,11 @@ mod tests {
     #[test]
     fn a_sample_counts_what_is_new() {
         let metrics = Metrics::new();
-        let observe = |count, ms| metrics.record(|recorder| (0..count).for_each(|_| recorder.observe(Summary::ReadLatency, ms)));
+        let observe = |count, ms| {
+            metrics.record(|recorder| {
+                (0..count).for_each(|_| recorder.observe(Summary::ReadLatency, ms))
+            })
+        };
         observe(100, 50);
         let earlier = Known::read(&metrics);
         observe(10, 2);

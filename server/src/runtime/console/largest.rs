@@ -31,7 +31,8 @@ struct Found {
     by_children: Vec<(usize, String)>,
 }
 
-/// Answers with the result of the last search, or of a new one. ACLs may have changed since the search, so they are asked again.
+/// Answers with the result of the last search, or of a new one. ACLs may have changed since the
+/// search, so they are asked again.
 pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > SEARCH_LASTS) {
@@ -40,7 +41,8 @@ pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
     let found = found.as_ref().expect("made above");
     let list = |json: &mut Json, key: &str, list: &[(usize, String)]| {
         json.key(key).array(|json| {
-            for (size, path) in list.iter().filter(|(_, path)| guard::may_see(attached, ids, path)) {
+            for (size, path) in list.iter().filter(|(_, path)| guard::may_see(attached, ids, path))
+            {
                 json.object(|json| {
                     json.key("path").text(path);
                     json.key("size").integer(*size as u64);
@@ -57,9 +59,16 @@ pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
     })
 }
 
-/// Visits the znodes that everybody may read, some under each lock. Only the names of children wait in memory, no paths.
+/// Visits the znodes that everybody may read, some under each lock. Only the names of children wait
+/// in memory, no paths.
 fn search(attached: &Attached) -> Found {
-    let mut found = Found { at: Instant::now(), searched: 0, is_whole: true, by_data: Vec::new(), by_children: Vec::new() };
+    let mut found = Found {
+        at: Instant::now(),
+        searched: 0,
+        is_whole: true,
+        by_data: Vec::new(),
+        by_children: Vec::new(),
+    };
     let (mut by_data, mut by_children) = (Best::default(), Best::default());
     // Parents whose children are still to be visited, with the names that are left.
     let mut open: Vec<(String, Vec<Box<str>>)> = vec![(String::new(), vec!["".into()])];
@@ -72,7 +81,10 @@ fn search(attached: &Attached) -> Found {
                 continue;
             };
             let path = format!("{parent}/{name}");
-            let Some(node) = tree.get(&path).filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[])) else {
+            let Some(node) = tree
+                .get(&path)
+                .filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[]))
+            else {
                 continue;
             };
             found.searched += 1;
@@ -97,7 +109,10 @@ struct Best(BinaryHeap<Reverse<(usize, String)>>);
 
 impl Best {
     fn offer(&mut self, size: usize, path: &str) {
-        if size > 0 && (self.0.len() < LARGEST || self.0.peek().is_some_and(|Reverse((least, _))| *least < size)) {
+        if size > 0
+            && (self.0.len() < LARGEST
+                || self.0.peek().is_some_and(|Reverse((least, _))| *least < size))
+        {
             self.0.push(Reverse((size, path.to_owned())));
             if self.0.len() > LARGEST {
                 self.0.pop();

@@ -1,7 +1,7 @@
 //! A znode in the console: what it holds, a page of its children, and changes.
 //!
-//! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL need READ or ADMIN. Each request carries
-//! its login, which is not stored.
+//! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL
+//! need READ or ADMIN. Each request carries its login, which is not stored.
 
 use super::super::admin::Attached;
 use super::super::dispatcher::Dispatcher;
@@ -17,13 +17,14 @@ use std::collections::BinaryHeap;
 
 /// Children on a page.
 const PAGE: usize = 200;
-/// Parts of a list of children that are looked at under one lock of the tree: some ten thousand names, for less than a millisecond.
+/// Parts of a list of children that are looked at under one lock of the tree: some ten thousand
+/// names, for less than a millisecond.
 const PARTS_AT_ONCE: usize = 32;
 /// Longest data that is shown or written.
 const MOST_DATA_BYTES: usize = 64 << 10;
 
-/// Which children to show: those with a text in their name, behind or before the last ones that were shown. An empty text stands for
-/// none.
+/// Which children to show: those with a text in their name, behind or before the last ones that
+/// were shown. An empty text stands for none.
 struct Wanted<'a> {
     filter: &'a str,
     after: &'a str,
@@ -47,7 +48,9 @@ impl Wanted<'_> {
         let mut part = 0;
         'all: loop {
             let tree = dispatcher.tree();
-            let Some(node) = tree.get(path).filter(|node| node.stat().czxid == czxid) else { break };
+            let Some(node) = tree.get(path).filter(|node| node.stat().czxid == czxid) else {
+                break;
+            };
             for _ in 0..PARTS_AT_ONCE {
                 let Some(names) = node.children_in_part(part) else { break 'all };
                 self.add(&mut page, names);
@@ -57,7 +60,8 @@ impl Wanted<'_> {
         self.finish(page)
     }
 
-    /// Adds some of the children. The page holds no more names than it shows, whatever their number.
+    /// Adds some of the children. The page holds no more names than it shows, whatever their
+    /// number.
     fn add<'a>(&self, page: &mut Page, children: impl Iterator<Item = &'a str>) {
         let goes_back = !self.before.is_empty();
         // The names nearest to the last page. The farthest one is on top, and gives way.
@@ -73,7 +77,11 @@ impl Wanted<'_> {
                 page.first += 1;
             }
         }
-        page.names.extend(next.into_iter().chain(previous.into_iter().map(|Reverse(name)| name)).map(str::to_owned));
+        page.names.extend(
+            next.into_iter()
+                .chain(previous.into_iter().map(|Reverse(name)| name))
+                .map(str::to_owned),
+        );
         page.names.sort_unstable();
         let too_many = page.names.len().saturating_sub(PAGE);
         if goes_back {
@@ -112,7 +120,9 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
     let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
     let stat = node.stat();
     let child_count = if may_see_acl { node.child_count() } else { 0 };
-    let data: Option<Vec<u8>> = may_read.then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec())).flatten();
+    let data: Option<Vec<u8>> = may_read
+        .then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec()))
+        .flatten();
     let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
     let wanted = Wanted {
         filter: request.parameter("filter").unwrap_or_default(),
@@ -120,7 +130,11 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
         before: request.parameter("before").unwrap_or_default(),
     };
     drop(tree);
-    let page = if may_read { wanted.page(&attached.dispatcher, path, stat.czxid) } else { Page::default() };
+    let page = if may_read {
+        wanted.page(&attached.dispatcher, path, stat.czxid)
+    } else {
+        Page::default()
+    };
     answer(200, |json| {
         json.key("path").text(path);
         json.key("may_read").boolean(may_read);
@@ -129,16 +143,22 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
                 return;
             }
             // As text, since numbers in a browser have 53 bits.
-            for (key, value) in
-                [("czxid", stat.czxid), ("mzxid", stat.mzxid), ("pzxid", stat.pzxid), ("ephemeralOwner", stat.ephemeral_owner)]
-            {
+            for (key, value) in [
+                ("czxid", stat.czxid),
+                ("mzxid", stat.mzxid),
+                ("pzxid", stat.pzxid),
+                ("ephemeralOwner", stat.ephemeral_owner),
+            ] {
                 json.key(key).text(&format!("{value:#x}"));
             }
             json.key("ctime").integer(stat.ctime);
             json.key("mtime").integer(stat.mtime);
-            for (key, value) in
-                [("version", stat.version), ("cversion", stat.cversion), ("aclVersion", stat.aversion), ("dataLength", stat.data_length)]
-            {
+            for (key, value) in [
+                ("version", stat.version),
+                ("cversion", stat.cversion),
+                ("aclVersion", stat.aversion),
+                ("dataLength", stat.data_length),
+            ] {
                 json.key(key).integer(value);
             }
             json.key("numChildren").integer(stat.num_children);
@@ -156,7 +176,9 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
                 }
             },
         }
-        json.key("is_cut_off").boolean(data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length)));
+        json.key("is_cut_off").boolean(
+            data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length)),
+        );
         json.key("acl").array(|json| {
             for entry in acl.iter().flat_map(|acl| acl.iter()) {
                 json.text(&format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms)));
@@ -171,20 +193,35 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
 
 /// Returns permissions in the letters of zkCli.
 fn letters(bits: i32) -> String {
-    [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')]
-        .into_iter()
-        .filter(|(bit, _)| bits & bit != 0)
-        .map(|(_, letter)| letter)
-        .collect()
+    [
+        (perms::CREATE, 'c'),
+        (perms::DELETE, 'd'),
+        (perms::READ, 'r'),
+        (perms::WRITE, 'w'),
+        (perms::ADMIN, 'a'),
+    ]
+    .into_iter()
+    .filter(|(bit, _)| bits & bit != 0)
+    .map(|(_, letter)| letter)
+    .collect()
 }
 
 /// Creates, changes or deletes a znode as the user of the request.
-pub fn edit(attached: &Attached, ids: Vec<Identity>, request: &Request, body: &mut Body<'_, '_>) -> Response {
+pub fn edit(
+    attached: &Attached,
+    ids: Vec<Identity>,
+    request: &Request,
+    body: &mut Body<'_, '_>,
+) -> Response {
     let (Some(path), Some(what)) = (request.parameter("path"), request.parameter("do")) else {
         return refuse(400, "path and do are wanted.");
     };
-    // A browser sends its address and its certificate for a page of any site, but this field only for ours.
-    if !request.field("authorization").is_some_and(|proof| proof.starts_with("digest ") || proof == "x509") {
+    // A browser sends its address and its certificate for a page of any site, but this field only
+    // for ours.
+    if !request
+        .field("authorization")
+        .is_some_and(|proof| proof.starts_with("digest ") || proof == "x509")
+    {
         return refuse(401, "Log in first: changes are made as a user.");
     }
     if !path.starts_with('/') || path.len() < 2 {
@@ -194,7 +231,9 @@ pub fn edit(attached: &Attached, ids: Vec<Identity>, request: &Request, body: &m
         Ok(version) => version,
         Err(_) => return refuse(400, "The version is no number."),
     };
-    let Ok(data) = body.read_all(MOST_DATA_BYTES) else { return refuse(413, "The data cannot be read, or is longer than 64 KB.") };
+    let Ok(data) = body.read_all(MOST_DATA_BYTES) else {
+        return refuse(413, "The data cannot be read, or is longer than 64 KB.");
+    };
     let parent = match path.rfind('/') {
         Some(0) | None => "/",
         Some(slash) => &path[..slash],
@@ -208,17 +247,29 @@ pub fn edit(attached: &Attached, ids: Vec<Identity>, request: &Request, body: &m
         "delete" => Change::Delete { version },
         _ => return refuse(400, "do is create, set or delete."),
     };
-    let users: Vec<&str> = ids.iter().filter(|identity| !matches!(&*identity.scheme, "ip" | "super")).map(user_name).collect();
+    let users: Vec<&str> = ids
+        .iter()
+        .filter(|identity| !matches!(&*identity.scheme, "ip" | "super"))
+        .map(user_name)
+        .collect();
     log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
     match loopback::change(&attached.dispatcher, request.peer, ids, path, &change) {
         Ok(()) => answer(200, |json| json.key("done").boolean(true)),
-        Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(409, "Somebody has changed it since: load it again."),
+        Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => {
+            refuse(409, "Somebody has changed it since: load it again.")
+        }
         Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => refuse(409, "It exists already."),
         Err(ChangeError::Refused(ErrorCode::NO_NODE)) => refuse(404, "There is no such znode."),
         Err(ChangeError::Refused(ErrorCode::NOT_EMPTY)) => refuse(409, "It has children."),
-        Err(ChangeError::Refused(ErrorCode::NO_AUTH)) => refuse(403, "The ACL does not grant that to you."),
-        Err(ChangeError::Refused(error)) => refuse(409, &format!("The server refused it: error {}.", error.0)),
-        Err(ChangeError::Unreachable(error)) => refuse(500, &format!("The server could not be asked: {error}.")),
+        Err(ChangeError::Refused(ErrorCode::NO_AUTH)) => {
+            refuse(403, "The ACL does not grant that to you.")
+        }
+        Err(ChangeError::Refused(error)) => {
+            refuse(409, &format!("The server refused it: error {}.", error.0))
+        }
+        Err(ChangeError::Unreachable(error)) => {
+            refuse(500, &format!("The server could not be asked: {error}."))
+        }
     }
 }
 
@@ -226,7 +277,12 @@ pub fn edit(attached: &Attached, ids: Vec<Identity>, request: &Request, body: &m
 mod tests {
     use super::*;
 
-    fn page(filter: &str, after: &str, before: &str, names: &[String]) -> (usize, usize, Option<String>, Option<String>) {
+    fn page(
+        filter: &str,
+        after: &str,
+        before: &str,
+        names: &[String],
+    ) -> (usize, usize, Option<String>, Option<String>) {
         let (wanted, mut page) = (Wanted { filter, after, before }, Page::default());
         names.chunks(70).for_each(|part| wanted.add(&mut page, part.iter().map(String::as_str)));
         let page = wanted.finish(page);
@@ -237,7 +293,8 @@ mod tests {
     #[test]
     fn pages_follow_each_other_both_ways() {
         // An order that is not that of the names.
-        let names: Vec<String> = (0..1000).map(|number| format!("n{:03}", number * 7 % 1000)).collect();
+        let names: Vec<String> =
+            (0..1000).map(|number| format!("n{:03}", number * 7 % 1000)).collect();
         let name = |number: usize| Some(format!("n{number:03}"));
         assert_eq!(page("", "", "", &names), (1000, 0, name(0), name(199)));
         assert_eq!(page("", "n199", "", &names), (1000, 200, name(200), name(399)));
