@@ -18,7 +18,7 @@ pub use listener::{Listener, is_ipv4_only, set_ipv4_only};
 pub use protected::{Opened, Protection};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};
-pub use stream::{Socket, Stream};
+pub use stream::Stream;
 pub use write::{FlushOutcome, WriteBuffer};
 
 /// For the event loops of callers.

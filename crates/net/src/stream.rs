@@ -2,14 +2,11 @@
 
 use crate::protected::{Protected, Protection};
 use mio::event::Source;
-use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use rustix::net::{RecvFlags, SendFlags};
 use socket2::SockRef;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::AsRawFd;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A TCP connection.
@@ -19,14 +16,13 @@ pub struct Stream {
     stage: Stage,
 }
 
-/// The socket of a connection, which several threads may hold: none closes it while another one
-/// sends.
+/// The socket of a connection.
 ///
 /// Reads and writes with one system call each, and nothing around it: the functions of the C
 /// library are points at which a thread may be cancelled, which costs as much as some steps of a
 /// request.
-#[derive(Clone, Debug)]
-pub struct Socket(Arc<mio::net::TcpStream>);
+#[derive(Debug)]
+pub(crate) struct Socket(mio::net::TcpStream);
 
 impl Read for Socket {
     #[inline]
@@ -57,7 +53,7 @@ enum Stage {
 
 impl Stream {
     pub(crate) fn plain(socket: mio::net::TcpStream) -> Self {
-        Self { socket: Socket(Arc::new(socket)), stage: Stage::Plain }
+        Self { socket: Socket(socket), stage: Stage::Plain }
     }
 
     /// Encrypts the connection from now on. `received` are decrypted bytes that have not been read,
@@ -78,12 +74,6 @@ impl Stream {
     /// Whether the connection is encrypted.
     pub fn is_protected(&self) -> bool {
         matches!(self.stage, Stage::Protected(_))
-    }
-
-    /// Returns the socket of a connection that is not encrypted, for sending without the stream.
-    #[inline]
-    pub fn plain_socket(&self) -> Option<Socket> {
-        matches!(self.stage, Stage::Plain).then(|| self.socket.clone())
     }
 
     /// Whether there is something to read that causes no event, after a read that was short or
@@ -115,7 +105,7 @@ impl Stream {
     pub fn set_client_options(&self, keep_alive: bool) -> io::Result<()> {
         self.socket.0.set_nodelay(true)?;
         if keep_alive {
-            SockRef::from(&*self.socket.0).set_keepalive(true)?;
+            SockRef::from(&self.socket.0).set_keepalive(true)?;
         }
         Ok(())
     }
@@ -123,14 +113,14 @@ impl Stream {
     /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
     /// would try for a quarter of an hour.
     pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        SockRef::from(&*self.socket.0).set_tcp_user_timeout(Some(patience))
+        SockRef::from(&self.socket.0).set_tcp_user_timeout(Some(patience))
     }
 
     /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused
     /// connections.
     pub fn abort(self) {
         // If this fails, the socket is closed in the ordinary way.
-        let _ = SockRef::from(&*self.socket.0).set_linger(Some(Duration::ZERO));
+        let _ = SockRef::from(&self.socket.0).set_linger(Some(Duration::ZERO));
     }
 
     /// Closes our side. Sent bytes are still delivered.
@@ -200,7 +190,7 @@ impl Source for Stream {
         token: Token,
         interests: Interest,
     ) -> io::Result<()> {
-        SourceFd(&self.socket.0.as_raw_fd()).register(registry, token, interests)
+        self.socket.0.register(registry, token, interests)
     }
 
     fn reregister(
@@ -209,10 +199,10 @@ impl Source for Stream {
         token: Token,
         interests: Interest,
     ) -> io::Result<()> {
-        SourceFd(&self.socket.0.as_raw_fd()).reregister(registry, token, interests)
+        self.socket.0.reregister(registry, token, interests)
     }
 
     fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        SourceFd(&self.socket.0.as_raw_fd()).deregister(registry)
+        self.socket.0.deregister(registry)
     }
 }

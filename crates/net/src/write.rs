@@ -83,12 +83,6 @@ impl WriteBuffer {
         Ok(FlushOutcome::Done)
     }
 
-    /// Puts the unsent bytes of another buffer before its own.
-    pub fn prepend(&mut self, mut earlier: Self) {
-        earlier.bytes.extend_from_slice(&self.bytes[self.sent..]);
-        *self = earlier;
-    }
-
     /// Frees the memory of an empty buffer.
     pub fn release(&mut self) {
         if self.pending_bytes() == 0 {

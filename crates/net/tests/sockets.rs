@@ -254,10 +254,7 @@ fn a_slow_reader_gets_every_byte_in_the_end() {
     );
     let pending = output.pending_bytes();
     assert!(pending > 0 && pending < bytes.len());
-    let mut later = WriteBuffer::default();
-    later.tail().extend_from_slice(b"the end");
-    later.prepend(output);
-    let mut output = later;
+    output.tail().extend_from_slice(b"the end");
     let mut far = pair.far.try_clone().unwrap();
     let reader = std::thread::spawn(move || {
         let mut all = Vec::new();

@@ -12,7 +12,6 @@ use super::reactor::{ReactorHandle, ReactorTask};
 use super::recording::{ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder};
 use super::services::Services;
 use super::status::Status;
-use super::synced::Synced;
 use crate::peers::Host;
 use crate::peers::links::Links;
 use log::{error, warn};
@@ -46,8 +45,6 @@ pub struct Dispatcher {
     pub reactors: Vec<ReactorHandle>,
     /// Work for the log's thread. The credits of the connections bound it.
     pub log: Arc<Queue<LogWork>>,
-    /// What the log of a standalone server has made durable, until it is committed.
-    pub synced: Synced,
     /// The links of a member of an ensemble.
     pub links: Option<Arc<Links>>,
     /// Bytes of transactions that a member's log has not written yet.
@@ -153,7 +150,6 @@ impl Dispatcher {
             fronts: reactors.iter().map(|reactor| reactor.shared.clone()).collect(),
             reactors,
             log,
-            synced: Synced::default(),
             links,
             unwritten_bytes: AtomicUsize::new(0),
             is_observing: AtomicBool::new(false),
@@ -283,28 +279,6 @@ impl Dispatcher {
         }
     }
 
-    /// Commits what the log of a standalone server has made durable, unless another thread has
-    /// begun to. With `reports_applied` the core first forgets the changes that the tree contains.
-    pub fn commit_synced(&self, now: Now, reports_applied: bool) {
-        let mut applied = reports_applied.then(|| self.tree().last_zxid());
-        // Lazy, so that the announcement is taken under the core's lock.
-        let inputs = std::iter::from_fn(|| match applied.take() {
-            Some(through) => Some(Input::Applied { through }),
-            None => self.synced.take().map(|through| Input::LogSynced { through }),
-        });
-        self.handle(now, inputs);
-    }
-
-    /// Returns when the tree of a standalone server contains all that its log has made durable.
-    pub fn apply_synced(&self) {
-        if self.links.is_none() {
-            let now = self.services.now();
-            self.commit_synced(now, false);
-            // Another thread may have committed it and not applied it yet.
-            self.apply(now);
-        }
-    }
-
     /// Locks the commits that wait to be applied.
     pub fn lock_commits(&self) -> MutexGuard<'_, Vec<Commit>> {
         unpoisoned(self.commits.lock())
@@ -400,13 +374,12 @@ impl Dispatcher {
     /// Takes back all queued transactions from this zxid on, for which the log has no room. The
     /// core's lock keeps out new ones meanwhile.
     pub fn refuse_log(&self, from: Zxid) {
-        // The core checks later writes against the tree alone.
-        self.apply_synced();
         let now = self.services.now();
         {
             let mut core = self.core();
             self.log.take(&mut Vec::new());
             let tree = self.tree();
+            // The core checks later writes against the tree alone.
             core.handle(now, &tree, Input::Applied { through: tree.last_zxid() });
             core.handle(now, &tree, Input::LogRefused { from });
         }
@@ -593,20 +566,18 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_back_nothing_that_waits_for_its_commit() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-dispatcher-{}", std::process::id()));
-        let dispatcher = standalone(&directory);
+    fn a_full_disk_takes_back_nothing_that_is_durable() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dispatcher = standalone(directory.path());
         let open = |slot| Input::OpenSession {
             connection: ConnId { front: 0, slot, generation: 0 },
             timeout_ms: 30_000,
         };
         dispatcher.handle(clock::now(), (0..3).map(open));
-        dispatcher.synced.announce(Zxid(2));
+        dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
         dispatcher.refuse_log(Zxid(3));
         assert_eq!(dispatcher.tree().session_count(), 2);
         assert_eq!(dispatcher.core().in_flight(), 0);
         assert_eq!(dispatcher.core().last_proposed(), Zxid(2));
-        std::fs::remove_dir_all(directory).expect("it was created");
     }
 }

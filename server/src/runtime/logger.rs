@@ -33,11 +33,8 @@ const LEAST_GAIN_BYTES: u64 = 64 << 10;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
-/// A batch with fewer bytes behind its first transaction is applied in less time than a reactor
-/// takes to wake.
-const LARGE_BATCH_BYTES: usize = 10 << 10;
-/// Small batches tell the core of a standalone server once in so many transactions what is applied.
-/// It keeps their changes until then, which costs less than a report of each.
+/// The core of a standalone server is told once in so many transactions what is applied. It
+/// remembers their changes until then, which costs less than a report of each.
 const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
@@ -154,8 +151,6 @@ impl Logger {
                 let _ = self.zeros.try_send(work);
             }
         }
-        // The reactors have ended.
-        dispatcher.apply_synced();
         match self.ledger.close() {
             Ok(()) => info!("The transaction log is closed"),
             Err(failure) => die(&failure.reason),
@@ -192,32 +187,17 @@ impl Logger {
         let (through, synced_us) = self.sync(written_us);
         let now = clock::at(entries[0].queued, synced_us / 1000);
         self.record(entries, [taken_us, written_us, synced_us]);
-        if dispatcher.links.is_some() {
+        let is_member = dispatcher.links.is_some();
+        if is_member {
             self.record_acknowledgement(entries, through, now);
-            // On a member other threads apply, too, when a quorum has acknowledged.
-            let applied = dispatcher.tree().last_zxid();
-            dispatcher
-                .handle(now, [Input::Applied { through: applied }, Input::LogSynced { through }]);
-        } else {
-            self.commit(entries, through, now);
         }
+        // On a member other threads apply, too, when a quorum has acknowledged.
+        let reports = is_member || through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64;
+        let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
+        dispatcher.handle(now, applied.into_iter().chain([Input::LogSynced { through }]));
         pace.txns += entries.len() as u64;
         entries.clear();
         self.snapshot_if_due(pace);
-    }
-
-    /// Has a batch of a standalone server committed: a small one here, a large one by a reactor.
-    fn commit(&self, entries: &[LogEntry], through: Zxid, now: Now) {
-        let Dispatcher { synced, reactors, .. } = &*self.dispatcher;
-        synced.announce(through);
-        if entries.iter().skip(1).map(|entry| entry.payload.len()).sum::<usize>()
-            < LARGE_BATCH_BYTES
-        {
-            self.dispatcher
-                .commit_synced(now, through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64);
-        } else {
-            reactors[synced.offer()].wakeup.wake();
-        }
     }
 
     /// Records when these transactions were taken from the queue, written and durable.
@@ -404,8 +384,6 @@ impl Logger {
         if let Err(failure) = self.ledger.log().roll() {
             die(&failure.0);
         }
-        // A start from this snapshot then needs nothing of the old log.
-        self.dispatcher.apply_synced();
         if self.snapshots.begin(&self.dispatcher) == Begun::Busy {
             warn!("Too busy to snap, skipping");
             if is_due_by_size || pace.skipped_txns > URGENT_TXNS {

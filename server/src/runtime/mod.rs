@@ -13,7 +13,7 @@
 //! | `locks` | the lock order |
 //! | `reactor`, `connection`, `client_port`, `deadlines` | the threads that serve clients |
 //! | `handshakes`, `logins` | threads for TLS handshakes and SASL logins of clients |
-//! | `logger`, `synced` | the thread of the transaction log, and who commits what it has made durable |
+//! | `logger` | the thread of the transaction log |
 //! | `snapshots`, `milestones`, `maintenance`, `huge_pages` | threads for work beside the requests |
 //! | `words` | the thread that answers four-letter words |
 //! | `admin`, `console`, `https`, `loopback`, `metrics_page`, `metrics_server`, `restore` | HTTP for operators |
@@ -54,7 +54,6 @@ mod services;
 mod signals;
 mod snapshots;
 mod status;
-mod synced;
 mod thread_dump;
 mod thread_group;
 mod words;

@@ -2,8 +2,7 @@
 //!
 //! In each turn it reads the connections that have bytes, lets its front answer the reads, passes
 //! all writes to the core at once, and sends the output of each connection with one call. While it
-//! sleeps, the thread that has applied a few writes may send their replies (`standing_in`). On a
-//! standalone server it also commits large batches (`super::synced`).
+//! sleeps, the thread that has applied a few writes may send their replies (`standing_in`).
 
 mod driving;
 mod leaving;
@@ -36,7 +35,6 @@ use oxkeeper_replica::front::{
 };
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
-use standing_in::Departing;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::mem::take;
@@ -78,8 +76,6 @@ pub enum ReactorTask {
     },
     /// Answers a client after a step of its SASL exchange.
     Login(LoginStep),
-    /// Sends the rest of a reply that another thread has begun to send.
-    TakeBack,
 }
 
 /// The ports for clients. The first reactor has them.
@@ -124,8 +120,6 @@ pub struct ReactorHandle {
     /// `None` before the start and after the end. Locked in each turn; other threads only try to
     /// lock it.
     reactor: Mutex<Option<Reactor>>,
-    /// Locked before anything is sent.
-    departing: Mutex<Departing>,
 }
 
 impl ReactorHandle {
@@ -157,7 +151,6 @@ impl ReactorHandle {
             poll: Mutex::new(poll),
             turn_began_ms: AtomicU64::new(0),
             reactor: Mutex::default(),
-            departing: Mutex::default(),
         })
     }
 
@@ -328,9 +321,6 @@ impl Reactor {
                 Token(slot) => self.on_event(now, front, slot as u32, event),
             }
         }
-        if self.dispatcher.synced.claim() {
-            self.commit(now, front);
-        }
         let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
         if is_due || front.has_closed_slots() || (has_mail && self.has_inbox_items()) {
             self.drain(now, front);
@@ -398,18 +388,6 @@ impl Reactor {
         self.resume();
     }
 
-    /// Commits the durable batch, and sends the replies before more is read: clients then work
-    /// while this thread does.
-    #[inline(never)]
-    fn commit(&mut self, now: Now, front: &mut Front) {
-        // What has been read goes to the log first, which is idle.
-        self.submit(now, front);
-        self.dispatcher.commit_synced(clock::later(now), true);
-        let now = clock::later(now);
-        self.drain(now, front);
-        self.send_outputs(now, front);
-    }
-
     /// Lists the connections that the front no longer pauses.
     fn resume(&mut self) {
         for slot in self.outputs.resumes.drain(..) {
@@ -437,11 +415,6 @@ impl Reactor {
             if !is_alive {
                 tree.release();
                 self.close(front, slot);
-            }
-            // A long turn must not delay the writes of all clients.
-            if self.dispatcher.synced.claim() {
-                tree.release();
-                self.commit(now, front);
             }
         }
         drop(tree);
@@ -692,7 +665,6 @@ impl Reactor {
             }
         }
         if !front.submissions.is_empty() {
-            self.dispatcher.synced.note_reactor(self.index);
             self.dispatcher.handle(now, front.submissions.drain(..));
         }
     }
@@ -723,9 +695,6 @@ impl Reactor {
                     );
                 }
             }
-        }
-        if !self.outputs.dirty.is_empty() {
-            self.take_back();
         }
         // Sending may end a connection, but gives none new output.
         for at in 0..self.outputs.dirty.len() {
@@ -898,7 +867,6 @@ impl Reactor {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
                 ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
-                ReactorTask::TakeBack => self.take_back(),
                 ReactorTask::Move(address) => {
                     self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms))
                 }

@@ -37,12 +37,8 @@ pub fn drive(dispatcher: &Dispatcher, index: usize) {
             reactor.turn(now, &mut front, &events, !is_asleep, TreeOfTurn::new(dispatcher));
             timeout = reactor.timeout(now.mono_ms);
         }
-        let has_work = || {
-            !handle.tasks.is_empty()
-                || handle.has_inbox_items()
-                || dispatcher.synced.is_offered()
-                || services.is_stopping()
-        };
+        let has_work =
+            || !handle.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
         is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
         handle.turn_began_ms.store(0, Ordering::Relaxed);
     }
