@@ -1,17 +1,39 @@
 //! The server: the threads and ports that run the state machines.
+//!
+//! Each part uses only those above it in this table; `tests/layers.rs` checks that.
+//!
+//! | part | content |
+//! |---|---|
+//! | `system` | clocks, locks, threads and failures |
+//! | [`tls`], [`sasl`] | certificates and logins, from the configuration |
+//! | [`peers`] | links between members |
+//! | `dispatch` | the core and the tree behind their locks, and where their outputs go |
+//! | `clients` | ports for clients, reactors, TLS handshakes, logins |
+//! | `disk` | the transaction writer, snapshots, recovery, restore |
+//! | `operator` | four-letter words, AdminServer, console, health |
+//! | [`preflight`] | the checks of a start, without starting |
+//! | `lifecycle` | open, start, stop, signals |
 
 #![forbid(unsafe_code)]
 
+mod clients;
+mod disk;
+mod dispatch;
+mod lifecycle;
+mod operator;
 pub mod peers;
 pub mod preflight;
-pub mod runtime;
 pub mod sasl;
+mod system;
 pub mod tls;
+
+pub use system::failure::Failure;
 
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
 use oxkeeper_monitor::{logging, version};
+use preflight::use_kerberos_configuration;
 use std::process::ExitCode;
 
 /// Runs the program: reads the command line and the environment, and serves until a signal. Returns
@@ -27,7 +49,7 @@ pub fn main_with(
 ) -> ExitCode {
     match run(arguments, variable) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(runtime::Failure { exit_code, message }) => {
+        Err(Failure { exit_code, message }) => {
             eprintln!("oxkeeper: {message}");
             ExitCode::from(u8::try_from(exit_code).unwrap_or(1))
         }
@@ -37,9 +59,8 @@ pub fn main_with(
 fn run(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
-) -> Result<(), runtime::Failure> {
-    let failed =
-        |e: config::ConfigError| runtime::Failure { exit_code: e.exit_code, message: e.message };
+) -> Result<(), Failure> {
+    let failed = |e: config::ConfigError| Failure { exit_code: e.exit_code, message: e.message };
     let request = match args::parse(arguments, variable).map_err(failed)? {
         Invocation::Help => {
             println!("{}", args::USAGE);
@@ -53,7 +74,7 @@ fn run(
     };
     use_kerberos_configuration(&request);
     oxkeeper_net::reserve_descriptors();
-    if let Err(error) = runtime::answer_sigquit() {
+    if let Err(error) = lifecycle::answer_sigquit() {
         eprintln!("oxkeeper: SIGQUIT would end this server: {error}");
     }
     let config::Loaded { config, notices } = config::load(&request).map_err(failed)?;
@@ -76,18 +97,5 @@ fn run(
             "There is no time zone {name} (user.timezone) on this machine: times are those of UTC"
         );
     }
-    runtime::serve(config)
-}
-
-/// Passes the configuration of Kerberos that `-D` names on to the system's library, which is
-/// possible as long as there is one thread.
-fn use_kerberos_configuration(request: &args::Request) {
-    if let Some(file) = request.kerberos_configuration()
-        && !oxkeeper_kerberos::set_configuration(file.as_ref())
-    {
-        eprintln!(
-            "oxkeeper: java.security.krb5.conf={file} cannot be passed on; set the environment \
-             variable KRB5_CONFIG"
-        );
-    }
+    lifecycle::serve(config)
 }

@@ -2,9 +2,9 @@
 //! Kerberos, and binds the ports for a moment.
 
 use crate::peers::security::LinkSecurity;
-use crate::runtime::Failure;
+use crate::sasl;
+use crate::system::failure::Failure;
 use crate::tls::{self, ClientAuth, Family, Side};
-use crate::{sasl, use_kerberos_configuration};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{
@@ -217,5 +217,18 @@ impl Ports {
             Some(exit_code) => Finding::Bad(Failure { exit_code, message: text }),
             None => Finding::Odd(text),
         });
+    }
+}
+
+/// Passes the configuration of Kerberos that `-D` names on to the system's library, which is
+/// possible as long as there is one thread.
+pub(crate) fn use_kerberos_configuration(request: &Request) {
+    if let Some(file) = request.kerberos_configuration()
+        && !oxkeeper_kerberos::set_configuration(file.as_ref())
+    {
+        eprintln!(
+            "oxkeeper: java.security.krb5.conf={file} cannot be passed on; set the environment \
+             variable KRB5_CONFIG"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! How clients authenticate: the options of all schemes, the SASL mechanism that the JAAS file asks
 //! for, and who its users are.
 
-use crate::runtime::Failure;
+use crate::system::failure::Failure;
 use log::{info, warn};
 use oxkeeper_auth::{
     Ensemble, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions,

@@ -1,7 +1,7 @@
 //! TLS for all ports of the server: certificates from the files that the configuration names,
 //! followed while the server runs.
 
-use crate::runtime::Failure;
+use crate::system::failure::Failure;
 use log::{error, info, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 pub use oxkeeper_tls::{

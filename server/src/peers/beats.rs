@@ -7,7 +7,7 @@
 
 use super::election_links::ElectionLinks;
 use super::{Host, WAKE};
-use crate::runtime::locks::unpoisoned;
+use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Registry};
 use oxkeeper_zab::Vitals;

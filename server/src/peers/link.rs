@@ -5,7 +5,7 @@
 
 use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
 use super::transport::Transport;
-use crate::runtime::locks::unpoisoned;
+use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_monitor::metrics::Metrics;

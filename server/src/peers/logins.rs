@@ -1,7 +1,7 @@
 //! Logins between servers (`quorum.auth.*`): what the JAAS file says about them.
 
-use crate::runtime::Failure;
 use crate::sasl::{check_kerberos_file, read_jaas};
+use crate::system::failure::Failure;
 use log::info;
 use oxkeeper_config::ensemble::LoginOptions;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};

@@ -23,7 +23,7 @@ mod stages;
 pub mod traffic;
 mod transport;
 
-use crate::runtime::pulse::Pulse;
+use crate::system::pulse::Pulse;
 use beats::{Beats, SharedElection};
 use connection::{Connection, SocketOptions, Tokens};
 use dial::{Attempts, DialEvent, DialOptions, Dialer};

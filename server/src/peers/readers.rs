@@ -3,7 +3,7 @@
 use super::Host;
 use super::link::Link;
 use super::links::Links;
-use crate::runtime::locks::unpoisoned;
+use crate::system::locks::unpoisoned;
 use log::debug;
 use oxkeeper_ledger::{Arrival, LinkReader};
 use oxkeeper_net::mio::event::{Event, Source};

@@ -1,7 +1,7 @@
 //! What protects the links between servers: TLS, and logins by SASL.
 
 use super::logins::Logins;
-use crate::runtime::Failure;
+use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_config::ensemble::LinkTlsOptions;

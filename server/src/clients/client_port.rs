@@ -1,0 +1,196 @@
+//! The port for clients: accepts connections within the limits, and moves when a reconfiguration
+//! says so.
+
+use crate::clients::connection::Accepted;
+use crate::clients::deadlines::earlier;
+use crate::dispatch::services::Services;
+use log::{debug, error, info, warn};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::four_letter::JavaAddress;
+use oxkeeper_monitor::metrics::{Counter, Recorder};
+use oxkeeper_net::mio::event::Source;
+use oxkeeper_net::mio::{Interest, Registry, Token};
+use oxkeeper_net::{ConnectionLimits, Listener, Refusal};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
+/// event.
+const ACCEPT_PAUSE_MS: u64 = 100;
+/// Pause between attempts to bind a new address.
+const MOVE_PAUSE_MS: u64 = 1000;
+
+pub struct ClientPort {
+    /// `None` for a member without clients, and between two addresses with the same port.
+    listener: Option<Listener>,
+    limits: Arc<ConnectionLimits>,
+    /// Those for connections in TLS handshakes, if the port begins with one.
+    handshake_limits: Option<Arc<ConnectionLimits>>,
+    /// When connections may be waiting.
+    accept_at_ms: Option<u64>,
+    pending_move: Option<Move>,
+}
+
+/// What an attempt to accept has found.
+pub enum Next {
+    Connection(Accepted),
+    /// A connection that was closed: a limit is reached, or its socket has failed.
+    Refused,
+    Nothing,
+}
+
+#[derive(Clone, Copy)]
+struct Move {
+    address: SocketAddr,
+    at_ms: u64,
+}
+
+/// Notes that a connection is closed because of a limit.
+pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
+    match refusal {
+        Refusal::PerAddress(count) => {
+            warn!("Too many connections from /{} - max is {count}", peer.ip())
+        }
+        Refusal::Total(count) => {
+            warn!("Too many connections: {count}; the one from /{} is closed", peer.ip())
+        }
+    }
+    recorder.add(Counter::ConnectionRejected, 1);
+}
+
+impl ClientPort {
+    pub fn new(listener: Option<Listener>, config: &ServerConfig) -> Self {
+        let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
+        let limits =
+            ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize));
+        Self { listener, limits, handshake_limits: None, accept_at_ms: None, pending_move: None }
+    }
+
+    /// Creates a port for TLS. The limits of the configuration count there once a handshake is
+    /// done, as in Java, so clients that connect and stay silent do not lock out the others behind
+    /// their address. At most `handshakes` of one address are under way at a time.
+    pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
+        Self {
+            handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
+            ..Self::new(Some(listener), config)
+        }
+    }
+
+    /// Registers the listener with the poll of its reactor.
+    pub fn register(&mut self, registry: &Registry, token: Token) {
+        if let Some(listener) = &mut self.listener {
+            listener
+                .register(registry, token, Interest::READABLE)
+                .expect("a listener can be polled");
+        }
+    }
+
+    /// Returns when [`Self::accept`] or [`Self::move_if_due`] has something to do.
+    pub fn next_timer_ms(&self) -> Option<u64> {
+        earlier(self.accept_at_ms, self.pending_move.map(|pending| pending.at_ms))
+    }
+
+    /// Notes that connections may be waiting from this time on.
+    pub fn accept_at(&mut self, at_ms: u64) {
+        self.accept_at_ms = Some(at_ms);
+    }
+
+    /// Whether connections may be waiting. Asked once for each event.
+    pub fn is_accept_due(&mut self, now_ms: u64) -> bool {
+        self.accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
+    }
+
+    /// Accepts the next connection if the limits allow it.
+    pub fn accept(&mut self, services: &Services, recorder: &Recorder, now_ms: u64) -> Next {
+        let Some(listener) = &self.listener else { return Next::Nothing };
+        let (stream, peer) = match listener.accept() {
+            Ok(Some(accepted)) => accepted,
+            Ok(None) => return Next::Nothing,
+            Err(error) => {
+                warn!("Error accepting new connection: {error}");
+                self.accept_at_ms = Some(now_ms + ACCEPT_PAUSE_MS);
+                return Next::Nothing;
+            }
+        };
+        let admission = match &self.handshake_limits {
+            None => self.limits.admit(peer.ip()),
+            Some(limits) => self.limits.check(peer.ip()).and_then(|()| limits.admit(peer.ip())),
+        };
+        let admission = match admission {
+            Ok(admission) => admission,
+            Err(refusal) => {
+                note_refusal(refusal, peer, recorder);
+                stream.abort();
+                return Next::Refused;
+            }
+        };
+        let is_by_secure_port = self.handshake_limits.is_some();
+        let limits_later = is_by_secure_port.then(|| self.limits.clone());
+        match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
+            Ok(()) => Next::Connection(Accepted {
+                stream,
+                peer,
+                admission,
+                limits_later,
+                is_by_secure_port,
+                identities: Vec::new(),
+            }),
+            Err(error) => {
+                debug!("Closing the connection from {}: {error}", JavaAddress(peer));
+                Next::Refused
+            }
+        }
+    }
+
+    /// Moves to another address in the next turn.
+    pub fn move_to(&mut self, address: SocketAddr, now_ms: u64) {
+        self.pending_move = Some(Move { address, at_ms: now_ms });
+    }
+
+    /// Binds a new address. Unlike Java's, the old port stays open until then if the numbers
+    /// differ.
+    pub fn move_if_due(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        services: &Services,
+        now_ms: u64,
+    ) {
+        let Some(Move { address, .. }) =
+            self.pending_move.take_if(|pending| pending.at_ms <= now_ms)
+        else {
+            return;
+        };
+        let before = self.listener.as_ref().and_then(|listener| listener.local_address().ok());
+        let is_wildcard = |address: &SocketAddr| address.ip().is_unspecified();
+        let is_same_port = before.is_some_and(|before| before.port() == address.port());
+        if before.is_some_and(|before| {
+            before == address || is_same_port && is_wildcard(&before) && is_wildcard(&address)
+        }) {
+            return;
+        }
+        info!("binding to port {address}");
+        if is_same_port {
+            self.listener = None;
+        }
+        let bound = Listener::bind(address, services.config.clients.client_port_listen_backlog)
+            .and_then(|mut listener| {
+                listener.register(registry, token, Interest::READABLE)?;
+                Ok(listener)
+            });
+        match bound {
+            Ok(listener) => {
+                let port =
+                    listener.local_address().map_or(address.port(), |address| address.port());
+                services.client_port.store(port, Ordering::Relaxed);
+                self.listener = Some(listener);
+                self.accept_at_ms = Some(now_ms);
+            }
+            Err(error) => {
+                error!("Error reconfiguring client port to {address}: {error}");
+                self.pending_move = Some(Move { address, at_ms: now_ms + MOVE_PAUSE_MS });
+            }
+        }
+    }
+}

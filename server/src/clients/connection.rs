@@ -1,0 +1,160 @@
+//! One client's connection, as its reactor sees it.
+
+use crate::clients::deadlines::ConnectionId;
+use oxkeeper_auth::Identity;
+use oxkeeper_net::{Admission, ConnectionLimits, ReadBuffer, Stream};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// What a connection is used for. It only goes forward in this list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// The first four bytes tell whether it is a four-letter word or a client.
+    Beginning,
+    /// Requests are read.
+    Requests,
+    /// The client begins with TLS: another thread goes on.
+    Handshake,
+    /// A four-letter word is being answered. Nothing more is read.
+    Word,
+    /// The answer to a four-letter word is being sent.
+    Answer,
+    /// The connection is closed when everything has been sent.
+    Closing,
+    /// The answer has been sent, and our side is closed. What the peer sends is discarded: closing
+    /// with unread bytes would cause a reset, which destroys the answer.
+    Lingering,
+}
+
+impl Phase {
+    pub fn reads_requests(self) -> bool {
+        matches!(self, Self::Beginning | Self::Requests)
+    }
+
+    /// Whether the connection ends when its output has been sent.
+    pub fn is_ending(self) -> bool {
+        matches!(self, Self::Answer | Self::Closing | Self::Lingering)
+    }
+
+    /// The phase that follows when the connection has to end.
+    pub fn ended(self) -> Self {
+        match self {
+            Self::Beginning | Self::Requests | Self::Handshake | Self::Closing => Self::Closing,
+            Self::Word | Self::Answer => Self::Answer,
+            Self::Lingering => Self::Lingering,
+        }
+    }
+}
+
+/// The times that the deadline of a connection is computed from.
+#[derive(Clone, Copy)]
+pub struct Times {
+    pub begun_ms: u64,
+    /// When bytes were last received or sent.
+    pub active_ms: u64,
+}
+
+pub struct Connection {
+    pub stream: Stream,
+    pub input: ReadBuffer,
+    pub peer: SocketAddr,
+    /// Counts the connection in the limits, until a four-letter word has been answered.
+    pub admission: Option<Admission>,
+    pub serial: u64,
+    pub times: Times,
+    pub phase: Phase,
+    /// The socket may have bytes to read.
+    pub is_readable: bool,
+    /// The socket takes no bytes at the moment.
+    pub is_blocked: bool,
+    /// The peer has closed its side. Reading goes on until it returns the end.
+    pub is_closed_by_peer: bool,
+    /// The front has paused reading.
+    pub is_paused: bool,
+    /// The connection is in the reactor's list of those to read.
+    pub is_listed: bool,
+    /// A peer that does not take the last bytes has got a deadline.
+    pub has_final_deadline: bool,
+    /// In a box, since only four-letter words have one.
+    pub answer: Option<Box<UnsentAnswer>>,
+    /// Dropped with the connection, so that a word without a reader is not answered.
+    pub alive: Option<Arc<()>>,
+}
+
+impl Connection {
+    pub fn new(
+        Accepted { stream, peer, admission, .. }: Accepted,
+        serial: u64,
+        now_ms: u64,
+    ) -> Self {
+        Self {
+            stream,
+            input: ReadBuffer::default(),
+            peer,
+            admission: Some(admission),
+            serial,
+            times: Times { begun_ms: now_ms, active_ms: now_ms },
+            phase: Phase::Beginning,
+            // Most clients have sent their first bytes already.
+            is_readable: true,
+            is_blocked: false,
+            is_closed_by_peer: false,
+            is_paused: false,
+            is_listed: false,
+            has_final_deadline: false,
+            answer: None,
+            alive: None,
+        }
+    }
+
+    pub fn id(&self, slot: u32) -> ConnectionId {
+        ConnectionId { slot, serial: self.serial }
+    }
+}
+
+/// A new connection on its way to its reactor.
+pub struct Accepted {
+    pub stream: Stream,
+    pub peer: SocketAddr,
+    pub admission: Admission,
+    /// The limits that count the connection from the end of its handshake on, in place of those of
+    /// `admission`.
+    pub limits_later: Option<Arc<ConnectionLimits>>,
+    pub is_by_secure_port: bool,
+    /// What the client has proven in a TLS handshake.
+    pub identities: Vec<Identity>,
+}
+
+/// Counts the bytes of an answer to a four-letter word in the sum of all that have not been sent,
+/// until it is dropped.
+pub struct UnsentAnswer {
+    sum: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl UnsentAnswer {
+    pub fn new(sum: &Arc<AtomicUsize>, bytes: usize) -> Self {
+        sum.fetch_add(bytes, Ordering::Relaxed);
+        Self { sum: sum.clone(), bytes }
+    }
+}
+
+impl Drop for UnsentAnswer {
+    fn drop(&mut self) {
+        self.sum.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// There may be hundreds of thousands of them.
+    #[test]
+    fn a_connection_stays_small() {
+        // mio's sockets have another field in builds with debug assertions.
+        let most = if cfg!(debug_assertions) { 168 } else { 160 };
+        assert!(size_of::<Connection>() <= most, "{} bytes", size_of::<Connection>());
+    }
+}

@@ -1,0 +1,460 @@
+//! TLS handshakes of clients.
+//!
+//! A signature costs as much as a thousand reads, and after a restart all clients come at once. So
+//! handshakes have threads of their own, with a lower priority than the reactors. Each thread polls
+//! its connections: a silent or slow one costs memory and no time. An open connection goes to a
+//! reactor.
+
+use crate::clients::client_port::{Next, note_refusal};
+use crate::clients::connection::Accepted;
+use crate::clients::deadlines::{ConnectionId, Deadlines};
+use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::dispatch::services::Services;
+use crate::system::failure::Failure;
+use crate::system::thread_group::{Place, ThreadGroup};
+use crate::tls::{Context, Phase, PortMode, Session};
+use log::{debug, info, warn};
+use oxkeeper_monitor::four_letter::JavaAddress;
+use oxkeeper_monitor::metrics::{Counter, Lasting, Recorder};
+use oxkeeper_net::mio::event::Source;
+use oxkeeper_net::mio::{Events, Interest, Poll, Token};
+use oxkeeper_net::{FlushOutcome, Queue, Wakeup, WriteBuffer};
+use oxkeeper_sasl::X509Scheme;
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+const WAKE: Token = Token(usize::MAX);
+const EVENTS_PER_TURN: usize = 256;
+/// One read takes a whole message of a handshake, and leaves most of what follows to the reactor.
+const SCRATCH_BYTES: usize = 16 << 10;
+/// Handshakes at the same time, unless netty.server.outstandingHandshake.limit says otherwise.
+const MOST_HANDSHAKES: usize = 16_384;
+/// Bytes that the unfinished messages of a thread's clients may take together.
+const MOST_WAITING_BYTES: usize = 32 << 20;
+/// Reads of a refused client's bytes for each event. Whoever sends more waits for its deadline.
+const DISCARDED_READS: usize = 16;
+/// Added to the priority number of the threads.
+const NICENESS: i32 = 10;
+/// Handshakes that begin before the thread looks again for those that go on.
+const BEGUN_PER_TURN: usize = 4;
+
+/// The way to the threads.
+pub struct Handshakes {
+    threads: Vec<Arc<Queue<Guest>>>,
+    next: AtomicUsize,
+    under_way: Arc<AtomicUsize>,
+    most: usize,
+}
+
+/// A connection whose client begins with TLS.
+struct Guest {
+    accepted: Accepted,
+    /// Bytes that a reactor has read to find that out.
+    received: Vec<u8>,
+    _place: PlaceInCrowd,
+}
+
+/// Counts a handshake until it is dropped.
+struct PlaceInCrowd(Arc<AtomicUsize>);
+
+impl Drop for PlaceInCrowd {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Handshakes {
+    /// Starts the threads, one for each core.
+    ///
+    /// # Errors
+    /// The system has no thread or no poll for us.
+    pub fn start(
+        threads: &mut ThreadGroup,
+        services: &Arc<Services>,
+        tasks: &Tasks,
+        context: &Arc<Context>,
+    ) -> Result<Arc<Self>, Failure> {
+        let mut queues = Vec::new();
+        for index in 1..=tasks.len() {
+            let poll = Poll::new().map_err(Failure::of("epoll"))?;
+            let wakeup = Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::of("epoll"))?;
+            let queue = Queue::new(MOST_HANDSHAKES, wakeup.clone());
+            let thread = Handshaker::new(
+                services.clone(),
+                tasks.clone(),
+                context.clone(),
+                poll,
+                queue.clone(),
+                wakeup.clone(),
+            );
+            threads.spawn_until(
+                Place::Reactors,
+                &format!("TlsHandshake-{index}"),
+                move || wakeup.wake(),
+                move || thread.run(),
+            )?;
+            queues.push(queue);
+        }
+        let most =
+            services.config.security.most_handshakes.map_or(MOST_HANDSHAKES, |most| most as usize);
+        Ok(Arc::new(Self {
+            threads: queues,
+            next: AtomicUsize::new(0),
+            under_way: services.tls_handshakes.clone(),
+            most,
+        }))
+    }
+
+    /// Returns how many of one address may be under way, so that others have room.
+    pub fn most_of_address(&self) -> usize {
+        (self.most / 2).max(1)
+    }
+
+    /// Begins a handshake, unless there are too many. `received` are bytes that have been read
+    /// already.
+    pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
+        let place = PlaceInCrowd(self.under_way.clone());
+        let before = self.under_way.fetch_add(1, Ordering::Relaxed);
+        let peer = accepted.peer;
+        let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
+        if before >= self.most || thread.push(Guest { accepted, received, _place: place }).is_err()
+        {
+            warn!(
+                "Too many TLS handshakes at once: {before}; the connection from {} is closed",
+                JavaAddress(peer)
+            );
+            recorder.add(Counter::TlsHandshakeExceeded, 1);
+        }
+    }
+
+    /// Passes on what a port for TLS has accepted. Returns false if there was nothing.
+    pub fn take(&self, next: Next, recorder: &Recorder) -> bool {
+        match next {
+            Next::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
+            Next::Refused => {}
+            Next::Nothing => return false,
+        }
+        true
+    }
+}
+
+/// One thread.
+struct Handshaker {
+    services: Arc<Services>,
+    tasks: Tasks,
+    context: Arc<Context>,
+    x509: X509Scheme,
+    recorder: Recorder,
+    poll: Poll,
+    queue: Arc<Queue<Guest>>,
+    wakeup: Arc<Wakeup>,
+    clients: Vec<Option<Client>>,
+    /// Clients whose handshakes have not begun. Those under way go first: they are done one after
+    /// another and not all at the end.
+    newcomers: VecDeque<u32>,
+    free: Vec<u32>,
+    next_serial: u64,
+    deadlines: Deadlines,
+    /// Time that this thread has worked. No client pays for it with its deadline.
+    worked: Duration,
+    waiting_bytes: usize,
+    scratch: Vec<u8>,
+    next_reactor: usize,
+}
+
+/// A client in a handshake.
+struct Client {
+    guest: Guest,
+    session: Session,
+    /// What the client has said behind its handshake.
+    plain: Vec<u8>,
+    unsent: WriteBuffer,
+    serial: u64,
+    is_newcomer: bool,
+    /// The alert that says why is on its way. What the client sends is discarded: closing with
+    /// unread bytes would cause a reset, which destroys the alert.
+    is_refused: bool,
+}
+
+/// How far a handshake is.
+enum Progress {
+    Waits,
+    IsOpen,
+    /// The client has broken the rules, or its certificate is not accepted.
+    Refused(String),
+}
+
+impl Handshaker {
+    fn new(
+        services: Arc<Services>,
+        tasks: Tasks,
+        context: Arc<Context>,
+        poll: Poll,
+        queue: Arc<Queue<Guest>>,
+        wakeup: Arc<Wakeup>,
+    ) -> Self {
+        Self {
+            x509: crate::sasl::x509_scheme(&services.config),
+            recorder: services.metrics.recorder(),
+            services,
+            tasks,
+            context,
+            poll,
+            queue,
+            wakeup,
+            clients: Vec::new(),
+            newcomers: VecDeque::new(),
+            free: Vec::new(),
+            next_serial: 0,
+            deadlines: Deadlines::default(),
+            worked: Duration::ZERO,
+            waiting_bytes: 0,
+            scratch: vec![0; SCRATCH_BYTES],
+            next_reactor: 0,
+        }
+    }
+
+    /// Returns the time by a clock that stands still while this thread works.
+    fn patience_ms(&self) -> u64 {
+        self.services.now().mono_ms.saturating_sub(self.worked.as_millis() as u64)
+    }
+
+    fn run(mut self) {
+        if let Err(error) = rustix::process::nice(NICENESS) {
+            debug!("The priority of TLS handshakes cannot be lowered: {error}");
+        }
+        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        let mut guests = Vec::new();
+        while !self.services.is_stopping() {
+            let timeout = self.deadlines.next_ms().map(|at_ms| {
+                Duration::from_millis(at_ms.saturating_sub(self.patience_ms()).max(1))
+            });
+            let may_sleep =
+                self.wakeup.fall_asleep(|| !self.queue.is_empty() || self.services.is_stopping());
+            let has_time = may_sleep && self.newcomers.is_empty();
+            let polled =
+                self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
+            self.wakeup.awake();
+            if let Err(error) = polled
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                panic!("epoll: {error}");
+            }
+            let begun = Instant::now();
+            self.queue.take(&mut guests);
+            guests.drain(..).for_each(|guest| self.take_in(guest));
+            let mut count = 0;
+            for event in &events {
+                count += 1;
+                if event.token() != WAKE {
+                    self.advance(event.token().0 as u32);
+                }
+            }
+            self.begin_some();
+            self.worked += begun.elapsed();
+            // After a full batch of events, a client that has sent something may still be waiting
+            // for its event.
+            if count < EVENTS_PER_TURN {
+                self.close_silent();
+            }
+        }
+    }
+
+    fn take_in(&mut self, mut guest: Guest) {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.clients.push(None);
+            self.clients.len() as u32 - 1
+        });
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        if let Err(error) =
+            guest.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest)
+        {
+            warn!(
+                "The connection from {} cannot be polled: {error}",
+                JavaAddress(guest.accepted.peer)
+            );
+            self.free.push(slot);
+            return;
+        }
+        let address = guest.accepted.peer.ip().to_string();
+        let session = self.context.accept(PortMode::Tls, &[&address]);
+        let serial = self.next_serial;
+        self.next_serial += 1;
+        let patience_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
+        self.deadlines.add(self.patience_ms() + patience_ms, ConnectionId { slot, serial });
+        self.clients[slot as usize] = Some(Client {
+            guest,
+            session,
+            plain: Vec::new(),
+            unsent: WriteBuffer::default(),
+            serial,
+            is_newcomer: true,
+            is_refused: false,
+        });
+        self.newcomers.push_back(slot);
+    }
+
+    fn begin_some(&mut self) {
+        for _ in 0..BEGUN_PER_TURN {
+            let Some(slot) = self.newcomers.pop_front() else { return };
+            if let Some(client) = &mut self.clients[slot as usize] {
+                client.is_newcomer = false;
+                self.advance(slot);
+            }
+        }
+    }
+
+    /// Goes on with a handshake as far as the client's bytes allow.
+    fn advance(&mut self, slot: u32) {
+        let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer)
+        else {
+            return;
+        };
+        // The kernel may let this thread work until its next tick, which can be 4 ms, before it
+        // lets a reactor run.
+        std::thread::yield_now();
+        let peer = client.guest.accepted.peer;
+        self.waiting_bytes -= client.session.waiting_bytes();
+        let progress = if client.is_refused {
+            client.discard_input(&mut self.scratch)
+        } else {
+            client.advance(&mut self.scratch)
+        };
+        let held = client.session.waiting_bytes();
+        let reason = match progress {
+            Ok(Progress::Waits)
+                if self.waiting_bytes + held <= MOST_WAITING_BYTES || held < SCRATCH_BYTES =>
+            {
+                self.waiting_bytes += held;
+                self.clients[slot as usize] = Some(client);
+                return;
+            }
+            Ok(Progress::Waits) => "too many unfinished messages".to_owned(),
+            Ok(Progress::IsOpen) => match self.admit(client) {
+                Ok(()) => return self.free.push(slot),
+                Err(reason) => reason,
+            },
+            Ok(Progress::Refused(reason)) => {
+                client.is_refused = true;
+                self.waiting_bytes += held;
+                self.clients[slot as usize] = Some(client);
+                return self.refuse(peer, &reason);
+            }
+            Err(_) if client.is_refused => return self.free.push(slot),
+            Err(reason) => reason,
+        };
+        self.free.push(slot);
+        self.refuse(peer, &reason);
+    }
+
+    /// Gives an open connection to a reactor.
+    fn admit(&mut self, client: Client) -> Result<(), String> {
+        let Client { guest, session, plain, .. } = client;
+        let Guest {
+            accepted: Accepted { mut stream, peer, admission, limits_later, is_by_secure_port, .. },
+            ..
+        } = guest;
+        let admission = match limits_later.map(|limits| limits.admit(peer.ip())) {
+            None => admission,
+            Some(Ok(counted)) => counted,
+            Some(Err(refusal)) => {
+                note_refusal(refusal, peer, &self.recorder);
+                return Ok(());
+            }
+        };
+        stream.deregister(self.poll.registry()).map_err(|error| error.to_string())?;
+        let identities = match session.peer() {
+            Some(certificate) => {
+                let subject = certificate.subject();
+                info!("Authenticated Id '{subject}' for Scheme 'x509'");
+                self.x509.identities(&subject)
+            }
+            None => Vec::new(),
+        };
+        let established = session.into_records().map_err(|error| error.to_string())?;
+        let stream = stream.protect(
+            Box::new(established.records.by_frames()),
+            plain,
+            established.incomplete,
+        );
+        self.next_reactor = (self.next_reactor + 1) % self.tasks.len();
+        let accepted =
+            Accepted { stream, peer, admission, limits_later: None, is_by_secure_port, identities };
+        let given = self.tasks[self.next_reactor].push(ReactorTask::Serve(accepted));
+        given.map_err(|_| "too many connections at once".to_owned())
+    }
+
+    fn refuse(&self, peer: std::net::SocketAddr, reason: &str) {
+        // In Java's words, by which operators search.
+        warn!("Unsuccessful handshake with session 0x0 of {}: {reason}", JavaAddress(peer));
+        self.recorder.add(Counter::UnsuccessfulHandshake, 1);
+        self.services.metrics.count_lasting(Lasting::AuthFailed);
+    }
+
+    /// Closes connections whose clients have not finished their handshakes in time.
+    fn close_silent(&mut self) {
+        for ConnectionId { slot, serial } in self.deadlines.take_due(self.patience_ms()) {
+            if let Some(client) =
+                self.clients[slot as usize].take_if(|client| client.serial == serial)
+            {
+                self.waiting_bytes -= client.session.waiting_bytes();
+                self.free.push(slot);
+                if !client.is_refused {
+                    self.refuse(client.guest.accepted.peer, "it took too long");
+                }
+            }
+        }
+    }
+}
+
+impl Client {
+    fn advance(&mut self, scratch: &mut [u8]) -> Result<Progress, String> {
+        let stream = &mut self.guest.accepted.stream;
+        let mut received = std::mem::take(&mut self.guest.received);
+        while self.session.phase() != Phase::Open {
+            let bytes = if received.is_empty() {
+                match stream.read(scratch) {
+                    Ok(0) => return Err("the client has closed the connection".to_owned()),
+                    Ok(count) => &mut scratch[..count],
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                    Err(error) => return Err(error.to_string()),
+                }
+            } else {
+                &mut received[..]
+            };
+            match self.session.receive(bytes, &mut self.plain, self.unsent.tail()) {
+                Ok(Phase::Ended) => return Err("the client has ended the connection".to_owned()),
+                Ok(_) => {}
+                Err(refusal) => {
+                    let is_told = self.unsent.flush(stream).and_then(|_| stream.shutdown_write());
+                    return is_told
+                        .map(|()| Progress::Refused(refusal.to_string()))
+                        .map_err(|_| refusal.to_string());
+                }
+            }
+            received.clear();
+        }
+        match self.unsent.flush(stream) {
+            Ok(FlushOutcome::Done) if self.session.phase() == Phase::Open => Ok(Progress::IsOpen),
+            Ok(_) => Ok(Progress::Waits),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Discards what a refused client sends, until it closes the connection.
+    fn discard_input(&mut self, scratch: &mut [u8]) -> Result<Progress, String> {
+        for _ in 0..DISCARDED_READS {
+            match self.guest.accepted.stream.read(scratch) {
+                Ok(0) => return Err("the client has closed the connection".to_owned()),
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(Progress::Waits)
+    }
+}

@@ -1,0 +1,54 @@
+//! Threads for steps of SASL exchanges that may wait for files, as those of Kerberos do.
+
+use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::dispatch::services::Services;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{Place, ThreadGroup};
+use log::warn;
+use oxkeeper_replica::front::LoginStep;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+
+/// Steps at the same time. Each takes less than a millisecond unless the disk is slow.
+const THREADS: usize = 4;
+
+/// A step of a connection of this reactor. A connection has one at a time, which bounds the queue.
+pub struct Step {
+    pub reactor: usize,
+    pub step: LoginStep,
+}
+
+/// Starts the threads if the mechanism needs them. They end with the reactors, which have the
+/// sender.
+///
+/// # Errors
+/// The system has no thread for us.
+pub fn start(
+    threads: &mut ThreadGroup,
+    services: &Services,
+    tasks: &Tasks,
+) -> Result<Option<Sender<Step>>, Failure> {
+    if !services.schemes.sasl().is_some_and(|sasl| sasl.logins.may_block()) {
+        return Ok(None);
+    }
+    let (sender, steps) = channel();
+    let steps = Arc::new(Mutex::new(steps));
+    for index in 1..=THREADS {
+        let (tasks, steps) = (tasks.clone(), steps.clone());
+        threads.spawn(Place::FourLetterWords, &format!("SaslLogin-{index}"), move || {
+            run(&tasks, &steps)
+        })?;
+    }
+    Ok(Some(sender))
+}
+
+fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
+    // The lock is held while waiting, and not during a step.
+    while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
+        step.run();
+        if tasks[reactor].push(ReactorTask::Login(step)).is_err() {
+            warn!("Too much work for a reactor: a client has to log in again");
+        }
+    }
+}

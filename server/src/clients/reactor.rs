@@ -1,0 +1,431 @@
+//! A reactor: a poll and its share of the clients' connections.
+//!
+//! In each turn it reads the connections that have bytes, lets its front answer the reads, passes
+//! all writes to the core at once, and sends the output of each connection with one call. While it
+//! sleeps, the thread that has applied a few writes may send their replies (`standing_in`).
+
+mod accepting;
+mod driving;
+mod leaving;
+mod reading;
+mod recording;
+mod sending;
+mod standing_in;
+
+pub use driving::SharedReactor;
+
+use crate::clients::client_port::{ClientPort, Next};
+use crate::clients::connection::{Accepted, Connection, Phase};
+use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
+use crate::clients::handshakes::Handshakes;
+use crate::clients::logins::Step;
+use crate::clients::tasks::{Question, ReactorTask, Tasks};
+use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
+use crate::dispatch::reactor_handle::WAKE;
+use crate::dispatch::services::Services;
+use crate::system::clock;
+use crate::tls::{FirstBytes, first_bytes};
+use log::{debug, info, warn};
+use oxkeeper_monitor::four_letter::{Command, JavaAddress};
+use oxkeeper_monitor::metrics::{
+    Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
+};
+use oxkeeper_net::mio::event::{Event, Source};
+use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
+use oxkeeper_net::{FlushOutcome, Prefix, ReadOutcome, WriteBuffer};
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, Outlets, Sizes};
+use oxkeeper_replica::request::Now;
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::mem::take;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+/// The token of the port for clients.
+const LISTEN: Token = Token(usize::MAX - 1);
+/// The token of the port for clients that takes TLS alone.
+const LISTEN_SECURE: Token = Token(usize::MAX - 2);
+/// Bytes that all connections of a reactor are read into.
+const SCRATCH_BYTES: usize = 256 << 10;
+/// A connection with more unsent bytes is not read.
+const PENDING_LIMIT_BYTES: usize = 1 << 20;
+/// Connections accepted in one turn, so that a crowd does not hold up those that are open.
+const ACCEPTS_PER_TURN: usize = 256;
+const EVENTS_PER_TURN: usize = 1024;
+/// Bound on lingering connections, which no other limit counts.
+const MOST_LINGERING: usize = 256;
+
+/// The ports for clients. The first reactor has them.
+#[derive(Default)]
+pub struct Ports {
+    pub plain: Option<ClientPort>,
+    /// Takes TLS alone.
+    pub secure: Option<ClientPort>,
+}
+
+impl Ports {
+    /// Returns when one of them has something to do.
+    fn next_timer_ms(&self) -> Option<u64> {
+        let next_ms = |port: &Option<ClientPort>| port.as_ref().and_then(ClientPort::next_timer_ms);
+        earlier(next_ms(&self.plain), next_ms(&self.secure))
+    }
+}
+
+/// Threads that do for the reactors what takes long.
+#[derive(Clone)]
+pub struct Helpers {
+    pub words: Sender<Question>,
+    /// `None` if no port takes TLS.
+    pub handshakes: Option<Arc<Handshakes>>,
+    /// `None` if no step of a login blocks.
+    pub logins: Option<Sender<Step>>,
+}
+
+/// The output of all connections. Apart from them, since the front writes to it while a connection
+/// is borrowed for reading.
+#[derive(Default)]
+struct Outputs {
+    buffers: Vec<WriteBuffer>,
+    /// Connections with new output, each once.
+    dirty: Vec<u32>,
+    is_dirty: Vec<bool>,
+    closes: Vec<u32>,
+    resumes: Vec<u32>,
+}
+
+impl Outputs {
+    fn mark(&mut self, slot: u32) {
+        if !std::mem::replace(&mut self.is_dirty[slot as usize], true) {
+            self.dirty.push(slot);
+        }
+    }
+
+    /// Returns whether the peer takes its replies too slowly to be read further.
+    fn is_full(&self, slot: u32) -> bool {
+        self.buffers[slot as usize].pending_bytes() > PENDING_LIMIT_BYTES
+    }
+}
+
+impl Outlets for Outputs {
+    fn out(&mut self, slot: u32) -> &mut Vec<u8> {
+        self.mark(slot);
+        self.buffers[slot as usize].tail()
+    }
+
+    fn close(&mut self, slot: u32) {
+        self.closes.push(slot);
+        self.mark(slot);
+    }
+
+    fn resume(&mut self, slot: u32) {
+        self.resumes.push(slot);
+    }
+}
+
+pub struct Reactor {
+    dispatcher: Arc<Dispatcher>,
+    services: Arc<Services>,
+    queues: Tasks,
+    index: usize,
+    registry: Registry,
+    ports: Ports,
+    /// The reactor that gets the next accepted connection.
+    next_reactor: usize,
+    helpers: Helpers,
+    recorder: Recorder,
+    /// In boxes, since each is taken out while it is read.
+    connections: Vec<Option<Box<Connection>>>,
+    outputs: Outputs,
+    /// Connections to read in the next turn.
+    ready: VecDeque<u32>,
+    deadlines: Deadlines,
+    /// When the front wants to be called, see [`Front::next_timer_ms`].
+    front_timer_ms: Option<u64>,
+    /// Oldest first.
+    lingering: VecDeque<ConnectionId>,
+    /// When the thread wants to wake at the latest.
+    wakes_by_ms: Option<u64>,
+    /// When it last woke much later than that. Silence before that time is not the clients'.
+    delayed_ms: u64,
+    tasks: Vec<ReactorTask>,
+    scratch: Vec<u8>,
+    next_serial: u64,
+    /// Packets that have been counted in the metrics.
+    received_before: u64,
+    sent_before: u64,
+}
+
+impl Reactor {
+    /// Makes a reactor ready for its thread.
+    ///
+    /// # Errors
+    /// There is no descriptor left for its poll.
+    pub fn open(
+        dispatcher: &Arc<Dispatcher>,
+        queues: &Tasks,
+        index: usize,
+        poll: &Poll,
+        mut ports: Ports,
+        helpers: Helpers,
+    ) -> io::Result<Self> {
+        let registry = poll.registry().try_clone()?;
+        for (port, token) in [(&mut ports.plain, LISTEN), (&mut ports.secure, LISTEN_SECURE)] {
+            port.iter_mut().for_each(|port| port.register(&registry, token));
+        }
+        let services = dispatcher.services.clone();
+        Ok(Self {
+            queues: queues.clone(),
+            recorder: services.metrics.recorder(),
+            dispatcher: dispatcher.clone(),
+            services,
+            index,
+            registry,
+            ports,
+            next_reactor: 0,
+            helpers,
+            connections: Vec::new(),
+            outputs: Outputs::default(),
+            ready: VecDeque::new(),
+            deadlines: Deadlines::default(),
+            front_timer_ms: None,
+            lingering: VecDeque::new(),
+            wakes_by_ms: None,
+            delayed_ms: 0,
+            tasks: Vec::new(),
+            scratch: vec![0; SCRATCH_BYTES],
+            next_serial: 0,
+            received_before: 0,
+            sent_before: 0,
+        })
+    }
+
+    fn timeout(&mut self, now_ms: u64) -> Option<Duration> {
+        if !self.ready.is_empty() {
+            self.wakes_by_ms = Some(now_ms);
+            return Some(Duration::ZERO);
+        }
+        self.wakes_by_ms = earlier(
+            earlier(self.deadlines.next_ms(), self.front_timer_ms),
+            self.ports.next_timer_ms(),
+        );
+        self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
+    }
+
+    /// `has_mail`: other threads may have left tasks and items of the inbox without an event for
+    /// them.
+    fn turn(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        events: &Events,
+        mut has_mail: bool,
+        tree: TreeOfTurn<'_>,
+    ) {
+        let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
+        if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
+            self.delayed_ms = now.mono_ms;
+        }
+        let mut count = 0;
+        for event in events {
+            count += 1;
+            match event.token() {
+                WAKE => has_mail = true,
+                LISTEN => self.ports.plain.iter_mut().for_each(|port| port.accept_at(0)),
+                LISTEN_SECURE => self.ports.secure.iter_mut().for_each(|port| port.accept_at(0)),
+                Token(slot) => self.on_event(now, front, slot as u32, event),
+            }
+        }
+        let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
+        if is_due || front.has_closed_slots() || (has_mail && self.has_inbox_items()) {
+            self.drain(now, front);
+        }
+        if has_mail {
+            self.run_tasks(now, front);
+        }
+        if self.ports.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms) {
+            self.accept(now, front);
+            self.accept_secure(now);
+            if let Some(port) = &mut self.ports.plain {
+                port.move_if_due(&self.registry, LISTEN, &self.services, now.mono_ms);
+            }
+        }
+        self.read_ready(now, front, tree);
+        self.submit(now, front);
+        self.send_outputs(now, front);
+        // After a full batch of events, a client that has sent something may still be waiting for
+        // its event.
+        if count < EVENTS_PER_TURN {
+            self.close_silent(now, front);
+        }
+        // Closed connections have inputs for the core, too.
+        self.submit(now, front);
+        self.front_timer_ms = front.next_timer_ms();
+        self.record(now, front);
+    }
+
+    fn on_event(&mut self, now: Now, front: &mut Front, slot: u32, event: &Event) {
+        let Some(connection) =
+            self.connections.get_mut(slot as usize).and_then(Option::as_deref_mut)
+        else {
+            return;
+        };
+        let is_closed = event.is_read_closed() || event.is_error();
+        if event.is_readable() || is_closed {
+            connection.is_readable = true;
+            connection.is_closed_by_peer |= is_closed;
+            if is_closed {
+                front.left(slot);
+            }
+            list(&mut self.ready, connection, slot);
+            let is_held_back = connection.is_paused || self.outputs.is_full(slot);
+            if is_held_back && !connection.is_closed_by_peer && connection.phase.reads_requests() {
+                // The unread bytes may be pings.
+                connection.times.active_ms = now.mono_ms;
+                front.heard(now, slot);
+            }
+        }
+        if event.is_writable() && connection.is_blocked {
+            connection.is_blocked = false;
+            self.outputs.mark(slot);
+        }
+    }
+
+    fn has_inbox_items(&self) -> bool {
+        self.dispatcher.reactors[self.index].has_inbox_items()
+    }
+
+    /// Has the front handle the items of its inbox.
+    fn drain(&mut self, now: Now, front: &mut Front) {
+        let tree = self.dispatcher.tree();
+        front.drain(now, &tree, &mut self.outputs);
+        drop(tree);
+        self.resume();
+    }
+
+    /// Lists the connections that the front no longer pauses.
+    fn resume(&mut self) {
+        for slot in self.outputs.resumes.drain(..) {
+            if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
+                connection.is_paused = false;
+                connection.is_readable = true;
+                list(&mut self.ready, connection, slot);
+            }
+        }
+    }
+
+    /// Passes the writes of all connections to the core, and steps of logins that may block to
+    /// their threads.
+    fn submit(&mut self, now: Now, front: &mut Front) {
+        if !front.exchanges.blocking.is_empty() {
+            for step in front.exchanges.blocking.drain(..) {
+                if let Some(logins) = &self.helpers.logins {
+                    // The threads end after the reactors, so somebody receives it.
+                    let _ = logins.send(Step { reactor: self.index, step });
+                }
+            }
+        }
+        if !front.submissions.is_empty() {
+            self.dispatcher.handle(now, front.submissions.drain(..));
+        }
+    }
+
+    fn find(&self, id: ConnectionId) -> Option<&Connection> {
+        self.connections[id.slot as usize]
+            .as_deref()
+            .filter(|connection| connection.serial == id.serial)
+    }
+
+    fn run_tasks(&mut self, now: Now, front: &mut Front) {
+        let mut tasks = std::mem::take(&mut self.tasks);
+        self.queues[self.index].take(&mut tasks);
+        for task in tasks.drain(..) {
+            match task {
+                ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
+                ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
+                ReactorTask::Move(address) => {
+                    self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms))
+                }
+                ReactorTask::Answer { connection: ConnectionId { slot, serial }, text, unsent } => {
+                    let connection = self.connections[slot as usize]
+                        .as_mut()
+                        .filter(|connection| connection.serial == serial);
+                    let Some(connection) = connection else { continue };
+                    connection.phase = connection.phase.ended();
+                    connection.times.active_ms = now.mono_ms;
+                    connection.answer = Some(Box::new(unsent));
+                    let out = self.outputs.out(slot);
+                    if out.is_empty() {
+                        *out = text;
+                    } else {
+                        out.extend_from_slice(&text);
+                    }
+                }
+            }
+        }
+        self.tasks = tasks;
+    }
+
+    /// Closes connections whose clients are silent, by Java's rule: nothing was read or written for
+    /// the timeout of the session. Without a session the whole time is limited, and the peer of an
+    /// ending connection has to take some bytes in each such time.
+    fn close_silent(&mut self, now: Now, front: &mut Front) {
+        let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
+        if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
+            return;
+        }
+        for id in self.deadlines.take_due(now.mono_ms) {
+            let Some(connection) = self.find(id) else { continue };
+            let active_ms = connection.times.active_ms.max(self.delayed_ms);
+            let end_ms = match connection.phase {
+                Phase::Handshake
+                | Phase::Word
+                | Phase::Answer
+                | Phase::Closing
+                | Phase::Lingering => active_ms + limit_ms,
+                // The session of a client that is gone expires first.
+                Phase::Beginning | Phase::Requests if front.has_session(id.slot) => {
+                    active_ms
+                        + front.timeout_ms(id.slot)
+                        + u64::from(self.services.config.tick_time_ms)
+                }
+                Phase::Beginning | Phase::Requests => connection.times.begun_ms + limit_ms,
+            };
+            if end_ms > now.mono_ms {
+                self.deadlines.add(end_ms, id);
+                continue;
+            }
+            debug!(
+                "Closing the connection from {}: nothing was read or written for too long",
+                JavaAddress(connection.peer)
+            );
+            self.recorder.add(Counter::SessionlessConnectionsExpired, 1);
+            self.close(front, id.slot);
+        }
+    }
+
+    fn close(&mut self, front: &mut Front, slot: u32) {
+        if let Some(mut connection) = self.connections[slot as usize].take() {
+            let session = front.session(slot);
+            if session != SessionId::NONE {
+                debug!(
+                    "Closed socket connection for client {} which had sessionid {session}",
+                    JavaAddress(connection.peer)
+                );
+            }
+            connection.stream.end();
+            let _ = connection.stream.deregister(&self.registry);
+            self.outputs.buffers[slot as usize] = WriteBuffer::default();
+            front.closed(slot);
+        }
+    }
+}
+
+/// Adds a connection to those that are read in the next turn.
+fn list(ready: &mut VecDeque<u32>, connection: &mut Connection, slot: u32) {
+    if !std::mem::replace(&mut connection.is_listed, true) {
+        ready.push_back(slot);
+    }
+}

@@ -1,0 +1,82 @@
+//! How a reactor gets new connections.
+
+use super::*;
+
+impl Reactor {
+    /// Accepts new connections and distributes them among the reactors.
+    pub(super) fn accept(&mut self, now: Now, front: &mut Front) {
+        if !self.ports.plain.as_mut().is_some_and(|port| port.is_accept_due(now.mono_ms)) {
+            return;
+        }
+        for _ in 0..ACCEPTS_PER_TURN {
+            let Some(port) = &mut self.ports.plain else { return };
+            let accepted = match port.accept(&self.services, &self.recorder, now.mono_ms) {
+                Next::Connection(accepted) => accepted,
+                Next::Refused => continue,
+                Next::Nothing => return,
+            };
+            let reactor = self.next_reactor;
+            self.next_reactor = (reactor + 1) % self.dispatcher.reactors.len();
+            if reactor == self.index {
+                self.serve(now, front, accepted);
+                continue;
+            }
+            let peer = accepted.peer;
+            if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err() {
+                warn!("Too many connections at once: the one from {} is closed", JavaAddress(peer));
+            }
+        }
+        self.ports.plain.iter_mut().for_each(|port| port.accept_at(now.mono_ms));
+    }
+
+    /// Accepts new connections on the port for TLS, and has their handshakes made.
+    pub(super) fn accept_secure(&mut self, now: Now) {
+        let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes)
+        else {
+            return;
+        };
+        if !port.is_accept_due(now.mono_ms) {
+            return;
+        }
+        for _ in 0..ACCEPTS_PER_TURN {
+            if !handshakes
+                .take(port.accept(&self.services, &self.recorder, now.mono_ms), &self.recorder)
+            {
+                return;
+            }
+        }
+        port.accept_at(now.mono_ms);
+    }
+
+    pub(super) fn serve(&mut self, now: Now, front: &mut Front, mut accepted: Accepted) {
+        let slot = front.accept(now, accepted.peer);
+        if !accepted.identities.is_empty() {
+            front.identify(slot, std::mem::take(&mut accepted.identities));
+        }
+        if accepted.is_by_secure_port {
+            front.note_secure_port(slot);
+        }
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest)
+        {
+            warn!("The connection from {} cannot be polled: {error}", JavaAddress(accepted.peer));
+            front.closed(slot);
+            return;
+        }
+        let connection = Box::new(Connection::new(accepted, self.next_serial, now.mono_ms));
+        self.next_serial += 1;
+        let at = slot as usize;
+        if at >= self.connections.len() {
+            self.connections.resize_with(at + 1, || None);
+            self.outputs.buffers.resize_with(at + 1, WriteBuffer::default);
+            self.outputs.is_dirty.resize(at + 1, false);
+        }
+        self.outputs.buffers[at] = WriteBuffer::default();
+        let connection = self.connections[at].insert(connection);
+        list(&mut self.ready, connection, slot);
+        self.deadlines.add(
+            now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms),
+            connection.id(slot),
+        );
+    }
+}

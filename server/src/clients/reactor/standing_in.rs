@@ -1,0 +1,47 @@
+//! How another thread sends a few replies in place of a reactor that sleeps. That saves a wake-up
+//! on the way of a single write.
+
+use super::Reactor;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::system::locks::unpoisoned;
+use oxkeeper_replica::front::Front;
+use oxkeeper_replica::inbox::Item;
+use oxkeeper_replica::request::Now;
+
+/// Most replies that another thread sends. More are worth waking the reactor.
+const MOST_REPLIES: usize = 4;
+
+impl Reactor {
+    /// Does the work of this reactor's thread. It waits for no lock of the reactor, since the
+    /// caller may be in a turn of another one. Returns false if the thread has to be woken after
+    /// all.
+    pub(super) fn stand_in(&mut self, now: Now, handle: &ReactorHandle) -> bool {
+        // The thread may have woken, worked and be about to sleep again since the caller looked.
+        // Then it would miss what is left to it here, but it will look at the inbox.
+        if !handle.wakeup.is_asleep() {
+            return false;
+        }
+        let Ok(mut front) = handle.front.try_lock() else { return false };
+        let are_few = |items: &[Item]| {
+            items.len() <= MOST_REPLIES
+                && items.iter().all(|item| matches!(item, Item::Reply { .. }))
+        };
+        if !are_few(&unpoisoned(handle.shared.inbox.lock()).items) {
+            return false;
+        }
+        self.drain(now, &mut front);
+        // The replies go last: the next requests of their clients may wake the thread at once.
+        self.record(now, &mut front);
+        self.send_outputs(now, &mut front);
+        self.may_sleep_on(&front)
+    }
+
+    /// Returns whether the thread can go on sleeping.
+    fn may_sleep_on(&self, front: &Front) -> bool {
+        let has_earlier_deadline = self
+            .deadlines
+            .next_ms()
+            .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));
+        self.ready.is_empty() && front.submissions.is_empty() && !has_earlier_deadline
+    }
+}

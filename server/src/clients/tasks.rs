@@ -1,0 +1,47 @@
+//! What passes between reactors and the threads that work for them.
+
+use crate::clients::connection::{Accepted, UnsentAnswer};
+use crate::clients::deadlines::ConnectionId;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use oxkeeper_monitor::four_letter::Command;
+use oxkeeper_net::Queue;
+use oxkeeper_replica::front::LoginStep;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+/// Bound on tasks that wait for a reactor.
+const MOST_TASKS: usize = 1 << 16;
+
+/// A task that another thread gives to a reactor.
+pub enum ReactorTask {
+    Serve(Accepted),
+    /// Moves the port for clients.
+    Move(SocketAddr),
+    /// Sends the answer to a four-letter word, and ends the connection.
+    Answer {
+        connection: ConnectionId,
+        text: Vec<u8>,
+        unsent: UnsentAnswer,
+    },
+    /// Answers a client after a step of its SASL exchange.
+    Login(LoginStep),
+}
+
+/// The queue of tasks of each reactor. A new task wakes its reactor.
+pub type Tasks = Arc<[Arc<Queue<ReactorTask>>]>;
+
+pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
+    reactors.iter().map(|reactor| Queue::new(MOST_TASKS, reactor.wakeup.clone())).collect()
+}
+
+/// A four-letter word from a connection.
+#[derive(Clone, Debug)]
+pub struct Question {
+    pub reactor: usize,
+    pub connection: ConnectionId,
+    pub command: Command,
+    /// The argument of `stmk`.
+    pub mask: Option<i64>,
+    /// Expires with the connection.
+    pub alive: Weak<()>,
+}

@@ -1,0 +1,32 @@
+//! Records the last committed transaction beside the epochs. A crash between two records leaves an
+//! older one, which claims less and is therefore safe.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::locks::unpoisoned;
+use log::warn;
+use oxkeeper_proto::Milestone;
+
+/// Writes a record if it differs from the last one. Returns the record that is on the disk now.
+pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
+    let services = &dispatcher.services;
+    // Without fsync it is unknown what is durable.
+    if !services.config.storage.force_sync {
+        return None;
+    }
+    let to_remember = dispatcher.core().peer().to_remember();
+    let Some((committed, begins)) = to_remember.filter(|(committed, _)| Some(*committed) != last)
+    else {
+        return last;
+    };
+    let store = unpoisoned(services.store.lock());
+    let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
+    drop(store);
+    let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);
+    match epochs.remember(server, committed, &begins, lost_log) {
+        Ok(()) => Some(committed),
+        Err(error) => {
+            warn!("What is committed could not be noted beside the epochs: {error}");
+            last
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The threads that write files, and the recovery from them. `oxkeeper-store` and `oxkeeper-ledger`
+//! decide what is written in which order.
+
+pub mod last_committed;
+pub mod milestones;
+pub mod recovery;
+pub mod restore;
+pub mod snapshots;
+pub mod transaction_writer;

@@ -1,0 +1,153 @@
+//! Recovers the state of the server from its files.
+
+use crate::disk::transaction_writer::Replayed;
+use crate::dispatch::dispatcher::prepare_tree;
+use crate::system::failure::Failure;
+use log::{error, info, warn};
+use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
+use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::request::Now;
+use oxkeeper_store::{Opened, RealDisk, Store};
+use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Limit for the end of the server before a restore. A request to the AdminServer may hold its
+/// directory for a moment.
+const RELEASE_LIMIT: Duration = Duration::from_secs(60);
+
+pub struct Recovered {
+    pub store: Store,
+    pub tree: Tree,
+    /// The zxid of the newest snapshot.
+    pub snapshot_zxid: Option<Zxid>,
+    /// The transactions behind it.
+    pub replayed: Replayed,
+}
+
+/// As [`recover`], but waits until the server before a restore has released the directory.
+///
+/// # Errors
+/// As [`recover`].
+pub fn recover_after_restore(
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+) -> Result<Recovered, Failure> {
+    let begun = Instant::now();
+    loop {
+        match recover(config, metrics, now) {
+            Err(failure)
+                if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR
+                    && begun.elapsed() < RELEASE_LIMIT =>
+            {
+                thread::sleep(Duration::from_millis(20));
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Loads the newest snapshot and replays the log behind it.
+///
+/// # Errors
+/// The files cannot be read, are damaged, or belong to a running server.
+pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
+    let begun = Instant::now();
+    let opened = oxkeeper_ledger::open(
+        &RealDisk::shared(),
+        &config.directories(),
+        &config.open_options(),
+        config.tree_options(),
+    )?;
+    opened.notes.iter().for_each(|note| warn!("{note}"));
+    let recorder = metrics.recorder();
+    recorder.observe(Summary::StartupSnapLoadTime, begun.elapsed().as_millis() as i64);
+    let (last_zxid, needs_snapshot) = (opened.last_zxid, opened.needs_snapshot);
+    let mut recovered = load(config, opened, &recorder)?;
+    let tree = &mut recovered.tree;
+    tree.set_last_zxid(last_zxid);
+    let members = config.ensemble.as_ref().map(|ensemble| (ensemble.my_id, &ensemble.config));
+    prepare_tree(members, config.reconfig_enabled, tree, now);
+    let orphaned = tree.orphaned_owners();
+    for owner in &orphaned {
+        info!("Deleting the ephemerals of session {owner}, which is gone");
+        tree.kill_session(*owner, last_zxid, &mut NoopSink);
+    }
+    info!(
+        "Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}",
+        begun.elapsed().as_millis(),
+        tree.digest() as i64
+    );
+    recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
+    // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has
+    // to exist before. No transaction tells of deleted orphans, so the next start needs a snapshot,
+    // too.
+    if needs_snapshot || !orphaned.is_empty() {
+        write_first_snapshot(config, &mut recovered, &recorder)
+            .map_err(Failure::of("the first snapshot cannot be written"))?;
+    }
+    Ok(recovered)
+}
+
+/// Builds the tree from a snapshot and the log behind it.
+fn load(
+    config: &ServerConfig,
+    opened: Opened<Tree>,
+    recorder: &Recorder,
+) -> Result<Recovered, Failure> {
+    let begun = Instant::now();
+    let mut snapshot_zxid = None;
+    let mut tree = match opened.snapshot {
+        Some(snapshot) => {
+            info!(
+                "Reading snapshot {}",
+                config.directories().snapshots().join(&snapshot.name).display()
+            );
+            snapshot_zxid = Some(snapshot.zxid);
+            let mut tree: Tree = snapshot.state;
+            oxkeeper_ledger::place(&mut tree, snapshot.zxid, snapshot.digest);
+            tree
+        }
+        None => Tree::new(config.tree_options()),
+    };
+    let mut replayed = Replayed::default();
+    let report = |wrong: DigestMismatch| {
+        error!(
+            "Digests are not matching at {}: {:#x} was announced, the tree has {:#x}",
+            wrong.zxid, wrong.announced, wrong.actual
+        );
+    };
+    let count = |_, payload: &[u8]| {
+        replayed.txns += 1;
+        replayed.bytes += payload.len() as u64;
+    };
+    let is_right = oxkeeper_ledger::replay(&mut tree, &opened.log, count, report);
+    replayed.has_diverged = !is_right.map_err(|failure| Failure::unexpected(failure.reason))?;
+    // As in Java, an empty database has loaded nothing.
+    if snapshot_zxid.is_some() {
+        recorder.observe(Summary::StartupTxnsLoadTime, begun.elapsed().as_millis() as i64);
+        recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
+    }
+    Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed })
+}
+
+fn write_first_snapshot(
+    config: &ServerConfig,
+    recovered: &mut Recovered,
+    recorder: &Recorder,
+) -> io::Result<()> {
+    let begun = Instant::now();
+    let Recovered { store, tree, .. } = recovered;
+    let (zxid, digest) = (tree.last_zxid(), tree.digest());
+    info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
+    let writer = store.snapshot_writer(zxid, config.compression())?;
+    let file = oxkeeper_ledger::write_whole(tree, writer, config.snapshot_end(zxid, digest))?;
+    store.note_verified(&file);
+    recorder.observe(Summary::SnapshotTime, begun.elapsed().as_millis() as i64);
+    recovered.snapshot_zxid = Some(zxid);
+    recovered.replayed = Replayed::default();
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! Restores a snapshot that the AdminServer receives. It is received and checked while the server
+//! runs. Then the server stops, the snapshot replaces all files, and the server starts again in the
+//! same process.
+//!
+//! Java replaces the database under its connections, and keeps logs that do not follow it. Here
+//! connections are closed for a moment, and the files match what is served. The old files are kept
+//! aside.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::services::Services;
+use crate::system::locks::unpoisoned;
+use log::info;
+use oxkeeper_proto::Zxid;
+use oxkeeper_proto::txn::DIGEST_VERSION;
+use oxkeeper_store::RealDisk;
+use oxkeeper_store::names::{self, Compression};
+use oxkeeper_store::snapshot::{SnapshotReader, compression_of};
+use signal_hook::iterator::Handle;
+use std::fs::{self, File};
+use std::io::{self, Read, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Bytes that are received between two checks whether the server is stopping.
+const PIECE_BYTES: usize = 64 << 10;
+/// Interval of these checks while nothing is received.
+pub const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// An upload without progress ends after this time.
+const IDLE_LIMIT: Duration = Duration::from_secs(30);
+
+/// A complete and checked snapshot in a temporary file, which the next start deletes if it is not
+/// installed.
+#[derive(Debug)]
+pub struct Staged {
+    path: PathBuf,
+    compression: Compression,
+    /// The last transaction that it contains.
+    pub zxid: Zxid,
+}
+
+/// Stops the server in favour of a staged snapshot.
+pub struct RestoreRequest {
+    staged: Mutex<Option<Staged>>,
+    signals: Handle,
+}
+
+impl RestoreRequest {
+    /// `signals` are those that the server waits for: closing them ends it.
+    pub fn new(signals: Handle) -> Self {
+        Self { staged: Mutex::default(), signals }
+    }
+
+    pub fn submit(&self, staged: Staged) {
+        *unpoisoned(self.staged.lock()) = Some(staged);
+        self.signals.close();
+    }
+
+    pub fn take(&self) -> Option<Staged> {
+        unpoisoned(self.staged.lock()).take()
+    }
+}
+
+/// Receives a snapshot and checks all of it.
+///
+/// # Errors
+/// The bytes are no snapshot, their sender is too slow, the server is stopping, or the disk has
+/// failed.
+pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
+    // An upload that has stalled may still have its file when the next one comes.
+    static UPLOADS: AtomicU64 = AtomicU64::new(0);
+    let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
+    let path =
+        services.config.snap_dir().join(format!("{}restore.{number}", names::TEMPORARY_PREFIX));
+    let staged = receive(services, from, &path).and_then(|()| check(services, path.clone()));
+    if staged.is_err() {
+        // If this fails, the next start deletes the file.
+        let _ = fs::remove_file(&path);
+    }
+    staged
+}
+
+fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    let mut piece = vec![0; PIECE_BYTES];
+    let mut received_at = Instant::now();
+    loop {
+        // The rest could take an hour.
+        if services.is_stopping() {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is being stopped"));
+        }
+        match from.read(&mut piece) {
+            Ok(0) => return file.sync_all(),
+            Ok(count) => {
+                file.write_all(&piece[..count])?;
+                received_at = Instant::now();
+            }
+            Err(error)
+                if error.kind() == io::ErrorKind::TimedOut
+                    && received_at.elapsed() < IDLE_LIMIT => {}
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
+    let config = &services.config;
+    let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+    let compression = compression_of(&RealDisk::shared(), &path)?;
+    let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?;
+    let tree = oxkeeper_tree::snapshot::load(&mut reader, config.tree_options())
+        .map_err(|error| invalid(error.to_string()))?;
+    let end = reader.finish()?;
+    let zxid = end
+        .last_zxid
+        .ok_or_else(|| invalid("the snapshot does not say of which zxid it is".to_owned()))?;
+    if let Some(digest) = end.digest.filter(|digest| {
+        config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
+    }) && digest.digest != tree.digest()
+    {
+        return Err(invalid(format!(
+            "the digest of the snapshot is {:#x}, and it says {:#x}",
+            tree.digest(),
+            digest.digest
+        )));
+    }
+    let bytes = fs::metadata(&path)?.len();
+    info!(
+        "The snapshot {zxid} to be restored has come: {bytes} bytes, {} znodes, {} sessions",
+        tree.node_count(),
+        tree.session_count()
+    );
+    Ok(Staged { path, compression, zxid })
+}
+
+/// Makes a staged snapshot the only history. All threads that write files must have ended.
+///
+/// Clients refuse a server that is behind what they have seen, so zxids never go back: the snapshot
+/// counts as the state after the last transaction of the old history if that is later.
+///
+/// # Errors
+/// Those of the disk.
+pub fn install(dispatcher: &Dispatcher, staged: &Staged) -> io::Result<()> {
+    let directory = dispatcher.services.config.snap_dir();
+    let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
+    fs::rename(
+        &staged.path,
+        directory.join(format!(
+            "{}{}",
+            names::STAGED_PREFIX,
+            names::snapshot_name(zxid, staged.compression)
+        )),
+    )?;
+    File::open(&directory)?.sync_all()?;
+    unpoisoned(dispatcher.services.store.lock()).adopt_restored(zxid)?;
+    info!(
+        "Restored to {}, which follows {zxid}: the files from before were put aside",
+        staged.zxid
+    );
+    Ok(())
+}

@@ -1,0 +1,457 @@
+//! The transaction writer: it appends all waiting transactions, syncs once for all of
+//! them and has them committed. No other thread writes the log.
+
+use crate::disk::snapshots::{Begun, SnapshotRequests};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::ensemble_metrics;
+use crate::dispatch::log_work::{LogEntry, LogWork};
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{error, info, warn};
+use oxkeeper_config::dynamic::DynamicFiles;
+use oxkeeper_ledger::{Ledger, Stepped};
+use oxkeeper_monitor::metrics::{Batch, Counter, Lasting, Recorder, Stage, Summary};
+use oxkeeper_net::Wakeup;
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::core::Input;
+use oxkeeper_replica::request::Now;
+use oxkeeper_store::AppendError;
+use oxkeeper_store::txn_log::ZeroAhead;
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::{ConfigStep, DiskStep};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, SyncSender};
+use std::time::Duration;
+
+/// Interval at which a full disk is checked for free space.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Free space, and additional free space, at which a full disk is written to again. With less it
+/// would soon be full again.
+const LEAST_FREE_BYTES: u64 = 1 << 20;
+const LEAST_GAIN_BYTES: u64 = 64 << 10;
+/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
+/// about 0.3 s.
+const URGENT_TXNS: u64 = 150_000;
+/// The core of a standalone server is told once in so many transactions what is applied. It
+/// remembers their changes until then, which costs less than a report of each.
+const REPORTED_TXNS: i64 = 16;
+
+/// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
+/// writing theirs at the same time.
+struct SnapshotPace {
+    txns: u64,
+    /// Transactions since the snapshot that is being written became due.
+    skipped_txns: u64,
+    bytes_at_last: u64,
+    txns_due: u64,
+    bytes_due: Option<u64>,
+    random: u64,
+}
+
+impl SnapshotPace {
+    fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
+        let half = u64::from(snap_count / 2).max(1);
+        self.txns_due = half + self.random() % half;
+        self.bytes_due = size_limit_bytes.map(|limit| {
+            let half = (limit / 2).max(1);
+            half + self.random() % half
+        });
+    }
+
+    /// Returns the transactions until the next snapshot rolls the log. The number has no bound
+    /// while a joining member postpones it.
+    fn txns_left(&self) -> u64 {
+        self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
+    }
+
+    /// xorshift64*, which is good enough for this.
+    fn random(&mut self) -> u64 {
+        self.random ^= self.random >> 12;
+        self.random ^= self.random << 25;
+        self.random ^= self.random >> 27;
+        self.random.wrapping_mul(0x2545_f491_4f6c_dd1d)
+    }
+}
+
+/// The transactions behind the snapshot that a start has loaded. They count towards the next
+/// snapshot: otherwise a member that restarts often would never write one, and would replay more
+/// each time.
+#[derive(Clone, Copy, Default)]
+pub struct Replayed {
+    pub txns: u64,
+    pub bytes: u64,
+    /// The digest of the last transaction is not that of the tree.
+    pub has_diverged: bool,
+}
+
+/// Records how long each entry has waited since it was queued.
+fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], now_ms: u64) {
+    let waited_ms = |entry: &LogEntry| now_ms.saturating_sub(entry.queued.mono_ms) as i64;
+    match entries {
+        [entry] => recorder.observe(summary, waited_ms(entry)),
+        _ => recorder.observe_all(summary, entries.iter().map(waited_ms)),
+    }
+}
+
+/// What the transaction writer works with.
+pub struct TransactionWriter {
+    pub dispatcher: Arc<Dispatcher>,
+    pub ledger: Ledger,
+    pub wakeup: Arc<Wakeup>,
+    pub recorder: Recorder,
+    pub snapshots: SnapshotRequests,
+    /// To [`prepare_space`].
+    pub zeros: SyncSender<ZeroAhead>,
+    pub seed: u64,
+    pub replayed: Replayed,
+    /// Where a member stores a configuration that may change.
+    pub dynamic_files: Option<DynamicFiles>,
+}
+
+impl TransactionWriter {
+    /// Runs until the server stops and all queued transactions are durable and applied.
+    pub fn run(mut self) {
+        let dispatcher = self.dispatcher.clone();
+        let mut pace = self.begin_pace();
+        let mut work: Vec<LogWork> = Vec::new();
+        let mut entries: Vec<LogEntry> = Vec::new();
+        let _ = self.ledger.log().hold_reserve();
+        loop {
+            let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
+            if self.wakeup.fall_asleep(has_work) {
+                std::thread::park();
+                self.wakeup.awake();
+            }
+            dispatcher.log.take(&mut work);
+            if work.is_empty() && dispatcher.services.is_stopping() {
+                break;
+            }
+            let mut bytes = 0;
+            for work in work.drain(..) {
+                match work {
+                    LogWork::Append(entry) => {
+                        bytes += entry.payload.len();
+                        entries.push(entry);
+                    }
+                    LogWork::Config(step) => self.store_config(&step),
+                    LogWork::Step(step) => {
+                        self.write(&mut entries, &mut pace);
+                        self.step(step);
+                    }
+                }
+            }
+            self.write(&mut entries, &mut pace);
+            // Once for the whole batch: until then the leader may not be read if this is much.
+            if bytes > 0 && dispatcher.links.is_some() {
+                dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            }
+            if let Some(work) = self.ledger.log().prepare_for(pace.txns_left()) {
+                // If the helper is busy, the log extends its file itself, which is slower.
+                let _ = self.zeros.try_send(work);
+            }
+        }
+        match self.ledger.close() {
+            Ok(()) => info!("The transaction log is closed"),
+            Err(failure) => die(&failure.reason),
+        }
+    }
+
+    fn begin_pace(&mut self) -> SnapshotPace {
+        let Replayed { txns, bytes, .. } = self.replayed;
+        let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
+        let mut pace = SnapshotPace {
+            txns,
+            skipped_txns: 0,
+            bytes_at_last,
+            txns_due: 0,
+            bytes_due: None,
+            random: self.seed | 1,
+        };
+        let config = &self.dispatcher.services.config;
+        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        pace
+    }
+
+    /// Appends these transactions, syncs once for all of them, and reports them as durable.
+    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotPace) {
+        if entries.is_empty() || self.ledger.is_refusing() {
+            return entries.clear();
+        }
+        let dispatcher = self.dispatcher.clone();
+        let taken_us = clock::now_us();
+        if self.append(entries) == Appended::No {
+            return entries.clear();
+        }
+        let written_us = clock::now_us();
+        let (through, synced_us) = self.sync(written_us);
+        let now = clock::at(entries[0].queued, synced_us / 1000);
+        self.record(entries, [taken_us, written_us, synced_us]);
+        let is_member = dispatcher.links.is_some();
+        if is_member {
+            self.record_acknowledgement(entries, through, now);
+        }
+        // On a member other threads apply, too, when a quorum has acknowledged.
+        let reports = is_member || through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64;
+        let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
+        dispatcher.handle(now, applied.into_iter().chain([Input::LogSynced { through }]));
+        pace.txns += entries.len() as u64;
+        entries.clear();
+        self.snapshot_if_due(pace);
+    }
+
+    /// Records when these transactions were taken from the queue, written and durable.
+    fn record(&self, entries: &[LogEntry], [taken_us, written_us, synced_us]: [u64; 3]) {
+        let [taken_ms, written_ms, synced_ms] =
+            [taken_us / 1000, written_us / 1000, synced_us / 1000];
+        let (recorder, count) = (self.recorder.batch(), entries.len());
+        recorder.add(Counter::SyncProcessorRequestQueued, count as u64);
+        recorder.observe(Summary::SyncProcessorQueueSize, count as i64);
+        recorder.observe(Summary::SyncProcessorBatchSize, count as i64);
+        observe_waits(&recorder, Summary::SyncProcessorQueueTime, entries, taken_ms);
+        recorder.observe(Summary::SyncProcessTime, written_ms.saturating_sub(taken_ms) as i64);
+        recorder.observe_stage(Stage::LogWrite, written_us.saturating_sub(taken_us) as i64);
+        let sync_us = synced_us.saturating_sub(written_us);
+        recorder.observe_stage(Stage::LogSync, sync_us as i64);
+        recorder.observe(Summary::FsyncTime, (sync_us / 1000) as i64);
+        recorder.observe_times(
+            Summary::SyncProcessorQueueFlushTime,
+            synced_ms.saturating_sub(written_ms) as i64,
+            count as u64,
+        );
+        observe_waits(&recorder, Summary::SyncProcessorQueueAndFlushTime, entries, synced_ms);
+    }
+
+    /// Records that this member has made proposals durable.
+    fn record_acknowledgement(&self, entries: &[LogEntry], through: Zxid, now: Now) {
+        let services = &self.dispatcher.services;
+        let status = services.status.get();
+        // Observers get transactions when they are committed, and acknowledge none.
+        let acknowledges =
+            status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
+        let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
+        let Some(ensemble) = ensemble else { return };
+        ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
+        if self.dispatcher.acks.is_running() {
+            self.dispatcher.acks.acknowledged(&self.recorder, ensemble.my_id, through, now.wall_ms);
+        }
+    }
+
+    fn append(&mut self, entries: &[LogEntry]) -> Appended {
+        loop {
+            match self.ledger.append(entries) {
+                Ok(()) => return Appended::Yes,
+                // A member cannot take back what was proposed. It waits, and acknowledges nothing
+                // meanwhile.
+                Err(AppendError::NoSpace) if self.dispatcher.links.is_some() => {
+                    warn!(
+                        "No space left for the transaction log: nothing is acknowledged until \
+                         there is room again"
+                    );
+                    self.tell_health(Space::None);
+                    if self.wait_for_space(self.free_bytes()) == Space::None {
+                        return Appended::No;
+                    }
+                    self.tell_health(Space::Free);
+                    info!("There is room for the transaction log again");
+                }
+                Err(AppendError::NoSpace) => {
+                    // A standalone server refuses writes from here on, and continues to serve
+                    // reads.
+                    let free_bytes = self.free_bytes();
+                    self.tell_health(Space::None);
+                    self.dispatcher.refuse_log(entries[0].zxid);
+                    if self.wait_for_space(free_bytes) == Space::Free {
+                        self.dispatcher
+                            .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
+                        self.tell_health(Space::Free);
+                    }
+                    return Appended::No;
+                }
+                Err(AppendError::Fatal(reason)) => die(&reason),
+            }
+        }
+    }
+
+    /// Syncs the log. Returns the last durable zxid, and when it was durable, microseconds.
+    fn sync(&mut self, begun_us: u64) -> (Zxid, u64) {
+        let services = &self.dispatcher.services;
+        services.health.sync_begins(begun_us / 1000);
+        let synced = match self.ledger.sync() {
+            Ok(synced) => synced,
+            Err(failure) => die(&failure.reason),
+        };
+        let ended_us = clock::now_us();
+        let sync_us = ended_us.saturating_sub(begun_us);
+        let sync_ms = sync_us / 1000;
+        let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX)
+            > services.config.storage.fsync_warning_threshold_ms;
+        services.health.sync_ended(ended_us / 1000, is_slow.then_some(sync_ms));
+        let threshold_ms = services.config.storage.fsync_warning_threshold_ms;
+        if is_slow
+            && let Some(warning) =
+                synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms)
+        {
+            warn!("{warning}");
+            services.metrics.count_lasting(Lasting::FsyncThresholdExceeded);
+        }
+        if services
+            .config
+            .operator
+            .slow_request_ms
+            .is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms))
+        {
+            services.slow_sync.record(ended_us / 1000, sync_ms);
+        }
+        (synced.through.expect("transactions were appended before"), ended_us)
+    }
+
+    /// Stores a configuration. As in Java, a failure does not end the member: the others still have
+    /// the configuration.
+    fn store_config(&mut self, step: &ConfigStep) {
+        let Some(files) = &mut self.dynamic_files else { return };
+        let stored = match step {
+            ConfigStep::Propose(config) => files.propose(config),
+            ConfigStep::Activate(config) => files.activate(config),
+        };
+        if let Err(error) = stored {
+            error!(
+                "The configuration cannot be written beside zoo.cfg, and a restart will begin \
+                 with the old one: {error}"
+            );
+        }
+    }
+
+    /// Carries out a step of a change of role. All earlier transactions are durable.
+    fn step(&mut self, step: DiskStep) {
+        let dispatcher = self.dispatcher.clone();
+        let now = dispatcher.services.now();
+        if let DiskStep::Barrier(step) = step {
+            return dispatcher.handle(now, [Input::Done { step }]);
+        }
+        let links =
+            dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
+        let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
+        if matches!(
+            step,
+            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
+        ) {
+            // These may replace the tree that a snapshot is being written from.
+            self.snapshots.cancel();
+        }
+        let applied = dispatcher.tree().last_zxid();
+        match self.ledger.step(step, received, applied) {
+            Ok(Stepped::Unchanged) => {}
+            Ok(Stepped::Replaced(tree)) => self.replace_tree(*tree),
+            Ok(Stepped::Adopted(through)) => {
+                dispatcher.tree_for_writing().expect_digest_at(through, None)
+            }
+            Ok(Stepped::CutRefused) => {
+                dispatcher.handle(dispatcher.services.now(), [Input::CutRefused])
+            }
+            Ok(Stepped::SnapshotRefused(reason)) => {
+                error!("The leader is left, and the history stays what it was: {reason}");
+                let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
+                dispatcher
+                    .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
+            }
+            Err(failure) => die(&failure.reason),
+        }
+    }
+
+    fn replace_tree(&self, mut tree: Tree) {
+        self.dispatcher.prepare_tree(&mut tree);
+        let old = std::mem::replace(&mut *self.dispatcher.tree_for_writing(), tree);
+        // Freeing a large tree takes long, so it happens after the lock has been released.
+        drop(old);
+    }
+
+    fn snapshot_if_due(&mut self, pace: &mut SnapshotPace) {
+        let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
+        // A joining member's tree may hold transactions that were never committed.
+        if !self.dispatcher.services.status.get().is_serving() {
+            return;
+        }
+        if pace.txns <= pace.txns_due && pace.bytes_due.is_none_or(|due| bytes <= due) {
+            return;
+        }
+        let config = &self.dispatcher.services.config;
+        let is_due_by_size = pace.txns <= pace.txns_due;
+        pace.skipped_txns += pace.txns;
+        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        pace.txns = 0;
+        pace.bytes_at_last = self.ledger.log().total_bytes();
+        if let Err(failure) = self.ledger.log().roll() {
+            die(&failure.0);
+        }
+        if self.snapshots.begin(&self.dispatcher) == Begun::Busy {
+            warn!("Too busy to snap, skipping");
+            if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
+                pace.skipped_txns = 0;
+                self.snapshots.hurry();
+            }
+            return;
+        }
+        pace.skipped_txns = 0;
+    }
+
+    /// Blocks until the disk has more free space than when it was full, or the server stops.
+    fn wait_for_space(&self, free_when_full: u64) -> Space {
+        while !self.dispatcher.services.is_stopping() {
+            std::thread::sleep(SPACE_CHECK_INTERVAL);
+            if self.free_bytes() >= (free_when_full + LEAST_GAIN_BYTES).max(LEAST_FREE_BYTES) {
+                return Space::Free;
+            }
+        }
+        Space::None
+    }
+
+    fn tell_health(&self, space: Space) {
+        let services = &self.dispatcher.services;
+        services.health.disk_is_full(space != Space::Free, services.now().mono_ms);
+    }
+
+    /// Returns the free space for the log; 0 if the file system does not tell.
+    fn free_bytes(&self) -> u64 {
+        rustix::fs::statvfs(self.dispatcher.services.config.log_dir())
+            .map_or(0, |s| s.f_bavail * s.f_frsize)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Appended {
+    Yes,
+    /// The disk is full. Nothing of the batch was acknowledged.
+    No,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Space {
+    Free,
+    None,
+}
+
+/// Fills space for the log with zeros, on a thread of its own, until the other end of the channel
+/// has been dropped.
+pub fn prepare_space(work: Receiver<ZeroAhead>) {
+    // On a full disk each write asks for space again.
+    let mut has_warned = false;
+    for work in work {
+        match work.run() {
+            Ok(()) => has_warned = false,
+            Err(error) if !std::mem::replace(&mut has_warned, true) => {
+                warn!("Space for the transaction log could not be prepared: {error}");
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+/// Ends the process. After a failed write or sync nothing may be written or acknowledged any more.
+fn die(reason: &str) -> ! {
+    error!(
+        "Severe unrecoverable error, from the transaction log: {reason}. Exiting without writing \
+         anything more"
+    );
+    std::process::exit(1);
+}

@@ -1,0 +1,586 @@
+//! The core and the tree behind their locks, and the routes from them to the threads.
+//!
+//! [`Dispatcher::handle`] passes inputs to the core and carries out its outputs: transactions go to
+//! the log, packets to the links, replies to the fronts. [`Dispatcher::apply`] applies committed
+//! transactions to the tree. `locks` has the lock order.
+
+mod effects;
+
+use crate::dispatch::ensemble_metrics::{AckClock, CommitRound};
+use crate::dispatch::log_work::LogWork;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::dispatch::recording::{
+    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
+};
+use crate::dispatch::services::Services;
+use crate::dispatch::status::Status;
+use crate::peers::Host;
+use crate::peers::links::Links;
+use crate::system::clock;
+use crate::system::locks::{TreeGuard, assert_without_tree, unpoisoned};
+use effects::{AfterUnlock, CoreEffects};
+use log::{error, warn};
+use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
+use oxkeeper_net::Queue;
+use oxkeeper_proto::{OpCode, Zxid, path};
+use oxkeeper_replica::apply::{Commit, apply};
+use oxkeeper_replica::core::{Core, Input};
+use oxkeeper_replica::effects::Effects as _;
+use oxkeeper_replica::inbox::{FrontShared, Service};
+use oxkeeper_replica::meter::namespace;
+use oxkeeper_replica::request::Now;
+use oxkeeper_tree::{DigestMismatch, Tree};
+use oxkeeper_zab::{Config, PacketKind, Role, Sid};
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
+};
+
+/// A set of reactors is a word with one bit each.
+pub const MOST_REACTORS: usize = 64;
+/// Bytes from the leader that may wait for this learner's disk.
+const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
+
+pub struct Dispatcher {
+    pub services: Arc<Services>,
+    pub reactors: Vec<ReactorHandle>,
+    /// Work for the transaction writer. The credits of the connections bound it.
+    pub log: Arc<Queue<LogWork>>,
+    /// The links of a member of an ensemble.
+    pub links: Option<Arc<Links>>,
+    /// Bytes of transactions that a member's log has not written yet.
+    pub unwritten_bytes: AtomicUsize,
+    /// Whether a member serves as an observer. A reconfiguration may have changed the role that it
+    /// was started with.
+    pub is_observing: AtomicBool,
+    /// Has the committed zxid recorded at once; `None` when the server stops.
+    pub milestones: Mutex<Option<mpsc::Sender<()>>>,
+    core: Mutex<RecordedCore>,
+    tree: RwLock<Tree>,
+    /// Threads that wait to change the tree.
+    waiting_writers: AtomicUsize,
+    /// Commits in order: pushed under the core, taken under the tree.
+    commits: Mutex<Vec<Commit>>,
+    /// Those of the reactors.
+    fronts: Vec<Arc<FrontShared>>,
+    /// When the first of a member's commits was ready; 0 without any.
+    committed_ms: AtomicU64,
+    pub acks: AckClock,
+    /// Locked under the tree's write lock, so it is always free.
+    application: Mutex<ApplyRecorder>,
+}
+
+/// The core with what records its work.
+pub struct RecordedCore {
+    core: Core,
+    preparation: PreparationRecorder,
+}
+
+impl Deref for RecordedCore {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.core
+    }
+}
+
+impl DerefMut for RecordedCore {
+    fn deref_mut(&mut self) -> &mut Core {
+        &mut self.core
+    }
+}
+
+/// The tree as a turn of a reactor reads it. All reactors write to the cache line of its lock, so a
+/// turn takes it only once, unless a writer waits.
+pub struct TreeOfTurn<'a> {
+    dispatcher: &'a Dispatcher,
+    guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
+}
+
+impl<'a> TreeOfTurn<'a> {
+    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+        Self { dispatcher, guard: None }
+    }
+
+    /// Returns the tree, and calls `locked` first if it has to be locked: it may have changed.
+    pub fn get(&mut self, locked: impl FnOnce(&Tree)) -> &Tree {
+        let dispatcher = self.dispatcher;
+        self.guard.get_or_insert_with(|| {
+            let tree = dispatcher.tree();
+            locked(&tree);
+            tree
+        })
+    }
+
+    /// Unlocks the tree. Call this before anything that may take long, such as a line in the log.
+    pub fn release(&mut self) {
+        self.guard = None;
+    }
+
+    /// Unlocks the tree if a thread waits to change it.
+    pub fn let_writers_in(&mut self) {
+        if self.guard.is_some() && self.dispatcher.waiting_writers.load(Ordering::Relaxed) > 0 {
+            self.release();
+        }
+    }
+}
+
+impl Dispatcher {
+    pub fn new(
+        services: Arc<Services>,
+        reactors: Vec<ReactorHandle>,
+        log: Arc<Queue<LogWork>>,
+        links: Option<Arc<Links>>,
+        core: Core,
+        tree: Tree,
+    ) -> Arc<Self> {
+        let one_of = services
+            .config
+            .ensemble
+            .as_ref()
+            .map_or(0, |ensemble| ensemble.options.timed_acks_one_of);
+        let dispatcher = Arc::new(Self {
+            committed_ms: AtomicU64::new(0),
+            acks: AckClock::new(one_of),
+            core: Mutex::new(RecordedCore {
+                core,
+                preparation: PreparationRecorder::new(services.metrics.recorder()),
+            }),
+            application: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
+            services,
+            fronts: reactors.iter().map(|reactor| reactor.shared.clone()).collect(),
+            reactors,
+            log,
+            links,
+            unwritten_bytes: AtomicUsize::new(0),
+            is_observing: AtomicBool::new(false),
+            milestones: Mutex::default(),
+            tree: RwLock::new(tree),
+            waiting_writers: AtomicUsize::new(0),
+            commits: Mutex::default(),
+        });
+        dispatcher.count_config_node();
+        dispatcher
+    }
+
+    pub fn core(&self) -> MutexGuard<'_, RecordedCore> {
+        assert_without_tree();
+        unpoisoned(self.core.lock())
+    }
+
+    /// Returns the core, and when it was free: `now`, unless it has to be waited for.
+    fn core_since(&self, now: Now) -> (MutexGuard<'_, RecordedCore>, u64) {
+        assert_without_tree();
+        match self.core.try_lock() {
+            Ok(core) => (core, now.mono_ms),
+            Err(_) => (self.core(), clock::now_ms()),
+        }
+    }
+
+    pub fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
+        assert_without_tree();
+        TreeGuard::new(self.tree.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
+        assert_without_tree();
+        self.waiting_writers.fetch_add(1, Ordering::Relaxed);
+        let tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
+        TreeGuard::new(tree)
+    }
+
+    /// Returns the tree to be changed, and when it was free: `now`, unless it has to be waited for.
+    fn tree_for_writing_since(&self, now: Now) -> (TreeGuard<RwLockWriteGuard<'_, Tree>>, Now) {
+        assert_without_tree();
+        match self.tree.try_write() {
+            Ok(tree) => (TreeGuard::new(tree), now),
+            Err(_) => (self.tree_for_writing(), clock::later(now)),
+        }
+    }
+
+    /// Returns the links with other servers.
+    ///
+    /// # Panics
+    /// On a standalone server, whose core has nothing for them.
+    pub fn links(&self) -> &Arc<Links> {
+        self.links.as_ref().expect("only the core of a member has outputs for links")
+    }
+
+    /// Whether this server orders writes: it stands alone or leads.
+    pub fn leads(&self) -> bool {
+        self.core().peer().role() == Role::Leading
+    }
+
+    /// Passes inputs to the core and carries out its outputs. `now` is when the inputs were read.
+    pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
+        let mut after = AfterUnlock::default();
+        self.handle_locked(now, inputs, &mut after);
+        // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
+        // than our own log. Commits for learners go after the replies to our own clients.
+        let links_first = after.is_urgent || !after.answers;
+        if links_first && !after.links.is_empty() {
+            self.links().flush(&after.links);
+        }
+        if after.wakes_log {
+            self.log.wake();
+        }
+        self.wake(now, after.fronts);
+        if after.applies {
+            self.apply(now);
+        }
+        if !links_first && !after.links.is_empty() {
+            self.links().flush(&after.links);
+        }
+        if after.catches_up {
+            let through = self.tree().last_zxid();
+            self.handle(self.services.now(), [Input::Applied { through }]);
+        }
+    }
+
+    /// Does the part of [`Self::handle`] that needs the core's lock.
+    fn handle_locked(
+        &self,
+        read: Now,
+        inputs: impl IntoIterator<Item = Input>,
+        after: &mut AfterUnlock,
+    ) {
+        let (mut locked, begun_ms) = self.core_since(read);
+        let RecordedCore { core, preparation } = &mut *locked;
+        let (mut requests, mut count) = (0, 0);
+        {
+            let tree = self.tree();
+            for input in inputs {
+                requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
+                count += 1;
+                core.handle(read, &tree, input);
+            }
+        }
+        let handled_ms = if count > TIMED_INPUTS { clock::now_ms() } else { begun_ms };
+        CoreEffects::new(self, core, clock::at(read, handled_ms), &mut preparation.log_work, after)
+            .carry_out();
+        if after.applies && self.links.is_some() {
+            let _ = self.committed_ms.compare_exchange(
+                0,
+                handled_ms,
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+            );
+        }
+        let times = BatchTimes { read_ms: read.mono_ms, begun_ms, handled_ms };
+        preparation.record(&self.services, core, requests, &times);
+        if after.unwritten_bytes > 0 && self.links.is_some() {
+            self.unwritten_bytes.fetch_add(after.unwritten_bytes, Ordering::Relaxed);
+        }
+        after.wakes_log = !preparation.log_work.is_empty();
+        if after.wakes_log {
+            self.log
+                .put_all(&mut preparation.log_work)
+                .unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
+        }
+    }
+
+    /// Locks the commits that wait to be applied.
+    pub fn lock_commits(&self) -> MutexGuard<'_, Vec<Commit>> {
+        unpoisoned(self.commits.lock())
+    }
+
+    /// Applies the committed transactions, and passes replies and events to the fronts.
+    fn apply(&self, now: Now) {
+        let services = &*self.services;
+        let (mut tree, now) = self.tree_for_writing_since(now);
+        let mut application = unpoisoned(self.application.lock());
+        let ApplyRecorder { recorder, paths, written, commits } = &mut *application;
+        std::mem::swap(commits, &mut self.lock_commits());
+        let now = if commits.len() as u64 > TIMED_INPUTS { clock::later(now) } else { now };
+        paths.note_one_of(services.busy_paths.one_of());
+        let status = services.status.get();
+        let since_ms = || self.committed_ms.swap(0, Ordering::Relaxed);
+        let round = self.links.is_some().then(|| {
+            CommitRound::begin(recorder, commits, status.leads_ensemble(), since_ms(), now)
+        });
+        let mut meter = ApplyMeter {
+            recorder,
+            paths,
+            written,
+            ways: (0, 0),
+            now_ms: now.wall_ms,
+            latency: match status {
+                _ if self.links.is_none() || !status.is_serving() => None,
+                _ if status.leads_ensemble() => Some(Summary::QuorumAckLatency),
+                _ => Some(Summary::CommitPropagationLatency),
+            },
+            shortest_way_ms: None,
+            deleted_ephemerals: services.audit.is_some().then(Vec::new),
+        };
+        let effects = apply(
+            &mut tree,
+            &self.fronts,
+            commits,
+            &services.schemes,
+            services.config.max_length(),
+            &mut meter,
+        );
+        meter.finish();
+        let way_ms = meter
+            .shortest_way_ms
+            .filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
+        if let Some(round) = round {
+            round.end(recorder, clock::now_ms());
+        }
+        if !effects.digest_mismatches.is_empty() {
+            recorder.add(Counter::DigestMismatchesCount, effects.digest_mismatches.len() as u64);
+        }
+        let deleted_ephemerals = meter.deleted_ephemerals;
+        drop(tree);
+        commits.clear();
+        if let Some(way_ms) = way_ms {
+            services.health.transaction_came(now.mono_ms, way_ms);
+        }
+        services.note_paths(now, paths);
+        drop(application);
+        if let (Some(audit), Some(deleted)) = (&services.audit, deleted_ephemerals) {
+            deleted.iter().for_each(|(session, path)| audit.ephemeral_gone(*session, path));
+        }
+        for mismatch in &effects.digest_mismatches {
+            error!(
+                "The digest of transaction {} is {:#x}, its writer announced {:#x}",
+                mismatch.zxid, mismatch.actual, mismatch.announced
+            );
+        }
+        self.wake(now, effects.fronts);
+        if !effects.digest_mismatches.is_empty() && self.links.is_some() {
+            let diverged = |wrong: &DigestMismatch| Input::Diverged {
+                zxid: wrong.zxid,
+                by: wrong.actual.wrapping_sub(wrong.announced),
+            };
+            self.handle(services.now(), effects.digest_mismatches.iter().map(diverged));
+        }
+    }
+
+    /// Records how long followers took to acknowledge a timed proposal.
+    fn time_acks(&self, now: Now, inputs: &[Input]) {
+        for input in inputs {
+            if let Input::Packet { link, packet } = input
+                && packet.kind == PacketKind::ACK
+                && let Some(voter) = self.links().get(*link).and_then(|link| link.learner())
+            {
+                self.services.metrics.record(|recorder| {
+                    self.acks.acknowledged(recorder, voter, packet.zxid, now.wall_ms)
+                });
+            }
+        }
+    }
+
+    /// Takes back all queued transactions from this zxid on, for which the log has no room. The
+    /// core's lock keeps out new ones meanwhile.
+    pub fn refuse_log(&self, from: Zxid) {
+        let now = self.services.now();
+        {
+            let mut core = self.core();
+            self.log.take(&mut Vec::new());
+            let tree = self.tree();
+            // The core checks later writes against the tree alone.
+            core.handle(now, &tree, Input::Applied { through: tree.last_zxid() });
+            core.handle(now, &tree, Input::LogRefused { from });
+        }
+        self.handle(now, []);
+    }
+
+    /// Wakes the fronts in this bit set, whose inboxes have new items since `now`.
+    fn wake(&self, now: Now, mut fronts: u64) {
+        while fronts != 0 {
+            self.reactors[fronts.trailing_zeros() as usize].serve_or_wake(now);
+            fronts &= fronts - 1;
+        }
+    }
+
+    /// Adopts what the core serves from now on. Returns what the fronts serve: a leader may leave
+    /// its clients to the others.
+    pub fn change_service(&self, service: Service, role: Role, now_ms: u64) -> Service {
+        if matches!(service, Service::Full | Service::ReadOnly) {
+            self.services.begin_service(now_ms);
+        }
+        let leads = self.links.is_some() && role == Role::Leading;
+        self.is_observing.store(role == Role::Observing, Ordering::Relaxed);
+        if let Some(unavailable_ms) =
+            self.services.health.service_changed(service == Service::Full, now_ms)
+        {
+            self.services.metrics.record(|recorder| {
+                recorder.observe(Summary::UnavailableTime, unavailable_ms as i64);
+                if leads {
+                    recorder.observe(Summary::LeaderUnavailableTime, unavailable_ms as i64);
+                }
+            });
+        }
+        let leaves_clients = leads
+            && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
+        self.services.status.set(match service {
+            Service::Full if leaves_clients => Status::LeadingWithoutClients,
+            Service::Full if leads => Status::Leading,
+            Service::Full => Status::Serving,
+            Service::ReadOnly | Service::Kept | Service::Waiting | Service::None => Status::Joining,
+        });
+        if service == Service::Full
+            && let Some(milestones) = &*unpoisoned(self.milestones.lock())
+        {
+            let _ = milestones.send(());
+        }
+        if leaves_clients { Service::None } else { service }
+    }
+
+    /// Adds to a tree from files what the configuration says.
+    pub fn prepare_tree(&self, tree: &mut Tree) {
+        let members = self.links.is_some().then(|| {
+            let core = self.core();
+            (core.peer().me(), core.peer().config().clone())
+        });
+        let members = members.as_ref().map(|(me, members)| (*me, members));
+        prepare_tree(members, self.services.config.reconfig_enabled, tree, self.services.now());
+        self.count_config_node();
+    }
+
+    /// Counts a write of the configuration node, as Java does when a member sets it.
+    fn count_config_node(&self) {
+        if self.links.is_some() {
+            let bytes = path::CONFIG.len() + self.core().peer().config().to_text().len();
+            let name = namespace(path::CONFIG).expect("the path is not the root");
+            self.services.metrics.record(|recorder| {
+                recorder.observe_for(SummarySet::WritePerNamespace, name, bytes as i64)
+            });
+        }
+    }
+
+    /// Logs a slow request with what is known of the cause.
+    pub fn log_slow_request(&self, op: OpCode, latency_ms: u64) {
+        let cause = match self.services.slow_sync.delayed(clock::now_ms(), latency_ms) {
+            Some(sync_ms) => {
+                let waited =
+                    if op.is_read() { ", and it waited behind a write of its session" } else { "" };
+                format!("a sync of the log took {sync_ms} ms{waited}")
+            }
+            None => format!(
+                "no sync of the log took long; {} requests are in work",
+                self.core().in_flight()
+            ),
+        };
+        warn!("Slow request: {} took {latency_ms} ms: {cause}", op.short_name());
+    }
+
+    /// Describes the state for a thread dump, without waiting for a lock.
+    pub fn summary(&self) -> String {
+        let core = match self.core.try_lock() {
+            Ok(core) => format!("{:?}, {} requests in work", core.peer().role(), core.in_flight()),
+            Err(_) => "the core is held by a thread".to_owned(),
+        };
+        let tree = if self.tree.try_read().is_ok() { "" } else { ", the tree is held for writing" };
+        format!("{core}{tree}{}", if self.services.is_stopping() { ", stopping" } else { "" })
+    }
+}
+
+impl Host for Dispatcher {
+    fn now(&self) -> Now {
+        self.services.now()
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.services.is_stopping()
+    }
+
+    fn next_timer_ms(&self) -> Option<u64> {
+        self.core().next_timer_ms()
+    }
+
+    fn handle_inputs(&self, now: Now, inputs: &mut Vec<Input>) {
+        self.services.health.hear(now.mono_ms, inputs);
+        if self.acks.is_running() {
+            self.time_acks(now, inputs);
+        }
+        self.handle(now, inputs.drain(..));
+    }
+
+    /// Requests from learners need no such bound: the credits of their clients limit them.
+    fn is_log_behind(&self) -> bool {
+        self.unwritten_bytes.load(Ordering::Relaxed) > LONGEST_UNWRITTEN_BYTES
+    }
+
+    fn move_client_port(&self, address: SocketAddr) {
+        // The first reactor has the listener.
+        if !self.reactors[0].move_port(address) {
+            error!("Too many connections at once: clients cannot be moved to {address}");
+        }
+    }
+}
+
+/// Adds the members to a tree from files. Without reconfigurations, `/zookeeper/config` shows what
+/// this server's own file says.
+pub fn prepare_tree(
+    members: Option<(Sid, &Config)>,
+    reconfig_enabled: bool,
+    tree: &mut Tree,
+    now: Now,
+) {
+    let Some((me, members)) = members else { return };
+    match reconfig_enabled {
+        true => oxkeeper_ledger::show_members(me, members, tree, now.wall_ms),
+        false => {
+            tree.show_config(&members.to_text(), Zxid(members.version.cast_signed()), now.wall_ms)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::recovery::{Recovered, recover};
+    use oxkeeper_auth::{SchemeOptions, Schemes};
+    use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_monitor::metrics::Metrics;
+    use oxkeeper_net::Wakeup;
+    use oxkeeper_net::mio::Poll;
+    use oxkeeper_replica::request::ConnId;
+    use std::path::Path;
+
+    /// Returns the dispatcher of a standalone server without threads.
+    fn standalone(directory: &Path) -> Arc<Dispatcher> {
+        let arguments = ["0".to_owned(), directory.display().to_string()];
+        let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else {
+            panic!("a port and a directory start a server")
+        };
+        let config = oxkeeper_config::load(&request).expect("valid").config;
+        let (metrics, now) = (Metrics::new(), clock::now());
+        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else {
+            panic!("an empty directory opens")
+        };
+        let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).expect("the usual ones"));
+        let (core, front) = (
+            Core::standalone(config.core_options(), schemes.clone(), &tree, now),
+            config.front_options(now),
+        );
+        let services =
+            Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+        let reactor =
+            ReactorHandle::new(0, &Poll::new().expect("a poll"), &services, front, &Arc::default())
+                .expect("a waker");
+        let log = Queue::new(usize::MAX, Wakeup::of_thread(std::thread::current()));
+        Dispatcher::new(services, vec![reactor], log, None, core, tree)
+    }
+
+    #[test]
+    fn a_full_disk_takes_back_nothing_that_is_durable() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dispatcher = standalone(directory.path());
+        let open = |slot| Input::OpenSession {
+            connection: ConnId { front: 0, slot, generation: 0 },
+            timeout_ms: 30_000,
+        };
+        dispatcher.handle(clock::now(), (0..3).map(open));
+        dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
+        dispatcher.refuse_log(Zxid(3));
+        assert_eq!(dispatcher.tree().session_count(), 2);
+        assert_eq!(dispatcher.core().in_flight(), 0);
+        assert_eq!(dispatcher.core().last_proposed(), Zxid(2));
+    }
+}

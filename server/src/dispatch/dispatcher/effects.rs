@@ -1,0 +1,148 @@
+//! Carries out the core's outputs: hands them to the queues of the threads, the links and the
+//! inboxes of the fronts.
+//!
+//! This happens under the core's lock, so that each of them keeps the core's order. Whatever may
+//! take longer is left for [`AfterUnlock`].
+
+use super::Dispatcher;
+use crate::dispatch::log_work::{LogEntry, LogWork};
+use crate::dispatch::recording::being_synchronised;
+use crate::peers::link::Link;
+use crate::peers::links::Task;
+use crate::system::locks::unpoisoned;
+use bytes::Bytes;
+use oxkeeper_monitor::metrics::Summary;
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::apply::Commit;
+use oxkeeper_replica::core::Core;
+use oxkeeper_replica::effects::Effects;
+use oxkeeper_replica::inbox::{Item, Service};
+use oxkeeper_replica::request::Now;
+use oxkeeper_zab::{ConfigStep, DiskStep, PacketKind, PeerStep, Role};
+use std::sync::{Arc, MutexGuard};
+
+/// The outputs of one batch of inputs.
+pub struct CoreEffects<'a> {
+    dispatcher: &'a Dispatcher,
+    core: &'a mut Core,
+    /// Locked from the first commit on.
+    commits: Option<MutexGuard<'a, Vec<Commit>>>,
+    /// When the core had handled the batch.
+    handled: Now,
+    /// Gets the work for the log, in order.
+    log: &'a mut Vec<LogWork>,
+    /// Gets what remains to be done.
+    after: &'a mut AfterUnlock,
+}
+
+/// What remains to be done without the core's lock.
+#[derive(Default)]
+pub struct AfterUnlock {
+    /// The transaction writer has new work.
+    pub wakes_log: bool,
+    /// Bytes of the transactions for it.
+    pub unwritten_bytes: usize,
+    /// Links with queued packets.
+    pub links: Vec<Arc<Link>>,
+    /// A quorum waits for one of these packets.
+    pub is_urgent: bool,
+    /// Fronts with new items in their inboxes, one bit each.
+    pub fronts: u64,
+    /// There are commits to apply.
+    pub applies: bool,
+    /// A client of this server waits for one of them.
+    pub answers: bool,
+    /// The core needs the last zxid of the tree.
+    pub catches_up: bool,
+}
+
+impl<'a> CoreEffects<'a> {
+    pub fn new(
+        dispatcher: &'a Dispatcher,
+        core: &'a mut Core,
+        handled: Now,
+        log: &'a mut Vec<LogWork>,
+        after: &'a mut AfterUnlock,
+    ) -> Self {
+        Self { dispatcher, core, commits: None, handled, log, after }
+    }
+}
+
+impl Effects for CoreEffects<'_> {
+    fn core(&mut self) -> &mut Core {
+        self.core
+    }
+
+    fn append(&mut self, zxid: Zxid, payload: Bytes) {
+        if self.dispatcher.links.is_some() && self.core.peer().role() == Role::Leading {
+            self.dispatcher.acks.proposed(zxid, &payload);
+        }
+        self.after.unwritten_bytes += payload.len();
+        self.log.push(LogWork::Append(LogEntry { zxid, payload, queued: self.handled }));
+    }
+
+    fn disk_step(&mut self, step: DiskStep) {
+        self.log.push(LogWork::Step(step));
+    }
+
+    fn peer_step(&mut self, step: PeerStep) {
+        let links = self.dispatcher.links();
+        match step {
+            PeerStep::Send { link, packet } => {
+                self.after.is_urgent |=
+                    !matches!(packet.kind, PacketKind::COMMIT | PacketKind::INFORM);
+                links.send(link, &packet, &mut self.after.links);
+            }
+            PeerStep::Synchronise { link, job } => {
+                let services = &self.dispatcher.services;
+                let running = being_synchronised(self.core.peer());
+                services
+                    .metrics
+                    .record(|recorder| recorder.observe(Summary::InflightSnapCount, running));
+                let log_share = services
+                    .config
+                    .ensemble
+                    .as_ref()
+                    .and_then(|own| own.options.snapshot_size_factor);
+                links.synchronise(link, job, &services.store, log_share);
+            }
+            PeerStep::Close { link } => links.close(link),
+            step => links.submit(Task::Step(step)),
+        }
+    }
+
+    fn config_step(&mut self, step: ConfigStep) {
+        self.dispatcher.links().submit(Task::Config(step.clone()));
+        self.log.push(LogWork::Config(step));
+    }
+
+    fn apply(&mut self, commits: &mut Vec<Commit>) {
+        self.after.applies = true;
+        self.after.answers |= commits.iter().any(|commit| commit.origin.is_some());
+        let waiting = self.commits.get_or_insert_with(|| self.dispatcher.lock_commits());
+        if waiting.is_empty() {
+            std::mem::swap(&mut **waiting, commits);
+        } else {
+            waiting.append(commits);
+        }
+    }
+
+    fn tell_front(&mut self, front: u16, item: Item) {
+        self.after.fronts |= 1 << front;
+        unpoisoned(self.dispatcher.reactors[usize::from(front)].shared.inbox.lock())
+            .items
+            .push(item);
+    }
+
+    fn serve(&mut self, service: Service) {
+        let service =
+            self.dispatcher.change_service(service, self.core.peer().role(), self.handled.mono_ms);
+        for front in 0..self.dispatcher.reactors.len() {
+            self.tell_front(front as u16, Item::Serve(service));
+        }
+    }
+
+    fn catch_up(&mut self) {
+        self.after.catches_up = true;
+    }
+}

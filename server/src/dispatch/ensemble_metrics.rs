@@ -1,0 +1,232 @@
+//! Metrics that only members of an ensemble have: Java's commit processor, the way of a proposal,
+//! and its acknowledgements.
+
+use crate::dispatch::log_work::LogEntry;
+use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::metrics::{Counter, Recorder, Summary, SummarySet};
+use oxkeeper_proto::records::TxnHeader;
+use oxkeeper_proto::{Reader, Record, SessionId, Zxid};
+use oxkeeper_replica::apply::{Commit, Outcome};
+use oxkeeper_replica::request::Now;
+use oxkeeper_zab::Sid;
+use std::collections::VecDeque;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Returns when the leader has made a transaction, ms since 1970.
+fn made_ms(payload: &[u8]) -> Option<i64> {
+    TxnHeader::read(&mut Reader::new(payload)).ok().map(|header| header.time)
+}
+
+/// Adds a latency between two clocks. As in Java, one that is negative is no latency.
+fn observe_latency(recorder: &Recorder, summary: Summary, latency_ms: i64) {
+    if latency_ms >= 0 {
+        recorder.observe(summary, latency_ms);
+    }
+}
+
+/// Records how long proposals took to arrive here, and to be acknowledged.
+pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: bool, now: Now) {
+    for entry in entries {
+        let Some(made_ms) = made_ms(&entry.payload) else { continue };
+        if is_learner {
+            // Each clock cuts its milliseconds off, so the difference may be one too low.
+            let waited_ms = (now.mono_ms.saturating_sub(entry.queued.mono_ms) as i64 - 1).max(0);
+            observe_latency(recorder, Summary::ProposalLatency, now.wall_ms - waited_ms - made_ms);
+        }
+        observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - made_ms);
+    }
+}
+
+/// A batch of commits that is applied in one go. Java's commit processor takes them one by one.
+pub struct CommitRound {
+    begun_ms: u64,
+    txns: u64,
+    /// Reads that clients had submitted between two of their writes.
+    reads: u64,
+    /// Sessions of this server's clients with a write in the batch.
+    sessions: u64,
+}
+
+impl CommitRound {
+    /// Records what waited. `since_ms` is when the first of the commits was ready. As in Java, a
+    /// leader counts all writes as its own.
+    pub fn begin(
+        recorder: &Recorder,
+        commits: &[Commit],
+        is_leading: bool,
+        since_ms: u64,
+        now: Now,
+    ) -> Self {
+        let waited_ms = now.mono_ms.saturating_sub(since_ms) as i64;
+        let mut round = Self { begun_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
+        let mut last = SessionId::NONE;
+        for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. }))
+        {
+            round.txns += 1;
+            let Some(origin) = &commit.origin else {
+                let time = if is_leading {
+                    Summary::LocalWriteCommittedTime
+                } else {
+                    Summary::ServerWriteCommittedTime
+                };
+                recorder.observe(time, waited_ms);
+                continue;
+            };
+            let reads = origin.before.len() as u64;
+            recorder.observe(Summary::LocalWriteCommittedTime, waited_ms);
+            recorder.observe(
+                Summary::WriteCommitProcTime,
+                now.mono_ms.saturating_sub(origin.received_ms) as i64,
+            );
+            recorder.observe(Summary::RequestsInSessionQueue, reads as i64 + 1);
+            recorder.observe(Summary::ReadsAfterWriteInSessionQueue, reads as i64);
+            round.reads += reads;
+            round.sessions +=
+                u64::from(std::mem::replace(&mut last, origin.session) != origin.session);
+        }
+        if round.txns > 0 {
+            recorder.add(Counter::RequestCommitQueued, round.txns);
+            recorder.observe(Summary::CommitCommitProcRequestQueued, round.txns as i64);
+            recorder.observe(Summary::ReadCommitProcRequestQueued, round.reads as i64);
+        }
+        round
+    }
+
+    /// Records how long it took to apply them.
+    pub fn end(self, recorder: &Recorder, now_ms: u64) {
+        if self.txns == 0 {
+            return;
+        }
+        let took_ms = now_ms.saturating_sub(self.begun_ms) as i64;
+        recorder.observe(Summary::WriteBatchTimeInCommitProcessor, took_ms);
+        recorder.observe(Summary::CommitProcessTime, took_ms);
+        recorder.observe(Summary::WriteCommitProcIssued, self.txns as i64);
+        recorder.observe(Summary::ReadsIssuedFromSessionQueue, self.reads as i64);
+        recorder.observe(Summary::SessionQueuesDrained, self.sessions as i64);
+        recorder.observe_times(Summary::WriteFinalProcTime, took_ms / self.txns as i64, self.txns);
+    }
+}
+
+/// Bound on timed proposals, and the time for which their acknowledgements count.
+const MOST_TIMED: usize = 8;
+const LONGEST_MS: i64 = 60_000;
+
+/// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
+/// `leader.ackLoggingFrequency`.
+pub struct AckClock {
+    /// 0: none.
+    one_of: i64,
+    timed: Mutex<VecDeque<Timed>>,
+    /// Their number, to be read without the lock.
+    count: AtomicUsize,
+}
+
+struct Timed {
+    zxid: Zxid,
+    made_ms: i64,
+    acknowledged: Vec<Sid>,
+}
+
+impl AckClock {
+    pub fn new(one_of: i64) -> Self {
+        Self { one_of: one_of.max(0), timed: Mutex::default(), count: AtomicUsize::new(0) }
+    }
+
+    /// Notes a proposal.
+    pub fn proposed(&self, zxid: Zxid, payload: &[u8]) {
+        if self.one_of == 0 || zxid.0 % self.one_of != 0 {
+            return;
+        }
+        let Some(made_ms) = made_ms(payload) else { return };
+        let mut timed = unpoisoned(self.timed.lock());
+        if timed.len() >= MOST_TIMED {
+            timed.pop_front();
+        }
+        timed.push_back(Timed { zxid, made_ms, acknowledged: Vec::new() });
+        self.count.store(timed.len(), Ordering::Relaxed);
+    }
+
+    /// Whether an acknowledgement may be of interest.
+    pub fn is_running(&self) -> bool {
+        self.count.load(Ordering::Relaxed) > 0
+    }
+
+    /// Records that a voter has acknowledged everything through this zxid.
+    pub fn acknowledged(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
+        let mut timed = unpoisoned(self.timed.lock());
+        for one in
+            timed.iter_mut().filter(|one| one.zxid <= through && !one.acknowledged.contains(&voter))
+        {
+            one.acknowledged.push(voter);
+            if now_ms >= one.made_ms {
+                recorder.observe_for(
+                    SummarySet::AckLatency,
+                    &voter.0.to_string(),
+                    now_ms - one.made_ms,
+                );
+            }
+        }
+        timed.retain(|one| now_ms - one.made_ms < LONGEST_MS);
+        self.count.store(timed.len(), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_monitor::metrics::Metrics;
+
+    fn payload(time: i64) -> Vec<u8> {
+        let mut payload = Vec::new();
+        TxnHeader { client_id: 1, cxid: 2, zxid: 3, time, kind: -1 }.write(&mut payload);
+        payload
+    }
+
+    #[test]
+    fn each_voter_is_timed_once_for_a_proposal() {
+        let metrics = Metrics::new();
+        let recorder = metrics.recorder();
+        let acks = AckClock::new(10);
+        acks.proposed(Zxid(11), &payload(1_000));
+        assert!(!acks.is_running());
+        acks.proposed(Zxid(20), &payload(1_000));
+        assert!(acks.is_running());
+        for (voter, through, now_ms) in
+            [(1, 19, 1_001), (1, 21, 1_005), (1, 22, 1_090), (2, 20, 1_007), (3, 20, 999)]
+        {
+            acks.acknowledged(&recorder, Sid(voter), Zxid(through), now_ms);
+        }
+        let seen: Vec<(String, u64, i64)> = metrics
+            .read()
+            .summary_set(SummarySet::AckLatency)
+            .iter()
+            .map(|(sid, summary)| (sid.clone(), summary.count, summary.sum))
+            .collect();
+        assert_eq!(seen, [("1".to_owned(), 1, 5), ("2".to_owned(), 1, 7)]);
+        acks.acknowledged(&recorder, Sid(1), Zxid(30), 1_000 + LONGEST_MS);
+        assert!(!acks.is_running());
+    }
+
+    #[test]
+    fn latencies_between_two_clocks_are_not_negative() {
+        let metrics = Metrics::new();
+        let recorder = metrics.recorder();
+        let entry = |made_ms, mono_ms| LogEntry {
+            zxid: Zxid(1),
+            payload: payload(made_ms).into(),
+            queued: Now { mono_ms, wall_ms: 0 },
+        };
+        let now = Now { mono_ms: 500, wall_ms: 10_000 };
+        record_proposals(
+            &recorder,
+            &[entry(9_990, 495), entry(9_998, 495), entry(10_001, 495)],
+            true,
+            now,
+        );
+        let reading = metrics.read();
+        let seen = |summary| (reading.summary(summary).count, reading.summary(summary).sum);
+        assert_eq!(seen(Summary::ProposalLatency), (1, 6));
+        assert_eq!(seen(Summary::ProposalAckCreationLatency), (2, 12));
+    }
+}

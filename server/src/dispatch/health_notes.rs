@@ -1,0 +1,296 @@
+//! What the threads note for the server's health while they work. `operator::health` reads it.
+
+use crate::system::locks::unpoisoned;
+use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::health::{
+    ClockFacts, Contact, EnsembleFacts, Facts, Health, Past, SyncFacts, assess,
+};
+use oxkeeper_replica::core::Input;
+use oxkeeper_replica::request::Now;
+use oxkeeper_zab::{Config, LinkId, Notification, Peer, Role, Sid};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Bound on remembered terms.
+const MOST_TERMS: usize = 16;
+/// Slow syncs within this time belong together.
+const SYNCS_APART_MS: u64 = 60_000;
+/// The least jump of the clock that counts. NTP moves it by less.
+const LEAST_JUMP_MS: i64 = 5_000;
+/// The shortest way of a transaction is that of one to two such periods.
+const WAY_PERIOD_MS: u64 = 60_000;
+
+/// What the threads note, apart from the state of the core.
+pub struct HealthNotes {
+    service: Mutex<ServiceLog>,
+    contacts: Mutex<BTreeMap<Sid, Contact>>,
+    /// When the server that this one learns from was heard last; 0 for never.
+    leader_heard_ms: AtomicU64,
+    /// 0: the disk has room.
+    disk_full_since_ms: AtomicU64,
+    /// 0: no sync is being carried out.
+    sync_began_ms: AtomicU64,
+    syncs: Mutex<SyncFacts>,
+    clock: Mutex<ClockLog>,
+    past: Mutex<Past>,
+    /// The members at the last look, with real hosts in place of wildcards.
+    reached: Mutex<Option<Config>>,
+}
+
+struct ServiceLog {
+    is_serving: bool,
+    since_ms: u64,
+    terms_ms: Vec<u64>,
+}
+
+/// The shortest ways of transactions from the leader's clock to ours.
+#[derive(Default)]
+struct ClockLog {
+    /// Wall clock less monotonic clock.
+    difference_ms: Option<i64>,
+    jump: Option<(i64, u64)>,
+    /// When the present period began, its shortest way, and that of the period before.
+    period_ms: u64,
+    present_ms: Option<i64>,
+    before_ms: Option<i64>,
+}
+
+impl HealthNotes {
+    pub fn new(now_ms: u64, is_serving: bool) -> Self {
+        Self {
+            service: Mutex::new(ServiceLog { is_serving, since_ms: now_ms, terms_ms: Vec::new() }),
+            contacts: Mutex::default(),
+            leader_heard_ms: AtomicU64::new(0),
+            disk_full_since_ms: AtomicU64::new(0),
+            sync_began_ms: AtomicU64::new(0),
+            syncs: Mutex::default(),
+            clock: Mutex::default(),
+            past: Mutex::default(),
+            reached: Mutex::default(),
+        }
+    }
+
+    /// Returns the facts about the ensemble, for a member that was started with `at_start`.
+    pub fn ensemble(&self, at_start: &EnsembleConfig, peer: &Peer) -> EnsembleFacts {
+        EnsembleFacts {
+            me: peer.me(),
+            role: peer.role(),
+            leader: peer.upstream(),
+            config: self.with_known_hosts(at_start, peer.config()),
+            leader_heard_ms: noted(&self.leader_heard_ms)
+                .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
+            contacts: unpoisoned(self.contacts.lock()).clone(),
+            learners: peer.learners(),
+            last_proposed: peer.last_proposed(),
+        }
+    }
+
+    /// Returns since when the server has served or not served, and when its last terms began.
+    pub fn service(&self) -> (u64, Vec<u64>) {
+        let service = unpoisoned(self.service.lock());
+        (service.since_ms, service.terms_ms.clone())
+    }
+
+    pub fn disk_full_since_ms(&self) -> Option<u64> {
+        noted(&self.disk_full_since_ms)
+    }
+
+    pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {
+        let running_since_ms = noted(&self.sync_began_ms);
+        SyncFacts { threshold_ms, running_since_ms, ..*unpoisoned(self.syncs.lock()) }
+    }
+
+    pub fn clock(&self, now: Now) -> ClockFacts {
+        unpoisoned(self.clock.lock()).facts(now)
+    }
+
+    /// Judges these facts. Findings remember since when they have lasted.
+    pub fn assess(&self, facts: &Facts) -> Health {
+        assess(facts, &mut unpoisoned(self.past.lock()))
+    }
+
+    fn with_known_hosts(&self, at_start: &EnsembleConfig, config: &Config) -> Config {
+        let mut reached = unpoisoned(self.reached.lock());
+        let now = reached.as_ref().map_or_else(
+            || at_start.copy.with_known_hosts(config),
+            |before| config.with_hosts_from(&[before]),
+        );
+        reached.insert(now).clone()
+    }
+
+    /// Notes that the server serves from now on, or no longer. Returns how long it had not served
+    /// before.
+    pub fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
+        let mut service = unpoisoned(self.service.lock());
+        if is_serving == service.is_serving {
+            return None;
+        }
+        let lasted_ms = now_ms.saturating_sub(std::mem::replace(&mut service.since_ms, now_ms));
+        service.is_serving = is_serving;
+        if !is_serving {
+            return None;
+        }
+        if service.terms_ms.len() >= MOST_TERMS {
+            service.terms_ms.remove(0);
+        }
+        service.terms_ms.push(now_ms);
+        Some(lasted_ms)
+    }
+
+    /// Notes what the inputs of a member tell about other members.
+    pub fn hear(&self, now_ms: u64, inputs: &[Input]) {
+        for input in inputs {
+            match input {
+                Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => {
+                    self.leader_heard_ms.store(now_ms, Ordering::Relaxed)
+                }
+                Input::ElectionLink { peer, is_up } => {
+                    let mut contacts = unpoisoned(self.contacts.lock());
+                    let contact = contacts.entry(*peer).or_default();
+                    (contact.is_connected, contact.changed_ms) = (*is_up, now_ms);
+                    contact.heard_ms = if *is_up { Some(now_ms) } else { contact.heard_ms };
+                }
+                Input::Notification { from, message } => {
+                    let said = Notification::decode(message)
+                        .ok()
+                        .and_then(|notification| notification.config?.ok());
+                    let mut contacts = unpoisoned(self.contacts.lock());
+                    let contact = contacts.entry(*from).or_default();
+                    contact.heard_ms = Some(now_ms);
+                    contact.voters = said.map(|config| (config.version, config.voters().collect()));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Notes that the disk has no room for the log, or has room again.
+    pub fn disk_is_full(&self, is_full: bool, now_ms: u64) {
+        self.disk_full_since_ms.store(if is_full { now_ms } else { 0 }, Ordering::Relaxed);
+    }
+
+    /// Notes that a sync of the log begins.
+    pub fn sync_begins(&self, now_ms: u64) {
+        self.sync_began_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    /// Notes that the sync has ended; `slow_ms` is its duration if it was slow.
+    pub fn sync_ended(&self, now_ms: u64, slow_ms: Option<u64>) {
+        self.sync_began_ms.store(0, Ordering::Relaxed);
+        let Some(slow_ms) = slow_ms else { return };
+        let mut syncs = unpoisoned(self.syncs.lock());
+        if syncs.slow == 0 || now_ms.saturating_sub(syncs.last_ms) > SYNCS_APART_MS {
+            *syncs = SyncFacts { first_ms: now_ms, ..SyncFacts::default() };
+        }
+        (syncs.slow, syncs.last_ms, syncs.longest_ms) =
+            (syncs.slow + 1, now_ms, syncs.longest_ms.max(slow_ms));
+    }
+
+    /// Notes how long a transaction has taken from the leader's clock to ours, the shortest of a
+    /// batch.
+    pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
+        let mut clock = unpoisoned(self.clock.lock());
+        clock.turn(now_ms);
+        clock.present_ms =
+            Some(clock.present_ms.map_or(way_ms, |present_ms| present_ms.min(way_ms)));
+    }
+}
+
+impl ClockLog {
+    fn turn(&mut self, now_ms: u64) {
+        let age_ms = now_ms.saturating_sub(self.period_ms);
+        if age_ms >= WAY_PERIOD_MS {
+            let ended = self.present_ms.take().filter(|_| age_ms < 2 * WAY_PERIOD_MS);
+            (self.before_ms, self.period_ms) = (ended, now_ms);
+        }
+    }
+
+    fn facts(&mut self, now: Now) -> ClockFacts {
+        self.turn(now.mono_ms);
+        let difference_ms = now.wall_ms - now.mono_ms as i64;
+        let jump_ms = self
+            .difference_ms
+            .replace(difference_ms)
+            .map_or(0, |before_ms| difference_ms - before_ms);
+        if jump_ms.abs() >= LEAST_JUMP_MS {
+            self.jump = Some((jump_ms, now.mono_ms));
+            // Ways that were measured with the old clock.
+            (self.present_ms, self.before_ms) = (None, None);
+        }
+        ClockFacts {
+            jump: self.jump,
+            ahead_ms: self.present_ms.into_iter().chain(self.before_ms).min(),
+        }
+    }
+}
+
+fn noted(at_ms: &AtomicU64) -> Option<u64> {
+    Some(at_ms.load(Ordering::Relaxed)).filter(|at_ms| *at_ms > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: Now = Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 };
+
+    fn later(ms: u64, jump_ms: i64) -> Now {
+        Now { mono_ms: START.mono_ms + ms, wall_ms: START.wall_ms + ms as i64 + jump_ms }
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_is_noticed_and_a_drift_is_not() {
+        let mut clock = ClockLog::default();
+        for second in 0..100 {
+            assert_eq!(clock.facts(later(second * 1000, second as i64 * 100)).jump, None);
+        }
+        assert_eq!(
+            clock.facts(later(100_000, 9_900 - 3_600_000)).jump,
+            Some((-3_600_000, START.mono_ms + 100_000))
+        );
+    }
+
+    #[test]
+    fn the_shortest_way_counts_for_one_to_two_periods() {
+        let monitor = HealthNotes::new(START.mono_ms, true);
+        let ahead = |ms| unpoisoned(monitor.clock.lock()).facts(later(ms, 0)).ahead_ms;
+        assert_eq!(ahead(0), None);
+        monitor.transaction_came(START.mono_ms + 1, 700);
+        monitor.transaction_came(START.mono_ms + 2, -30);
+        monitor.transaction_came(START.mono_ms + 3, 500);
+        assert_eq!(ahead(59_000), Some(-30));
+        assert_eq!(ahead(61_000), Some(-30));
+        monitor.transaction_came(START.mono_ms + 62_000, 400);
+        assert_eq!(ahead(122_000), Some(400));
+        assert_eq!(ahead(400_000), None);
+    }
+
+    #[test]
+    fn terms_and_the_time_without_service_are_noted() {
+        let monitor = HealthNotes::new(1_000, false);
+        assert_eq!(monitor.service_changed(true, 1_500), Some(500));
+        assert_eq!(monitor.service_changed(true, 1_600), None);
+        assert_eq!(monitor.service_changed(false, 2_000), None);
+        assert_eq!(monitor.service_changed(false, 2_500), None);
+        assert_eq!(monitor.service_changed(true, 3_000), Some(1_000));
+        assert_eq!(unpoisoned(monitor.service.lock()).terms_ms, [1_500, 3_000]);
+    }
+
+    #[test]
+    fn slow_syncs_belong_together_for_a_minute() {
+        let monitor = HealthNotes::new(0, true);
+        for (at_ms, slow_ms) in [(1_000, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
+            monitor.sync_begins(at_ms - 1);
+            assert_eq!(noted(&monitor.sync_began_ms), Some(at_ms - 1));
+            monitor.sync_ended(at_ms, slow_ms);
+        }
+        let seen = *unpoisoned(monitor.syncs.lock());
+        assert_eq!(
+            (seen.slow, seen.first_ms, seen.last_ms, seen.longest_ms),
+            (2, 1_000, 50_000, 3_000)
+        );
+        monitor.sync_ended(200_000, Some(1_100));
+        assert_eq!(unpoisoned(monitor.syncs.lock()).slow, 1);
+    }
+}

@@ -1,0 +1,119 @@
+//! A reactor as other threads see it.
+
+use crate::dispatch::services::Services;
+use crate::system::locks::unpoisoned;
+use oxkeeper_net::Wakeup;
+use oxkeeper_net::mio::{Poll, Token};
+use oxkeeper_replica::front::{Front, FrontOptions};
+use oxkeeper_replica::inbox::FrontShared;
+use oxkeeper_replica::request::Now;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+use std::{io, thread};
+
+/// The token of a reactor's waker.
+pub const WAKE: Token = Token(usize::MAX);
+/// Interval between two looks at a turn whose end another thread waits for.
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// What other threads may ask of a running reactor. Neither call waits for the reactor.
+pub trait RunningReactor: Send + Sync {
+    /// Handles the items of the inbox on the calling thread. Returns false if the reactor has to
+    /// be woken for them.
+    fn stand_in(&self, now: Now, handle: &ReactorHandle) -> bool;
+
+    /// Has the port for clients moved. Returns false if the reactor has too much to do.
+    fn move_port(&self, address: SocketAddr) -> bool;
+}
+
+/// Aligned so that two handles share no cache line, which x86 fetches in pairs.
+#[repr(align(128))]
+pub struct ReactorHandle {
+    pub shared: Arc<FrontShared>,
+    /// Locked by the reactor during each turn.
+    pub front: Mutex<Front>,
+    pub wakeup: Arc<Wakeup>,
+    /// 0 between two turns.
+    turn_began_ms: AtomicU64,
+    /// Weak, since the reactor holds the dispatcher, which holds this handle.
+    reactor: OnceLock<Weak<dyn RunningReactor>>,
+}
+
+impl ReactorHandle {
+    /// # Errors
+    /// The poll takes no waker.
+    pub fn new(
+        index: usize,
+        poll: &Poll,
+        services: &Services,
+        options: FrontOptions,
+        in_flight: &Arc<AtomicUsize>,
+    ) -> io::Result<Self> {
+        let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
+        let shared = Arc::new(FrontShared::default());
+        let schemes = services.schemes.clone();
+        let mut front =
+            Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());
+        front.audit = services.audit.is_some().then(Default::default);
+        Ok(Self {
+            shared,
+            front: Mutex::new(front),
+            wakeup,
+            turn_began_ms: AtomicU64::new(0),
+            reactor: OnceLock::new(),
+        })
+    }
+
+    /// Connects the handle with its reactor.
+    ///
+    /// # Panics
+    /// If it has one already.
+    pub fn connect(&self, reactor: Weak<dyn RunningReactor>) {
+        assert!(self.reactor.set(reactor).is_ok(), "a handle has one reactor");
+    }
+
+    fn reactor(&self) -> Option<Arc<dyn RunningReactor>> {
+        self.reactor.get()?.upgrade()
+    }
+
+    pub fn has_inbox_items(&self) -> bool {
+        !unpoisoned(self.shared.inbox.lock()).is_empty()
+    }
+
+    /// Has new items of the inbox handled: on this thread if they are few and the reactor sleeps,
+    /// else by waking it.
+    pub fn serve_or_wake(&self, now: Now) {
+        if self.wakeup.is_asleep()
+            && !self.reactor().is_some_and(|reactor| reactor.stand_in(now, self))
+        {
+            self.wakeup.wake();
+        }
+    }
+
+    /// See [`RunningReactor::move_port`]. A reactor that has ended has no port to move.
+    pub fn move_port(&self, address: SocketAddr) -> bool {
+        self.reactor().is_none_or(|reactor| reactor.move_port(address))
+    }
+
+    /// Notes when the present turn began, or with `None` that it has ended.
+    pub fn note_turn(&self, began_ms: Option<u64>) {
+        self.turn_began_ms.store(began_ms.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Returns when the present turn began, or `None` while the reactor waits for events. Takes no
+    /// lock.
+    pub fn turn_began_ms(&self) -> Option<u64> {
+        Some(self.turn_began_ms.load(Ordering::Relaxed)).filter(|began_ms| *began_ms > 0)
+    }
+
+    /// Returns when the present turn has ended. Waiting for the reactor's lock would not do, since
+    /// a busy reactor takes it again at once.
+    pub fn wait_for_end_of_turn(&self) {
+        let began_ms = self.turn_began_ms();
+        while began_ms.is_some() && self.turn_began_ms() == began_ms {
+            thread::sleep(LOOK_INTERVAL);
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Metrics of writes: while the core prepares them, and while they are applied to the tree.
+
+use crate::dispatch::log_work::LogWork;
+use crate::dispatch::services::Services;
+use crate::system::clock;
+use log::warn;
+use oxkeeper_monitor::metrics::{Counter, CounterSet, Recorder, Summary, SummarySet};
+use oxkeeper_proto::{EventType, SessionId};
+use oxkeeper_replica::apply::Commit;
+use oxkeeper_replica::core::{Core, CoreCounts};
+use oxkeeper_replica::meter::{Meter, NamespaceLog, PathLog, PathUse, STAT_BYTES, namespace};
+use oxkeeper_zab::{Peer, PeerCounts, Role};
+
+/// Fewer inputs are handled in less time than the clocks show.
+pub const TIMED_INPUTS: u64 = 16;
+
+/// Interval between warnings about one quota that stays exceeded.
+const QUOTA_WARNING_INTERVAL_MS: u64 = 1000;
+
+/// The stages of one batch of inputs, milliseconds of the monotonic clock.
+pub struct BatchTimes {
+    /// The batch was read from its connections.
+    pub read_ms: u64,
+    /// The core began to handle it.
+    pub begun_ms: u64,
+    /// The core had handled the batch.
+    pub handled_ms: u64,
+}
+
+/// Records what the core did with each batch. Used under the core's lock.
+pub struct PreparationRecorder {
+    recorder: Recorder,
+    before: OwnCounts,
+    peer_before: PeerCounts,
+    quota_warning: Option<QuotaWarning>,
+    /// Work for the log. Empty between two batches, and kept for its memory.
+    pub log_work: Vec<LogWork>,
+}
+
+/// The counters of a core without those of its peer, which a server alone does not need.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct OwnCounts {
+    prepared: u64,
+    closes: u64,
+    expired: u64,
+    changes_queued: u64,
+    changes_removed: u64,
+}
+
+impl OwnCounts {
+    fn of(core: &Core) -> Self {
+        let CoreCounts { prepared, closes, expired, changes_queued, changes_removed, .. } =
+            core.counts();
+        Self { prepared, closes, expired, changes_queued, changes_removed }
+    }
+}
+
+/// The last warning about a quota.
+struct QuotaWarning {
+    path: String,
+    is_of_bytes: bool,
+    at_ms: u64,
+}
+
+impl PreparationRecorder {
+    /// The core of a member has begun to elect already. That counts with its first batch.
+    pub fn new(recorder: Recorder) -> Self {
+        Self {
+            recorder,
+            before: OwnCounts::default(),
+            peer_before: PeerCounts::default(),
+            quota_warning: None,
+            log_work: Vec::new(),
+        }
+    }
+
+    /// Records a batch with this number of requests.
+    pub fn record(
+        &mut self,
+        services: &Services,
+        core: &mut Core,
+        requests: u64,
+        times: &BatchTimes,
+    ) {
+        let after = OwnCounts::of(core);
+        let is_member = services.config.ensemble.is_some();
+        if requests == 0 && after == self.before && !is_member {
+            return;
+        }
+        let recorder = self.recorder.batch();
+        let ms = |from: u64, to: u64| to.saturating_sub(from) as i64;
+        let BatchTimes { read_ms, begun_ms, handled_ms } = *times;
+        if requests > 0 {
+            recorder.add(Counter::PrepProcessorRequestQueued, requests);
+            recorder.observe(Summary::PrepProcessorQueueSize, requests as i64);
+            recorder.observe_times(
+                Summary::PrepProcessorQueueTime,
+                ms(read_ms, begun_ms),
+                requests,
+            );
+            if is_member {
+                recorder.observe(Summary::WriteCommitProcRequestQueued, core.in_flight() as i64);
+                if core.peer().role() != Role::Leading {
+                    recorder.observe(Summary::LearnerRequestProcessorQueueSize, requests as i64);
+                }
+            }
+        }
+        let before = std::mem::replace(&mut self.before, after);
+        let prepared = after.prepared - before.prepared;
+        if prepared > 0 {
+            recorder.observe_times(Summary::PrepProcessTime, ms(begun_ms, handled_ms), prepared);
+            let passed_on_ms = if prepared > TIMED_INPUTS { clock::now_ms() } else { handled_ms };
+            recorder.observe_times(
+                Summary::ProposalProcessTime,
+                ms(handled_ms, passed_on_ms),
+                prepared,
+            );
+        }
+        recorder.observe_times(
+            Summary::CloseSessionPrepTime,
+            ms(begun_ms, handled_ms),
+            after.closes - before.closes,
+        );
+        recorder.add(Counter::StaleSessionsExpired, after.expired - before.expired);
+        recorder
+            .add(Counter::OutstandingChangesQueued, after.changes_queued - before.changes_queued);
+        recorder.add(
+            Counter::OutstandingChangesRemoved,
+            after.changes_removed - before.changes_removed,
+        );
+        if is_member {
+            self.record_peer(core);
+        }
+        self.record_quotas(services, core, handled_ms);
+    }
+
+    fn record_peer(&mut self, core: &Core) {
+        let after = core.peer().counts();
+        if self.peer_before != after {
+            let before = std::mem::replace(&mut self.peer_before, after);
+            record_peer(&self.recorder, &before, &after);
+            for _ in before.diffs..after.diffs {
+                self.recorder.observe(Summary::InflightDiffCount, being_synchronised(core.peer()));
+            }
+        }
+    }
+
+    fn record_quotas(&mut self, services: &Services, core: &mut Core, now_ms: u64) {
+        let excesses = core.take_over_quota();
+        if excesses.is_empty() {
+            return;
+        }
+        for excess in excesses {
+            if excess.is_hard
+                && let Some(name) = namespace(&excess.name)
+            {
+                services.metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, name, 1);
+            }
+            let is_repeated = self.quota_warning.as_ref().is_some_and(|warning| {
+                warning.path == excess.root
+                    && warning.is_of_bytes == excess.of_bytes
+                    && now_ms < warning.at_ms + QUOTA_WARNING_INTERVAL_MS
+            });
+            if !is_repeated {
+                warn!("{excess}");
+                self.quota_warning = Some(QuotaWarning {
+                    path: excess.root,
+                    is_of_bytes: excess.of_bytes,
+                    at_ms: now_ms,
+                });
+            }
+        }
+    }
+}
+
+/// Returns the number of learners that are being synchronised.
+pub fn being_synchronised(peer: &Peer) -> i64 {
+    peer.learners().iter().filter(|learner| !learner.is_synced).count() as i64
+}
+
+/// Records what the core did among its peers. If several elections, or synchronisations, have ended
+/// in one batch, the duration of the last one counts for all.
+fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
+    recorder.add(Counter::ProposalCount, after.proposals - before.proposals);
+    recorder.add(Counter::CommitCount, after.commits - before.commits);
+    recorder.add(
+        Counter::LearnerProposalReceivedCount,
+        after.proposals_received - before.proposals_received,
+    );
+    recorder
+        .add(Counter::LearnerCommitReceivedCount, after.commits_received - before.commits_received);
+    recorder.add(Counter::RevalidateCount, after.revalidations - before.revalidations);
+    recorder.add(Counter::DiffCount, after.diffs - before.diffs);
+    recorder.add(Counter::LookingCount, after.lookings - before.lookings);
+    recorder.add(
+        Counter::QuitLeadingDueToDisloyalVoter,
+        after.disloyal_voters - before.disloyal_voters,
+    );
+    for _ in before.elections..after.elections {
+        recorder.observe(Summary::ElectionTime, after.last_election_ms as i64);
+    }
+    for _ in before.follower_syncs..after.follower_syncs {
+        recorder.observe(Summary::FollowerSyncTime, after.last_sync_ms as i64);
+    }
+    for _ in before.observer_syncs..after.observer_syncs {
+        recorder.observe(Summary::ObserverSyncTime, after.last_sync_ms as i64);
+    }
+}
+
+/// Records transactions while they are applied. Used under the tree's lock.
+pub struct ApplyRecorder {
+    pub recorder: Recorder,
+    pub paths: PathLog,
+    pub written: NamespaceLog,
+    /// The commits that are applied. Empty between two batches, and kept for its memory.
+    pub commits: Vec<Commit>,
+}
+
+impl ApplyRecorder {
+    pub fn new(recorder: Recorder) -> Self {
+        Self {
+            recorder,
+            paths: PathLog::default(),
+            written: NamespaceLog::default(),
+            commits: Vec::new(),
+        }
+    }
+}
+
+/// The [`Meter`] of one batch of transactions.
+pub struct ApplyMeter<'a> {
+    pub recorder: &'a Recorder,
+    pub paths: &'a mut PathLog,
+    /// Bytes of the writes.
+    pub written: &'a mut NamespaceLog,
+    /// The last time from the leader's clock to here, and how many transactions in a row had it.
+    pub ways: (i64, u64),
+    /// Since 1970.
+    pub now_ms: i64,
+    /// What the time from the leader's clock to here is called on a member.
+    pub latency: Option<Summary>,
+    /// The shortest such time, also if it is negative.
+    pub shortest_way_ms: Option<i64>,
+    /// Deleted ephemeral nodes, if there is an audit log.
+    pub deleted_ephemerals: Option<Vec<(SessionId, String)>>,
+}
+
+impl ApplyMeter<'_> {
+    /// Records what was collected in the batch.
+    pub fn finish(&mut self) {
+        self.record_ways();
+        let recorder = self.recorder;
+        self.written.drain(|name, bytes, times| {
+            recorder.observe_times_for(SummarySet::WritePerNamespace, name, bytes as i64, times)
+        });
+    }
+
+    fn record_ways(&mut self) {
+        let (way_ms, times) = self.ways;
+        // Skips transactions from the future: a clock was set back.
+        if way_ms >= 0 {
+            let recorder = self.recorder.batch();
+            recorder.observe_times(Summary::PropagationLatency, way_ms, times);
+            if let Some(latency) = self.latency {
+                recorder.observe_times(latency, way_ms, times);
+            }
+        }
+    }
+}
+
+impl Meter for ApplyMeter<'_> {
+    fn read(&mut self, path: &str, bytes: usize) {
+        self.paths.note(path, PathUse::Read);
+        if let Some(name) = namespace(path) {
+            let value = java_length(path) + bytes + STAT_BYTES as usize;
+            self.recorder.observe_for(SummarySet::ReadPerNamespace, name, value as i64);
+        }
+    }
+
+    fn written(&mut self, path: &str, bytes: usize) {
+        self.written_encoded(path.as_bytes(), bytes);
+    }
+
+    fn written_encoded(&mut self, path: &[u8], bytes: usize) {
+        self.paths.note_encoded(path, PathUse::Written);
+        self.written.note(path, bytes as u64);
+    }
+
+    fn applied(&mut self, time_ms: i64) {
+        let way_ms = self.now_ms.saturating_sub(time_ms);
+        self.shortest_way_ms =
+            Some(self.shortest_way_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
+        if way_ms != self.ways.0 {
+            if self.ways.1 > 0 {
+                self.record_ways();
+            }
+            self.ways = (way_ms, 0);
+        }
+        self.ways.1 += 1;
+    }
+
+    fn ephemeral_gone(&mut self, session: SessionId, path: &str) {
+        if let Some(deleted) = &mut self.deleted_ephemerals {
+            deleted.push((session, path.to_owned()));
+        }
+    }
+
+    fn notified(&mut self, kind: EventType, watchers: usize) {
+        let summary = match kind {
+            EventType::NodeCreated => Summary::NodeCreatedWatchCount,
+            EventType::NodeDeleted => Summary::NodeDeletedWatchCount,
+            EventType::NodeDataChanged => Summary::NodeChangedWatchCount,
+            EventType::NodeChildrenChanged => Summary::NodeChildrenWatchCount,
+        };
+        self.recorder.observe(summary, watchers as i64);
+    }
+}
+
+/// Returns the length of a string in Java: its UTF-16 units.
+fn java_length(path: &str) -> usize {
+    if path.is_ascii() { path.len() } else { path.encode_utf16().count() }
+}

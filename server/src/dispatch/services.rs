@@ -1,0 +1,143 @@
+//! What all threads of a server use beside the core and the tree: configuration, status, metrics,
+//! logs and files.
+
+use crate::dispatch::health_notes::HealthNotes;
+use crate::dispatch::status::{SharedStatus, Status};
+use crate::system::clock;
+use oxkeeper_auth::Schemes;
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::audit::AuditLog;
+use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
+use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
+use oxkeeper_replica::meter::PathLog;
+use oxkeeper_replica::request::Now;
+use oxkeeper_replica::sessions::Reports;
+use oxkeeper_store::Store;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+pub struct Services {
+    pub config: ServerConfig,
+    pub status: SharedStatus,
+    pub schemes: Arc<Schemes>,
+    pub metrics: Metrics,
+    pub exporter: Exporter,
+    pub busy_paths: BusyPaths,
+    /// If `audit.enable` is set.
+    pub audit: Option<Arc<AuditLog>>,
+    pub store: Arc<Mutex<Store>>,
+    pub slow_sync: SlowSync,
+    pub health: HealthNotes,
+    /// Counted by the core and read by the fronts.
+    pub reports: Arc<Reports>,
+    /// Set by `stmk` and printed by `gtmk`, without another effect.
+    pub trace_mask: AtomicI64,
+    /// The port for clients, also when the system has chosen it.
+    pub client_port: AtomicU16,
+    /// The port for clients that takes TLS alone, if there is one.
+    pub secure_client_port: Option<u16>,
+    /// TLS handshakes of clients that are under way.
+    pub tls_handshakes: Arc<AtomicUsize>,
+    /// Whether the service manager knows that the server is ready. What the server shows of its
+    /// health comes later and would be replaced by that message.
+    pub is_announced: AtomicBool,
+    serving_since_ms: AtomicU64,
+    is_leaving: AtomicBool,
+}
+
+impl Services {
+    pub fn new(
+        config: ServerConfig,
+        schemes: Arc<Schemes>,
+        metrics: Metrics,
+        store: Arc<Mutex<Store>>,
+    ) -> Self {
+        let now_ms = clock::now_ms();
+        Self {
+            status: SharedStatus::new(if config.ensemble.is_some() {
+                Status::Joining
+            } else {
+                Status::Serving
+            }),
+            exporter: Exporter::default(),
+            busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
+            audit: None,
+            slow_sync: SlowSync::default(),
+            health: HealthNotes::new(now_ms, config.ensemble.is_none()),
+            reports: Arc::default(),
+            trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
+            client_port: AtomicU16::new(0),
+            secure_client_port: None,
+            tls_handshakes: Arc::default(),
+            is_announced: AtomicBool::new(false),
+            serving_since_ms: AtomicU64::new(now_ms),
+            is_leaving: AtomicBool::new(false),
+            config,
+            schemes,
+            metrics,
+            store,
+        }
+    }
+
+    pub fn now(&self) -> Now {
+        clock::now()
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.status.is_stopping()
+    }
+
+    /// Lets the reactors read no more requests, and end each connection whose requests are
+    /// answered. The server stops soon.
+    pub fn leave(&self) {
+        self.is_leaving.store(true, Ordering::SeqCst);
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::Relaxed)
+    }
+
+    /// Begins a new period of service, with new statistics: Java has a new server object in each
+    /// term.
+    pub fn begin_service(&self, now_ms: u64) {
+        self.serving_since_ms.store(now_ms, Ordering::Relaxed);
+        self.metrics.begin_server();
+    }
+
+    /// Returns how long the present period of service has lasted.
+    pub fn uptime_ms(&self) -> u64 {
+        clock::now_ms().saturating_sub(self.serving_since_ms.load(Ordering::Relaxed))
+    }
+
+    /// Moves paths from a log to the statistics of the busiest ones.
+    pub fn note_paths(&self, now: Now, paths: &mut PathLog) {
+        if !paths.is_empty() {
+            self.busy_paths.note(now.mono_ms, |note| paths.drain(note));
+        }
+    }
+
+    pub fn client_port(&self) -> u16 {
+        self.client_port.load(Ordering::Relaxed)
+    }
+}
+
+/// The last slow sync of the transaction log, to explain slow requests.
+#[derive(Default)]
+pub struct SlowSync {
+    ended_ms: AtomicU64,
+    duration_ms: AtomicU64,
+}
+
+impl SlowSync {
+    pub fn record(&self, ended_ms: u64, duration_ms: u64) {
+        self.ended_ms.store(ended_ms, Ordering::Relaxed);
+        self.duration_ms.store(duration_ms, Ordering::Relaxed);
+    }
+
+    /// Returns the duration of the sync if it took most of a request that has just ended.
+    pub fn delayed(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
+        let duration_ms = self.duration_ms.load(Ordering::Relaxed);
+        let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;
+        (was_within && duration_ms * 2 >= latency_ms).then_some(duration_ms)
+    }
+}

@@ -1,0 +1,80 @@
+//! Binds the ports for clients.
+
+use crate::system::failure::Failure;
+use log::info;
+use oxkeeper_config::ServerConfig;
+use oxkeeper_net::Listener;
+use std::net::SocketAddr;
+
+/// The ports for clients.
+pub struct Listeners {
+    pub plain: Option<Listener>,
+    /// Takes TLS alone.
+    pub secure: Option<Listener>,
+}
+
+impl Listeners {
+    /// Binds the ports that the configuration has. A member may have none.
+    pub fn bind(config: &ServerConfig) -> Result<Self, Failure> {
+        let has_none = config.security.is_secure_only
+            || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
+        let plain = if config.clients.client_port == 0 && has_none {
+            None
+        } else {
+            let shown = match config.clients.client_port_address {
+                Some(_) => config.client_address().to_string(),
+                None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),
+            };
+            Some(bind(config, config.client_address(), &shown, "clientPort")?)
+        };
+        let secure = config.security.secure_client_address;
+        let secure = secure
+            .map(|address| bind(config, address, &address.to_string(), "secureClientPort"))
+            .transpose()?;
+        Ok(Self { plain, secure })
+    }
+
+    pub fn ready_message(&self, is_member: bool) -> String {
+        let begins = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
+        let address = |listener: &Option<Listener>| {
+            listener.as_ref().and_then(|listener| listener.local_address().ok())
+        };
+        match (address(&self.plain), address(&self.secure)) {
+            (Some(plain), Some(secure)) => format!("{begins} {plain}, and with TLS on {secure}"),
+            (Some(plain), None) => format!("{begins} {plain}"),
+            (None, Some(secure)) => format!("{begins} {secure}, with TLS alone"),
+            (None, None) => "Serving the other members, without a port for clients".to_owned(),
+        }
+    }
+}
+
+pub fn port_of(listener: Option<&Listener>) -> Option<u16> {
+    listener.and_then(|listener| listener.local_address().ok()).map(|address| address.port())
+}
+
+/// Binds a port for clients. `option` has its number.
+fn bind(
+    config: &ServerConfig,
+    address: SocketAddr,
+    shown: &str,
+    option: &str,
+) -> Result<Listener, Failure> {
+    info!("binding to port {shown}");
+    Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
+        let remedy = match error.kind() {
+            std::io::ErrorKind::AddrInUse => {
+                format!(": another program listens there; end it, or change {option}")
+            }
+            std::io::ErrorKind::AddrNotAvailable => {
+                format!(": this machine does not have the address now; see {option}Address")
+            }
+            std::io::ErrorKind::PermissionDenied => {
+                format!(": ports below 1024 need a privilege; change {option}")
+            }
+            _ => String::new(),
+        };
+        Failure::unexpected(format!(
+            "Unexpected exception, exiting abnormally: cannot bind to {shown}: {error}{remedy}"
+        ))
+    })
+}

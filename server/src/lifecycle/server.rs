@@ -1,0 +1,524 @@
+//! The life cycle of the server: [`Opened::open`] recovers the files and binds the port,
+//! [`Opened::start`] starts the threads, [`Server::wait`] waits for a signal, and [`Server::stop`]
+//! ends the threads so that no acknowledged write is lost.
+
+use crate::clients::tasks::{self, Tasks};
+use crate::disk::last_committed;
+use crate::disk::recovery::{self, Recovered};
+use crate::disk::restore::{self, RestoreRequest};
+use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::transaction_writer::{Replayed, TransactionWriter, prepare_space};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::hand_over;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::dispatch::services::Services;
+use crate::dispatch::status::Status;
+use crate::lifecycle::listeners::{Listeners, port_of};
+use crate::lifecycle::signals;
+use crate::lifecycle::thread_dump;
+use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
+use crate::operator::admin::{AdminServer, Attached};
+use crate::operator::metrics_server::MetricsServer;
+use crate::peers::PeerSockets;
+use crate::peers::security::LinkSecurity;
+use crate::system::clock;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::notify::{self, Notifier};
+use crate::system::thread_group::{Place, ThreadGroup};
+use crate::{sasl, tls};
+use log::{info, warn};
+use oxkeeper_auth::Schemes;
+use oxkeeper_config::dynamic;
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, MetricsProvider, ServerConfig};
+use oxkeeper_ledger::{Ledger, LedgerOptions};
+use oxkeeper_monitor::audit::AuditLog;
+use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_net::{Queue, Wakeup};
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::core::Core;
+use oxkeeper_replica::request::Now;
+use oxkeeper_store::{Damaged, Store};
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::{Durable, Peer};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use signal_hook::iterator::Signals;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Instant;
+
+/// Runs the server until a signal ends it.
+///
+/// # Errors
+/// The server cannot start, or has to end.
+pub fn serve(config: ServerConfig) -> Result<(), Failure> {
+    let audit = AuditLog::open(&config.operator)
+        .map_err(Failure::of("the audit log cannot be opened"))?
+        .map(Arc::new);
+    if let (Some(ensemble), Some(config_file)) = (&config.ensemble, &config.config_file)
+        && config.reconfig_enabled
+        && ensemble.dynamic_config_file.is_none()
+    {
+        dynamic::back_up(config_file);
+    }
+    let outcome = run(config, audit.as_ref());
+    if let (Err(_), Some(audit)) = (&outcome, &audit) {
+        audit.started(false);
+    }
+    outcome
+}
+
+fn run(config: ServerConfig, audit: Option<&Arc<AuditLog>>) -> Result<(), Failure> {
+    let missing = config.missing_directories();
+    let outcome = run_in_directories(config, audit);
+    if outcome.is_err() {
+        // A start that fails, for instance since a port is taken, leaves no empty directories.
+        // Others stay.
+        missing.iter().for_each(|directory| drop(std::fs::remove_dir(directory)));
+    }
+    outcome
+}
+
+fn run_in_directories(
+    mut config: ServerConfig,
+    audit: Option<&Arc<AuditLog>>,
+) -> Result<(), Failure> {
+    config
+        .prepare_directories()
+        .map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
+    let security = LinkSecurity::open(&config)?;
+    let operators = OperatorPorts::open(&config)?;
+    let client_tls = open_client_tls(&config)?;
+    let mut restored: Option<Restored> = None;
+    loop {
+        let opened = Opened::open(config.clone(), audit.cloned(), restored.is_some())?;
+        let mut server = opened.start(&operators, security.clone(), client_tls.as_ref())?;
+        match restored.take() {
+            Some(restored) => restored.notifier.release(),
+            None => audit.iter().for_each(|audit| audit.started(true)),
+        }
+        let end = server.wait();
+        let Some(next) = server.stop(end, &operators)? else { return Ok(()) };
+        config.clients.client_port = next.client_port;
+        if let (Some(address), Some(port)) =
+            (&mut config.security.secure_client_address, next.secure_client_port)
+        {
+            address.set_port(port);
+        }
+        restored = Some(next);
+    }
+}
+
+/// Reads the certificates for the ports that take TLS from clients.
+fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, Failure> {
+    let takes_tls = config.security.takes_tls_clients();
+    takes_tls
+        .then(|| tls::open(tls::options(config, tls::Family::Client)?, tls::Side::Server))
+        .transpose()
+}
+
+/// The ports for operators, which stay open while a snapshot is restored.
+struct OperatorPorts {
+    metrics: Option<Arc<MetricsServer>>,
+    admin: Option<Arc<AdminServer>>,
+}
+
+impl OperatorPorts {
+    fn open(config: &ServerConfig) -> Result<Self, Failure> {
+        let metrics = MetricsServer::start(config)?;
+        let admin = match AdminServer::start(config) {
+            // As in Java, a member runs without its AdminServer if need be.
+            Err(failure) if config.ensemble.is_some() => {
+                warn!("{}", failure.message);
+                None
+            }
+            started => started?,
+        };
+        Ok(Self { metrics, admin })
+    }
+
+    fn attach(
+        &self,
+        dispatcher: &Arc<Dispatcher>,
+        snapshots: &SnapshotRequests,
+        restore: &Arc<RestoreRequest>,
+        tasks: &Tasks,
+    ) {
+        if let Some(admin) = &self.admin {
+            admin.attach(Attached::new(
+                dispatcher.clone(),
+                tasks.clone(),
+                snapshots.clone(),
+                restore.clone(),
+            ));
+        }
+        if let Some(metrics) = &self.metrics {
+            metrics.attach(dispatcher);
+        }
+    }
+
+    fn detach(&self) {
+        if let Some(admin) = &self.admin {
+            admin.detach();
+        }
+        if let Some(metrics) = &self.metrics {
+            metrics.detach();
+        }
+    }
+}
+
+/// A server that has recovered its state and bound its port. It has no threads yet.
+struct Opened {
+    begun: Instant,
+    now: Now,
+    signals: Signals,
+    services: Arc<Services>,
+    listeners: Listeners,
+    core: Core,
+    tree: Tree,
+    ledger: Ledger,
+    snapshot_zxid: Option<Zxid>,
+    replayed: Replayed,
+}
+
+impl Opened {
+    fn open(
+        mut config: ServerConfig,
+        audit: Option<Arc<AuditLog>>,
+        is_restored: bool,
+    ) -> Result<Self, Failure> {
+        let begun = Instant::now();
+        let signals = signals::catch()?;
+        raise_file_limit();
+        log_options(&config);
+        let now = clock::now();
+        // Before the first hash table is made: clients choose the keys of those of the tree.
+        oxkeeper_proto::collections::set_seed(
+            now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
+        );
+        let metrics = Metrics::new();
+        let schemes = Schemes::new(&sasl::scheme_options(&config, &metrics)?).map_err(|error| {
+            Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
+        })?;
+        let schemes = Arc::new(schemes);
+        let listeners = Listeners::bind(&config)?;
+        if matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }) {
+            metrics.keep_all_distributions();
+        }
+        if config.ensemble.is_some() {
+            metrics.join_ensemble();
+        }
+        let recover = if is_restored { recovery::recover_after_restore } else { recovery::recover };
+        let Recovered { store, tree, snapshot_zxid, replayed } = recover(&config, &metrics, now)?;
+        let peer = open_peer(&mut config, &store, &tree, replayed, now)?;
+        let store = Arc::new(Mutex::new(store));
+        let ledger = Ledger::new(
+            store.clone(),
+            LedgerOptions { tree: config.tree_options(), log: config.log_options() },
+        )
+        .map_err(Failure::of("the transaction log cannot be opened"))?;
+        let core_options = config.core_options();
+        let reports = core_options.reports.clone();
+        let core = match peer {
+            Some(peer) => {
+                let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
+                core.check_acls_eagerly(
+                    config
+                        .ensemble
+                        .as_ref()
+                        .is_some_and(|ensemble| ensemble.options.eager_acl_check),
+                );
+                core.keep_clients(now, config.keep_clients_ms());
+                core
+            }
+            None => Core::standalone(core_options, schemes.clone(), &tree, now),
+        };
+        let mut services = Services::new(config, schemes, metrics, store);
+        services.audit = audit;
+        services.reports = reports;
+        services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
+        services.secure_client_port = port_of(listeners.secure.as_ref());
+        Ok(Self {
+            begun,
+            now,
+            signals,
+            services: Arc::new(services),
+            listeners,
+            core,
+            tree,
+            ledger,
+            snapshot_zxid,
+            replayed,
+        })
+    }
+
+    fn start(
+        self,
+        operators: &OperatorPorts,
+        link_security: Option<Arc<LinkSecurity>>,
+        client_tls: Option<&Arc<tls::Context>>,
+    ) -> Result<Server, Failure> {
+        let Self {
+            begun,
+            now,
+            signals,
+            services,
+            listeners,
+            core,
+            tree,
+            ledger,
+            snapshot_zxid,
+            replayed,
+        } = self;
+        let ready = listeners.ready_message(services.config.ensemble.is_some());
+        let is_snapshot_old = snapshot_zxid != Some(tree.last_zxid());
+        let (reactors, polls) = open_reactors(&services, now)?;
+        if services.config.ensemble.is_some() {
+            reactors.iter().for_each(|reactor| {
+                unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease())
+            });
+        }
+        let mut threads = ThreadGroup::default();
+        // The waker of the log's queue needs the thread, and the thread needs what is made below.
+        let (to_log, receiver) = mpsc::sync_channel::<TransactionWriter>(1);
+        let run_writer = move || {
+            if let Ok(writer) = receiver.recv() {
+                writer.run();
+            }
+        };
+        let log_wakeup =
+            Wakeup::of_thread(threads.spawn(Place::Log, "SyncThread:0", run_writer)?);
+        let sockets = match &services.config.ensemble {
+            Some(ensemble) => Some(
+                PeerSockets::open(ensemble, link_security, &services.metrics)
+                    .map_err(Failure::of("epoll"))?,
+            ),
+            None => None,
+        };
+        let links = sockets.as_ref().map(|sockets| sockets.links().clone());
+        let log = Queue::new(usize::MAX, log_wakeup.clone());
+        let dispatcher = Dispatcher::new(services.clone(), reactors, log, links, core, tree);
+        thread_dump::watch(&dispatcher);
+        let snapshots = start_helpers(&mut threads, &dispatcher)?;
+        let (zeros, zero_work) = mpsc::sync_channel(1);
+        threads.spawn(Place::LogSpace, "ZeroAhead", move || prepare_space(zero_work))?;
+        let writer = TransactionWriter {
+            dispatcher: dispatcher.clone(),
+            ledger,
+            wakeup: log_wakeup,
+            recorder: services.metrics.recorder(),
+            snapshots: snapshots.clone(),
+            zeros,
+            seed: now.wall_ms as u64,
+            // A standalone server takes a snapshot below.
+            replayed: if dispatcher.links.is_some() { replayed } else { Replayed::default() },
+            dynamic_files: services.config.dynamic_files(),
+        };
+        to_log.send(writer).map_err(|_| Failure::unexpected("the transaction writer is gone"))?;
+        // As in Java, a start ends with a snapshot, except for members: their trees may hold
+        // transactions that were never committed.
+        if is_snapshot_old && dispatcher.links.is_none() {
+            snapshots.begin(&dispatcher);
+        }
+        let restore = Arc::new(RestoreRequest::new(signals.handle()));
+        let tasks = tasks::queues(&dispatcher.reactors);
+        operators.attach(&dispatcher, &snapshots, &restore, &tasks);
+        start_reactors(&mut threads, &dispatcher, &tasks, polls, listeners, client_tls)?;
+        if let Some(sockets) = sockets {
+            start_peers(&mut threads, &dispatcher, sockets)?;
+        }
+        info!(
+            "{ready} after {} ms with {} reactors",
+            begun.elapsed().as_millis(),
+            dispatcher.reactors.len()
+        );
+        let notifier = notify(&dispatcher, &ready);
+        Ok(Server { dispatcher, threads, signals, restore, notifier })
+    }
+}
+
+/// A server whose threads run.
+struct Server {
+    dispatcher: Arc<Dispatcher>,
+    threads: ThreadGroup,
+    signals: Signals,
+    restore: Arc<RestoreRequest>,
+    notifier: Notifier,
+}
+
+/// Why a server ends.
+#[derive(Clone, Copy)]
+enum End {
+    Signal(i32),
+    /// A staged snapshot replaces its history.
+    Restore,
+}
+
+/// What the next server takes over from one that a restored snapshot has replaced.
+struct Restored {
+    /// The same port, also if the system had chosen it.
+    client_port: u16,
+    secure_client_port: Option<u16>,
+    notifier: Notifier,
+}
+
+impl Server {
+    fn wait(&mut self) -> End {
+        self.signals.forever().next().map_or(End::Restore, End::Signal)
+    }
+
+    /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
+    fn stop(self, end: End, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
+        let Self { dispatcher, threads, restore, notifier, .. } = self;
+        let services = &dispatcher.services;
+        let notifier = match end {
+            End::Signal(signal) => {
+                drop(notifier);
+                info!("Signal {signal} received: shutting down");
+                services.audit.iter().for_each(|audit| audit.stopping());
+                hand_over::before_stop(&dispatcher);
+                None
+            }
+            End::Restore => {
+                info!("A snapshot is to be restored: starting anew");
+                Some(notifier)
+            }
+        };
+        services.status.set(Status::Stopping);
+        dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+        // These hold requests for snapshots, which keep the thread of the snapshots running.
+        operators.detach();
+        if let Some(links) = &dispatcher.links {
+            *unpoisoned(links.snapshotter.lock()) = None;
+        }
+        threads.join();
+        last_committed::record(&dispatcher, None);
+        info!("Shutdown complete: everything is on disk through {}", dispatcher.tree().last_zxid());
+        // A signal may have come while a snapshot was staged.
+        let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
+        restore::install(&dispatcher, &staged).map_err(|error| {
+            Failure::unexpected(format!(
+                "the snapshot {} could not be put in place: {error}",
+                staged.zxid
+            ))
+        })?;
+        let (client_port, secure_client_port) =
+            (services.client_port(), services.secure_client_port);
+        Ok(Some(Restored { client_port, secure_client_port, notifier }))
+    }
+}
+
+/// Makes the peer of a member from what its files say. The configuration learns of a proposed one
+/// in the tree.
+fn open_peer(
+    config: &mut ServerConfig,
+    store: &Store,
+    tree: &Tree,
+    replayed: Replayed,
+    now: Now,
+) -> Result<Option<Peer>, Failure> {
+    let unexpected = |damaged: Damaged| Failure::unexpected(damaged.to_string());
+    let Some(ensemble) = &mut config.ensemble else {
+        store.epochs().load_alone(store.found(), store.logged()).map_err(unexpected)?;
+        return Ok(None);
+    };
+    let mut durable: Durable =
+        oxkeeper_ledger::claims(store, ensemble.my_id, config.storage.new_member_votes)
+            .map_err(unexpected)?;
+    if replayed.has_diverged {
+        warn!(
+            "The files do not make the tree that their last transaction announces: this server \
+             has no vote before a leader has sent it a snapshot"
+        );
+        durable.distrust_tree();
+    }
+    if config.reconfig_enabled {
+        let mut known = ensemble.known();
+        oxkeeper_ledger::last_seen(ensemble.my_id, &mut known, tree, durable.current);
+        ensemble.last_seen = known.last_seen;
+    }
+    info!(
+        "Last zxid {}, accepted epoch {:x}, current epoch {:x}",
+        durable.last_zxid, durable.accepted, durable.current
+    );
+    let ensemble = ensemble.clone();
+    let seed = now.wall_ms as u64 ^ (ensemble.my_id.0 as u64) << 48;
+    Ok(Some(Peer::member(
+        config.peer_options(&ensemble, seed),
+        ensemble.config,
+        durable,
+        now.mono_ms,
+    )))
+}
+
+/// Tells the service manager that the server is ready, and from then on that its locks can be had
+/// and its reactors take turns.
+fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
+    // While a snapshot is restored there is no dispatcher, and the process counts as alive.
+    let guarded = Arc::downgrade(dispatcher);
+    let notifier = notify::serving(status, move || {
+        if let Some(dispatcher) = guarded.upgrade() {
+            drop(dispatcher.core());
+            drop(dispatcher.tree());
+            dispatcher.reactors.iter().for_each(ReactorHandle::wait_for_end_of_turn);
+        }
+    });
+    dispatcher.services.is_announced.store(true, Ordering::SeqCst);
+    notifier
+}
+
+/// Logs the options that Java logs at a start, in its words.
+fn log_options(config: &ServerConfig) {
+    info!("autopurge.snapRetainCount set to {}", config.storage.autopurge_snap_retain_count);
+    match config.storage.autopurge_interval_ms {
+        Some(interval_ms) if interval_ms % 3_600_000 == 0 => {
+            info!("autopurge.purgeInterval set to {}", interval_ms / 3_600_000)
+        }
+        Some(interval_ms) => info!("autopurge.purgeInterval set to {interval_ms} ms"),
+        None => {
+            info!("autopurge.purgeInterval set to 0");
+            info!("Purge task is not scheduled.");
+        }
+    }
+    info!("minSessionTimeout set to {} ms", config.clients.min_session_timeout_ms);
+    info!("maxSessionTimeout set to {} ms", config.clients.max_session_timeout_ms);
+    info!(
+        "Created server with tickTime {} ms minSessionTimeout {} ms maxSessionTimeout {} ms \
+         clientPortListenBacklog {} dataLogdir {} snapdir {}",
+        config.tick_time_ms,
+        config.clients.min_session_timeout_ms,
+        config.clients.max_session_timeout_ms,
+        config.clients.client_port_listen_backlog,
+        config.log_dir().display(),
+        config.snap_dir().display()
+    );
+    let reaping = &config.nodes.container_reaping;
+    info!(
+        "Using checkIntervalMs={} maxPerMinute={} maxNeverUsedIntervalMs={}",
+        reaping.check_interval_ms,
+        reaping.max_per_minute,
+        reaping.max_never_used_interval_ms.unwrap_or(0)
+    );
+}
+
+/// Raises the limit of open files to the highest allowed one. On most machines it is 1024, which a
+/// crowd of clients exhausts.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let shown = |files: Option<u64>| files.map_or("none".to_owned(), |files| files.to_string());
+    if limit.current == limit.maximum {
+        return;
+    }
+    match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
+        Ok(()) => info!(
+            "Open files: the limit of {} is raised to {}",
+            shown(limit.current),
+            shown(limit.maximum)
+        ),
+        Err(error) => warn!(
+            "Open files: the limit of {} cannot be raised to {}: {error}",
+            shown(limit.current),
+            shown(limit.maximum)
+        ),
+    }
+}

@@ -1,0 +1,160 @@
+//! Starts the threads of a server.
+
+use crate::clients::client_port::ClientPort;
+use crate::clients::handshakes::Handshakes;
+use crate::clients::logins;
+use crate::clients::reactor::{Helpers, Ports, Reactor, SharedReactor};
+use crate::clients::tasks::Tasks;
+use crate::disk::milestones;
+use crate::disk::snapshots::{SnapshotRequests, Snapshots};
+use crate::dispatch::dispatcher::{Dispatcher, MOST_REACTORS};
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::dispatch::services::Services;
+use crate::lifecycle::listeners::Listeners;
+use crate::lifecycle::maintenance::Maintenance;
+use crate::operator::four_letter::FourLetterWords;
+use crate::peers::{PeerSockets, Peers};
+use crate::system::failure::Failure;
+use crate::system::huge_pages;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{Place, ThreadGroup};
+use crate::tls;
+use oxkeeper_net::mio::Poll;
+use oxkeeper_replica::front::FrontOptions;
+use oxkeeper_replica::request::Now;
+use std::sync::{Arc, mpsc};
+
+/// Makes the handle and the poll of each reactor.
+pub fn open_reactors(
+    services: &Services,
+    now: Now,
+) -> Result<(Vec<ReactorHandle>, Vec<Poll>), Failure> {
+    // Tests set this variable; whatever follows a slash is ignored.
+    let of_test = || {
+        std::env::var("OXKEEPER_REACTORS")
+            .ok()?
+            .split('/')
+            .next()?
+            .parse()
+            .ok()
+            .filter(|count| *count > 0)
+    };
+    // The standard library heeds both the affinity mask and the quota of the cgroup.
+    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
+    let count = services
+        .config
+        .clients
+        .reactors
+        .or_else(of_test)
+        .unwrap_or_else(processors)
+        .min(MOST_REACTORS);
+    let options =
+        FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
+    let in_flight = Arc::default();
+    let open = |index| {
+        let poll = Poll::new()?;
+        Ok((ReactorHandle::new(index, &poll, services, options.clone(), &in_flight)?, poll))
+    };
+    (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))
+}
+
+/// Starts the threads that write snapshots, record milestones and move memory into huge pages.
+pub fn start_helpers(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<SnapshotRequests, Failure> {
+    let (requests, snapshots) = Snapshots::new();
+    let for_snapshots = dispatcher.clone();
+    threads.spawn(Place::Snapshots, "Snapshot Thread", move || snapshots.run(&for_snapshots))?;
+    if let Some(links) = &dispatcher.links {
+        // A strong reference would keep the dispatcher alive through its own links.
+        let (requests, dispatcher) = (requests.clone(), Arc::downgrade(dispatcher));
+        let take_snapshot = move |through| match dispatcher.upgrade() {
+            Some(dispatcher) => requests.reach(&dispatcher, through),
+            None => Err(std::io::Error::other("the server is being stopped")),
+        };
+        *unpoisoned(links.snapshotter.lock()) = Some(Arc::new(take_snapshot));
+    }
+    let (sender, recorded) = mpsc::channel();
+    *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
+    let for_stop = dispatcher.clone();
+    let close_channel = move || drop(unpoisoned(for_stop.milestones.lock()).take());
+    let (for_milestones, snapshots) = (dispatcher.clone(), requests.clone());
+    threads.spawn_until(Place::Milestones, "Milestones", close_channel, move || {
+        milestones::run(&for_milestones, &snapshots, &recorded)
+    })?;
+    let (end, ended) = mpsc::channel();
+    threads.spawn_until(
+        Place::HugePages,
+        "HugePages",
+        move || drop(end),
+        move || huge_pages::run(&ended),
+    )?;
+    Ok(requests)
+}
+
+/// Starts the threads that serve clients.
+pub fn start_reactors(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+    tasks: &Tasks,
+    polls: Vec<Poll>,
+    listeners: Listeners,
+    client_tls: Option<&Arc<tls::Context>>,
+) -> Result<(), Failure> {
+    let (questions, asked) = mpsc::channel();
+    let words = FourLetterWords::new(dispatcher.clone(), tasks.clone());
+    threads.spawn(Place::FourLetterWords, "CommandThread", move || words.run(&asked))?;
+    let maintenance = Maintenance::new(dispatcher.clone());
+    threads.spawn(Place::Maintenance, "SessionTracker", move || maintenance.run())?;
+    let handshakes = client_tls
+        .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
+        .transpose()?;
+    let helpers = Helpers {
+        words: questions,
+        handshakes,
+        logins: logins::start(threads, &dispatcher.services, tasks)?,
+    };
+    let config = &dispatcher.services.config;
+    // Limits count for each port, as in Java.
+    let handshakes =
+        helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
+    let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
+    let mut ports = Ports { plain: Some(ClientPort::new(listeners.plain, config)), secure };
+    // All reactors are open before the first one runs, so that a failure leaves none serving.
+    let mut reactors = Vec::new();
+    for (index, poll) in polls.into_iter().enumerate() {
+        let ports = std::mem::take(&mut ports);
+        let reactor = Reactor::open(dispatcher, tasks, index, &poll, ports, helpers.clone());
+        reactors.push((SharedReactor::new(reactor.map_err(Failure::of("epoll"))?), poll));
+    }
+    for (number, (reactor, poll)) in (1..).zip(reactors) {
+        let name = format!("NIOWorkerThread-{number}");
+        threads.spawn(Place::Reactors, &name, move || reactor.drive(poll))?;
+    }
+    Ok(())
+}
+
+pub fn start_peers(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+    sockets: PeerSockets,
+) -> Result<(), Failure> {
+    let config = &dispatcher.services.config;
+    let (tick_ms, longest) =
+        (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
+    let wakeup = sockets.links().wakeup.clone();
+    let vitals = dispatcher.core().peer().vitals().clone();
+    let (peers, beats) =
+        Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
+    let election = beats.election.wakeup.clone();
+    threads.spawn_until(
+        Place::Peers,
+        "Heartbeats",
+        move || election.wake(),
+        move || beats.run(),
+    )?;
+    threads
+        .spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms))
+        .map(drop)
+}

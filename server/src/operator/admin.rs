@@ -1,0 +1,624 @@
+//! The AdminServer: answers HTTP requests from the state of the running server.
+//!
+//! It listens from the beginning of a start to the end of a stop. In between,
+//! [`AdminServer::attach`] connects it with the server. `admin::commands` prints the answers,
+//! [`console`] has the console page. [`guard`] decides who may ask for what.
+
+mod answers;
+mod console;
+mod guard;
+mod rate_limiter;
+
+use crate::clients::tasks::Tasks;
+use crate::disk::restore;
+use crate::disk::restore::RestoreRequest;
+use crate::disk::snapshots::SnapshotRequests;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::hand_over::{self, Wish};
+use crate::dispatch::services::Services;
+use crate::operator::health;
+use crate::operator::https;
+use crate::operator::metrics_page;
+use crate::operator::views::Views;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use guard::{Action, Refusal};
+use log::{info, warn};
+use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
+use oxkeeper_monitor::admin::commands::{
+    self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
+};
+use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
+use oxkeeper_monitor::admin::page::Page;
+use oxkeeper_monitor::four_letter::{Mode, environment};
+use oxkeeper_monitor::health::{Health, Serving, ShownRole};
+use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::java_address::JavaAddress;
+use oxkeeper_zab::{Member, MemberAddress, Role};
+use rate_limiter::RateLimiter;
+use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Java's exit code for an AdminServer that cannot start.
+pub const EXIT_ADMIN_SERVER: i32 = 4;
+
+pub struct AdminServer {
+    config: AdminConfig,
+    attached: RwLock<Option<Arc<Attached>>>,
+    /// Counts calls of [`Self::attach`]. A restore waits for the next one.
+    attachments: Mutex<u64>,
+    attached_again: Condvar,
+    /// Lets one answer at a time be printed: a long one needs much memory.
+    turn: Mutex<()>,
+    snapshots: Mutex<RateLimiter>,
+    restores: Mutex<RateLimiter>,
+    moves: Mutex<RateLimiter>,
+    level_changes: Mutex<RateLimiter>,
+    /// The name of this machine.
+    host: String,
+    page: Page,
+}
+
+/// The running server, as far as the AdminServer needs it.
+pub struct Attached {
+    pub dispatcher: Arc<Dispatcher>,
+    pub services: Arc<Services>,
+    views: Views,
+    largest: console::Largest,
+    history: console::History,
+    tasks: Tasks,
+    snapshots: SnapshotRequests,
+    restore: Arc<RestoreRequest>,
+}
+
+impl AdminServer {
+    /// Listens and answers from now on, if the configuration asks for an AdminServer.
+    ///
+    /// # Errors
+    /// The port cannot be bound. As in Java, the exit code is 4.
+    pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
+        let Some(admin) = &config.operator.admin else { return Ok(None) };
+        let tls = https::of_admin_server(config, admin)?;
+        let config = admin;
+        let shown = config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
+        let refuse = |error: io::Error| Failure {
+            exit_code: EXIT_ADMIN_SERVER,
+            message: format!(
+                "Unable to start AdminServer, exiting abnormally: Problem starting AdminServer on \
+                 address {shown}, port {} and command URL {}: {error} (admin.serverPort sets \
+                 another port, admin.enableServer=false does without)",
+                config.port, config.command_url
+            ),
+        };
+        let listener = http::bind(config.address, config.port).map_err(refuse)?;
+        let port = listener.local_addr().map_err(refuse)?.port();
+        // Java takes the number for microseconds in the command snapshot, and for milliseconds in
+        // restore.
+        let interval = config.rate_limiter_interval;
+        let server = Arc::new(Self {
+            attached: RwLock::default(),
+            attachments: Mutex::default(),
+            attached_again: Condvar::new(),
+            turn: Mutex::default(),
+            snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
+            restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
+            moves: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
+            level_changes: Mutex::new(RateLimiter::new(MOST_LEVEL_CHANGES, OPERATION_INTERVAL)),
+            host: environment::host_name().unwrap_or_default(),
+            page: Page::new(),
+            config: config.clone(),
+        });
+        let idle_time = Duration::from_millis(u64::from(config.idle_timeout_ms));
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let handler: Arc<dyn Handler> = server.clone();
+        std::thread::Builder::new()
+            .name("admin".to_owned())
+            .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))
+            .map_err(refuse)?;
+        info!(
+            "Started AdminServer on address {shown}, port {port} and command URL {}",
+            config.command_url
+        );
+        if config.console_enabled {
+            let address = config.address.filter(|address| !address.is_unspecified());
+            let address = address.map_or_else(
+                || format!("localhost:{port}"),
+                |address| SocketAddr::new(address, port).to_string(),
+            );
+            info!("The console is at {scheme}://{address}/");
+        }
+        Ok(Some(server))
+    }
+
+    /// Connects the AdminServer with a running server.
+    pub fn attach(&self, attached: Attached) {
+        *self.attached.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(attached));
+        *unpoisoned(self.attachments.lock()) += 1;
+        self.attached_again.notify_all();
+    }
+
+    /// Disconnects the server, when the present command has been answered.
+    pub fn detach(&self) {
+        *self.attached.write().unwrap_or_else(PoisonError::into_inner) = None;
+        drop(unpoisoned(self.turn.lock()));
+    }
+
+    fn attached(&self) -> Option<Arc<Attached>> {
+        self.attached.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
+        let refuse =
+            |status, error: &str| json(status, commands::answer(name, None, Some(error), |_| {}));
+        let Some(command) = AdminCommand::find(name) else {
+            return refuse(200, &format!("Unknown command: {name}"));
+        };
+        let attached = self.attached();
+        let serving = attached
+            .as_ref()
+            .filter(|attached| !attached.services.is_stopping() && attached.views.is_serving());
+        if serving.is_none() && (command.needs_service() || command == AdminCommand::Monitor) {
+            // Java fails with a null pointer when it has no server to ask for metrics.
+            return refuse(if command.needs_service() { 200 } else { 500 }, NOT_SERVING);
+        }
+        if command.is_guarded()
+            && let Some(attached) = serving
+            && let Err((status, error)) = guard::admit_to_command(attached, request)
+        {
+            return refuse(status, error);
+        }
+        if command.is_posted() != (request.method == "POST") {
+            // Here, too, Java fails with a null pointer.
+            let wanted = if command.is_posted() { "POST" } else { "GET, HEAD" };
+            return refuse(405, &format!("{name} is asked with {wanted}")).with("Allow", wanted);
+        }
+        let action = match (command.is_guarded(), command.acts()) {
+            (true, _) => Action::Guarded,
+            (false, true) => Action::Change,
+            (false, false) => Action::Report,
+        };
+        if let Err((status, error)) = guard::check_site(&self.config, &self.host, request, action) {
+            return refuse(status, error);
+        }
+        match (command, serving) {
+            (AdminCommand::Snapshot, Some(attached)) => self.snapshot(attached, request),
+            (AdminCommand::Restore, Some(_)) => match attached {
+                Some(attached) => self.restore(attached, body),
+                None => refuse(200, NOT_SERVING),
+            },
+            (AdminCommand::SetTraceMask, _) => set_trace_mask(attached.as_deref(), request),
+            _ => self.print(command, attached.as_deref()),
+        }
+    }
+
+    fn print(&self, command: AdminCommand, attached: Option<&Attached>) -> Response {
+        let _turn = unpoisoned(self.turn.lock());
+        let Some(attached) = attached else { return json(200, without_server(command)) };
+        match command {
+            AdminCommand::StatReset => attached.services.metrics.reset(),
+            AdminCommand::ConnectionStatReset => attached.views.reset_connections(),
+            AdminCommand::ObserverConnectionStatReset => attached.reset_traffic(),
+            _ => {}
+        }
+        json(200, attached.print(command))
+    }
+
+    fn snapshot(&self, attached: &Attached, request: &Request) -> Response {
+        let name = AdminCommand::Snapshot.name();
+        let refuse = |status, why: &str| {
+            warn!("{why}");
+            json(status, commands::answer(name, None, None, |_| {}))
+        };
+        let services = &attached.services;
+        if !self.config.snapshot_enabled {
+            return refuse(503, "Snapshot command is disabled");
+        }
+        if !services.config.storage.serialize_last_processed_zxid {
+            return refuse(
+                500,
+                "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
+        }
+        if !unpoisoned(self.snapshots.lock()).allow(Instant::now()) {
+            services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
+            return refuse(429, "Snapshot request was rate limited");
+        }
+        let streaming =
+            request.parameter("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let taken = attached.snapshots.take(&attached.dispatcher).and_then(|(zxid, path)| {
+            let file = File::open(path)?;
+            let length = file.metadata()?.len();
+            Ok((zxid, file, length))
+        });
+        match taken {
+            Ok((zxid, file, length)) => {
+                let response = if streaming {
+                    let content = http::Content::File(file, length);
+                    Response {
+                        status: 200,
+                        fields: vec![("Content-Type", "application/octet-stream".to_owned())],
+                        content,
+                    }
+                } else {
+                    json(200, commands::answer(name, None, None, |_| {}))
+                };
+                response
+                    .with("last_zxid", zxid.to_string())
+                    .with("snapshot_size", length.to_string())
+            }
+            Err(failure) => {
+                services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
+                refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when taking the snapshot via the snapshot admin \
+                         command: {failure}"
+                    ),
+                )
+            }
+        }
+    }
+
+    fn restore(&self, attached: Arc<Attached>, body: &mut Body<'_, '_>) -> Response {
+        let name = AdminCommand::Restore.name();
+        let refuse = |status, why: &str| {
+            warn!("{why}");
+            json(status, commands::answer(name, None, None, |_| {}))
+        };
+        let services = &attached.services;
+        if !self.config.restore_enabled {
+            return refuse(503, "Restore command is disabled");
+        }
+        if !services.config.storage.serialize_last_processed_zxid {
+            return refuse(
+                500,
+                "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
+        }
+        if !unpoisoned(self.restores.lock()).allow(Instant::now()) {
+            services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
+            return refuse(429, "Restore request was rate limited");
+        }
+        if services.config.ensemble.is_some() {
+            services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
+            return json(500, commands::answer(name, None, Some(RESTORE_BY_HAND), |_| {}));
+        }
+        let begun = Instant::now();
+        body.allow(RESTORE_TIME);
+        body.look_up_after(restore::STOP_CHECK_INTERVAL);
+        let staged = match restore::stage(services, body) {
+            Ok(staged) => staged,
+            Err(failure) => {
+                services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
+                return refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when restore snapshot via the restore command: \
+                         {failure}"
+                    ),
+                );
+            }
+        };
+        let zxid = staged.zxid;
+        let before = *unpoisoned(self.attachments.lock());
+        attached.restore.submit(staged);
+        // The old server must release the data directory before the new one can start.
+        drop(attached);
+        let mut attachments = unpoisoned(self.attachments.lock());
+        while *attachments == before && begun.elapsed() < RESTORE_TIME {
+            attachments = self
+                .attached_again
+                .wait_timeout(attachments, Duration::from_secs(1))
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
+        }
+        drop(attachments);
+        if let Some(restored) = self.attached() {
+            let elapsed_ms = begun.elapsed().as_millis() as i64;
+            restored
+                .services
+                .metrics
+                .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
+        }
+        json(200, commands::answer(name, None, None, |json| json.key("last_zxid").integer(zxid.0)))
+    }
+}
+
+/// Limit for receiving and loading a snapshot.
+const RESTORE_TIME: Duration = Duration::from_secs(3600);
+
+/// A single restored member would have a history that the others do not have, or would be
+/// synchronised again.
+const RESTORE_BY_HAND: &str = "Members of an ensemble are restored together, and at a start only: \
+                               stop all of them, move log.* and snapshot.* out of version-2 on \
+                               each (the epoch files stay), run `oxkeeper restore --member --from \
+                               BACKUP --to DATADIR` on each, start them (docs/backup.md)";
+
+impl Handler for AdminServer {
+    fn takes_plain(&self) {
+        if let Some(attached) = self.attached() {
+            attached
+                .services
+                .metrics
+                .record(|recorder| recorder.add(Counter::InsecureAdminCount, 1));
+        }
+    }
+
+    fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
+        let commands = self.config.command_url.as_str();
+        let path = request.path.as_str();
+        let under_commands =
+            path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        match request.method.as_str() {
+            "GET" | "HEAD" | "POST" => {}
+            "OPTIONS" if under_commands.is_some() => {
+                return Response::empty(200).with("Allow", "GET, HEAD, POST, OPTIONS");
+            }
+            "TRACE" => return Response::empty(403),
+            _ => return Response::empty(405).with("Allow", "GET, HEAD, POST, OPTIONS"),
+        }
+        match under_commands {
+            Some("" | "/") => return list(commands),
+            Some(rest) => return self.command(&rest[1..], request, body),
+            None => {}
+        }
+        if path.starts_with("/api/")
+            && path != "/api/health"
+            && let Err(refusal) =
+                guard::check_site(&self.config, &self.host, request, Action::Guarded)
+        {
+            return one_field("error", Err(refusal));
+        }
+        let attached = self.attached();
+        match path {
+            "/livez" => liveness(attached.as_deref()),
+            "/readyz" => probe(&health_of(attached.as_deref()), false),
+            "/quorumz" => probe(&health_of(attached.as_deref()), true),
+            "/api/health" => json(200, health_of(attached.as_deref()).json()),
+            "/metrics" => metrics(attached.as_deref(), request),
+            "/api/log_level" => self.log_level(attached.as_deref(), request),
+            "/api/move_leader" => self.move_leader(attached.as_deref(), request),
+            _ if self.config.console_enabled => console::handle(
+                &self.page,
+                &self.config,
+                attached.as_deref(),
+                &self.turn,
+                request,
+                body,
+            ),
+            _ => Response::failure(404, "There is nothing here."),
+        }
+    }
+}
+
+/// A longer turn of a reactor fails `/livez`. The watchdog of the systemd unit waits as long.
+const LONGEST_TURN_MS: u64 = 30_000;
+/// Within this time a server moves the leader once, and changes the level of its log
+/// [`MOST_LEVEL_CHANGES`] times.
+const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
+const MOST_LEVEL_CHANGES: usize = 5;
+const PLAIN: &str = "text/plain;charset=utf-8";
+
+fn json(status: u16, text: String) -> Response {
+    Response::text(status, "application/json", text)
+}
+
+/// Returns the page that links to all commands, as in Java.
+fn list(commands: &str) -> Response {
+    let line = |command: &AdminCommand| {
+        format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name())
+    };
+    let page: String = AdminCommand::ALL.iter().map(line).collect();
+    // The guard knows these links by their `Referer`.
+    Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
+}
+
+/// Returns whether the server is well, also before one is attached.
+fn health_of(attached: Option<&Attached>) -> Health {
+    match attached {
+        Some(attached) => health::check(&attached.dispatcher),
+        None => Health::starting(
+            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+        ),
+    }
+}
+
+/// Answers `/livez`, whether a restart is needless. It takes no lock, so it answers while the core
+/// is stuck, too.
+fn liveness(attached: Option<&Attached>) -> Response {
+    match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher)) {
+        ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
+        turn_ms => Response::text(
+            503,
+            PLAIN,
+            format!("a reactor has taken no turn for {} s\n", turn_ms / 1000),
+        ),
+    }
+}
+
+/// Answers `/readyz`, whether requests are answered, and `/quorumz`, whether a quorum carries out
+/// writes.
+fn probe(health: &Health, needs_quorum: bool) -> Response {
+    let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
+    let verdict = match health.role {
+        ShownRole::ReadOnly if needs_quorum => "no quorum: reads only".to_owned(),
+        _ => health.verdict_line(),
+    };
+    Response::text(if is_ok { 200 } else { 503 }, PLAIN, format!("{verdict}\n{}", health.lines()))
+}
+
+/// Answers `/metrics`, which needs no metrics provider.
+fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
+    match attached {
+        Some(attached) if attached.services.config.operator.metrics == MetricsProvider::Null => {
+            Response::failure(404, "The metrics are off: see metricsProvider.className.")
+        }
+        Some(attached) => metrics_page::print(attached.views.families(true), request),
+        None => metrics_page::print(prometheus::process(), request),
+    }
+}
+
+/// Answers with one text, or with the error.
+fn one_field(key: &str, outcome: Result<&str, Refusal>) -> Response {
+    let (status, key, text) =
+        outcome.map_or_else(|(status, error)| (status, "error", error), |text| (200, key, text));
+    let mut out = Json::default();
+    out.object(|json| json.key(key).text(text));
+    json(status, out.into_text())
+}
+
+/// The operations that ZooKeeper does not have.
+impl AdminServer {
+    /// Answers with the level of the log. POST changes it until the server ends.
+    fn log_level(&self, attached: Option<&Attached>, request: &Request) -> Response {
+        let change = |_: &Attached| {
+            if !self.config.log_level_enabled {
+                return Err((403, "this is off: oxkeeper.admin.logLevel.enabled=false"));
+            }
+            let level = request
+                .parameter("level")
+                .filter(|word| !word.is_empty())
+                .map(str::parse)
+                .transpose();
+            let level = level.map_err(|_| {
+                (
+                    400,
+                    "level is off, error, warn, info, debug or trace, or empty for that of the \
+                     start",
+                )
+            })?;
+            if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
+                return Err((429, "the level has been changed too often: try again in 10 s"));
+            }
+            oxkeeper_monitor::logging::set_level(level);
+            let text = format!(
+                "The level of the log is {} now, as {} asked",
+                log::max_level(),
+                request.peer
+            );
+            oxkeeper_monitor::logging::always(log::Level::Info, module_path!(), &text);
+            Ok(())
+        };
+        let outcome = match request.method.as_str() {
+            "POST" => operate(attached, request, "setLogLevel", change),
+            _ => attached
+                .ok_or((503, NOT_SERVING))
+                .and_then(|attached| guard::caller(attached, request))
+                .map(drop),
+        };
+        let level = log::max_level().to_string().to_ascii_lowercase();
+        one_field("level", outcome.map(|()| level.as_str()))
+    }
+
+    /// Lets another server lead if this one does, and this one otherwise.
+    fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
+        if request.method != "POST" {
+            return one_field("leader", Err((405, "the leader is moved with POST")))
+                .with("Allow", "POST");
+        }
+        let change = |attached: &Attached| {
+            if !self.config.move_leader_enabled {
+                return Err((403, "this is off: oxkeeper.admin.moveLeader.enabled=false"));
+            }
+            let mut moves = unpoisoned(self.moves.lock());
+            if !moves.allow(Instant::now()) {
+                return Err((429, "this server has just moved the leader: try again in 10 s"));
+            }
+            let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
+            info!("The leader is to move, as {} asked", request.peer);
+            if !hand_over::ask(&attached.dispatcher, wish) {
+                moves.take_back();
+                return Err((
+                    409,
+                    "there is no leader, or a member does not understand this: it runs ZooKeeper \
+                     or release 1",
+                ));
+            }
+            Ok(if wish == Wish::Lead { "this server" } else { "another server" })
+        };
+        one_field("leader", operate(attached, request, "moveLeader", change))
+    }
+}
+
+/// Makes a change for a user who may, and writes each attempt to the audit log.
+fn operate<T>(
+    attached: Option<&Attached>,
+    request: &Request,
+    operation: &str,
+    change: impl FnOnce(&Attached) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let attached = attached.ok_or((503, NOT_SERVING))?;
+    let mut ids = Vec::new();
+    let outcome =
+        guard::admit_operator(attached, request, &mut ids).and_then(|()| change(attached));
+    if let Some(audit) = &attached.services.audit {
+        audit.operation(&ids, request.peer.ip(), operation, outcome.is_ok());
+    }
+    outcome
+}
+
+fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
+    let name = AdminCommand::SetTraceMask.name();
+    let refuse = |error: String| json(200, commands::answer(name, Some(&error), None, |_| {}));
+    let Some(text) = request.parameter("traceMask") else {
+        return refuse("setTraceMask requires long traceMask argument".to_owned());
+    };
+    let Ok(mask) = text.parse::<i64>() else {
+        return refuse(format!("setTraceMask requires long traceMask argument, got {text}"));
+    };
+    if let Some(attached) = attached {
+        attached.services.trace_mask.store(mask, Ordering::Relaxed);
+    }
+    json(200, commands::answer(name, None, None, |json| json.key("tracemask").integer(mask)))
+}
+
+/// Answers commands that need no server before one is attached.
+fn without_server(command: AdminCommand) -> String {
+    let version = oxkeeper_monitor::version::full();
+    let environment = environment::gather(&version);
+    let server = oxkeeper_monitor::four_letter::ServerView {
+        version: &version,
+        environment,
+        trace_mask: oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT,
+        ..Default::default()
+    };
+    let view = AdminView {
+        server: &server,
+        quorum: None,
+        initial_configuration: None,
+        properties: &[],
+        last_snapshot: None,
+        uptime_ms: 0,
+        monotonic_less_wall_ms: 0,
+    };
+    commands::answer(command.name(), None, None, |json| commands::data(command, &view, json))
+}
+
+impl Attached {
+    pub fn new(
+        dispatcher: Arc<Dispatcher>,
+        tasks: Tasks,
+        snapshots: SnapshotRequests,
+        restore: Arc<RestoreRequest>,
+    ) -> Self {
+        let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
+        let history = console::History::start(&dispatcher);
+        Self {
+            dispatcher,
+            services,
+            views,
+            history,
+            largest: Default::default(),
+            tasks,
+            snapshots,
+            restore,
+        }
+    }
+}

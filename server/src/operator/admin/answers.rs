@@ -1,0 +1,153 @@
+//! Gathers what the commands of the AdminServer print beside a `ServerView`.
+
+use super::*;
+
+impl Attached {
+    /// Returns the answer to a command.
+    pub fn print(&self, command: AdminCommand) -> String {
+        let services = &self.services;
+        let quorum = self.quorum();
+        let properties =
+            if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
+        // Its secrets are masked already. Java shows them.
+        let initial = services
+            .config
+            .initial_config
+            .as_ref()
+            .filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
+        let now = services.now();
+        self.views.gather(command.needs(), |server| {
+            if command.needs_service() && !server.serving {
+                return commands::answer(command.name(), None, Some(NOT_SERVING), |_| {});
+            }
+            let view = AdminView {
+                server,
+                // Java's member shows no ensemble while it elects or is read-only.
+                quorum: quorum.as_ref().filter(|_| server.serving && server.mode != Mode::ReadOnly),
+                initial_configuration: initial.map(|text| text.reveal()),
+                properties: &properties,
+                last_snapshot: if command == AdminCommand::LastSnapshot {
+                    last_snapshot(&services.config)
+                } else {
+                    None
+                },
+                uptime_ms: services.uptime_ms(),
+                monotonic_less_wall_ms: now.mono_ms as i64 - now.wall_ms,
+            };
+            commands::answer(command.name(), commands::own_error(command, &view), None, |json| {
+                commands::data(command, &view, json)
+            })
+        })
+    }
+
+    /// Returns what a member knows about its ensemble.
+    pub fn quorum(&self) -> Option<QuorumView> {
+        self.services.config.ensemble.as_ref()?;
+        let core = self.dispatcher.core();
+        let peer = core.peer();
+        let config = peer.config();
+        let own = config.members.get(&peer.me());
+        let addresses = |port: fn(&MemberAddress) -> u16| {
+            own.iter()
+                .flat_map(|member| &member.addresses)
+                .map(|address| (address.host.clone(), port(address)))
+                .collect()
+        };
+        let client = |member: Option<&Member>| {
+            let client = member.and_then(|member| member.client.as_ref());
+            client.map_or_else(String::new, |client| format!("{}:{}", client.host, client.port))
+        };
+        let leader = peer.upstream().and_then(|leader| config.members.get(&leader));
+        let voters = config.voters().map(|sid| {
+            let member = config.members.get(&sid);
+            let texts = |port: fn(&MemberAddress) -> u16| {
+                member
+                    .iter()
+                    .flat_map(|member| &member.addresses)
+                    .map(|address| format!("{}:{}", address.host, port(address)))
+                    .collect()
+            };
+            MemberView {
+                sid: sid.0,
+                server_addresses: texts(|address| address.quorum_port),
+                election_addresses: texts(|address| address.election_port),
+                client_address: client(member),
+                is_observer: false,
+            }
+        });
+        let observers =
+            peer.learners().into_iter().filter(|learner| learner.is_observer && learner.is_synced);
+        let observers = observers.filter_map(|learner| {
+            let link = self.dispatcher.links.as_ref()?.get(learner.link)?;
+            Some(ObserverView {
+                remote_address: JavaAddress(link.peer).to_string(),
+                sid: learner.sid.0,
+                traffic: link.traffic(),
+            })
+        });
+        Some(QuorumView {
+            my_id: peer.me().0,
+            is_leader: peer.role() == Role::Leading,
+            leader_id: peer.upstream().map_or(-1, |leader| leader.0),
+            leader_host: leader
+                .and_then(|leader| leader.addresses.first())
+                .map_or_else(String::new, |address| address.host.clone()),
+            zab_state: match peer.role() {
+                Role::Looking => "election",
+                _ if peer.is_serving() => "broadcast",
+                _ => "synchronization",
+            }
+            .to_owned(),
+            is_voting: config.is_voter(peer.me()),
+            quorum_addresses: addresses(|address| address.quorum_port),
+            election_addresses: addresses(|address| address.election_port),
+            client_address: client(own),
+            voters: voters.collect(),
+            observers: observers.collect(),
+        })
+    }
+
+    /// Resets the statistics of the links with observers.
+    pub(super) fn reset_traffic(&self) {
+        let Some(links) = &self.dispatcher.links else { return };
+        let learners = self.dispatcher.core().peer().learners();
+        learners
+            .iter()
+            .filter(|learner| learner.is_observer)
+            .filter_map(|learner| links.get(learner.link))
+            .for_each(|link| link.reset_traffic());
+    }
+
+    /// Returns the properties that Java lists: those that were set, and those of the system that
+    /// have a meaning here.
+    fn properties(&self) -> Vec<(String, String)> {
+        let environment = environment::gather(&oxkeeper_monitor::version::full());
+        let of_system = environment.into_iter().filter(|(key, _)| {
+            key.starts_with("os.") || key.starts_with("user.") || key.starts_with("java.io.")
+        });
+        let mut properties: std::collections::BTreeMap<String, String> = of_system
+            .filter(|(key, _)| !key.starts_with("os.memory"))
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect();
+        properties.insert("file.separator".to_owned(), "/".to_owned());
+        properties.insert("line.separator".to_owned(), "\n".to_owned());
+        properties.insert("path.separator".to_owned(), ":".to_owned());
+        properties.extend(
+            self.services.config.raw.shown().map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
+        properties.into_iter().collect()
+    }
+}
+
+/// Returns the zxid of the newest snapshot and when it was written, in seconds since 1970.
+fn last_snapshot(config: &ServerConfig) -> Option<(Zxid, i64)> {
+    let files = std::fs::read_dir(config.snap_dir()).ok()?.flatten();
+    let newest: Option<(Zxid, PathBuf)> = files
+        .filter_map(|file| {
+            Some((oxkeeper_store::names::snapshot_zxid(file.file_name().to_str()?)?, file.path()))
+        })
+        .max_by_key(|(zxid, _)| *zxid);
+    let (zxid, path) = newest?;
+    let written = std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some((zxid, written.as_secs() as i64))
+}

@@ -1,0 +1,339 @@
+//! What has changed in the last hour: throughput, latency and syncs every five seconds, and what
+//! was wrong meanwhile.
+//!
+//! A thread records it, whether or not somebody looks. Its memory is bounded by [`MOST_SAMPLES`]
+//! and [`MOST_EVENTS`].
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::health::{self, story_of_election};
+use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::health::Finding;
+use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::metrics::{Distribution, Lasting, Metrics, Stage, Summary};
+use oxkeeper_zab::{PeerCounts, Sid};
+use std::collections::VecDeque;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, Weak};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// Interval at which the state is looked at. What lasts less long may be missed.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Looks between two samples.
+const LOOKS_PER_SAMPLE: u32 = 5;
+/// An hour of samples.
+const MOST_SAMPLES: usize = 720;
+const MOST_EVENTS: usize = 200;
+
+/// Names of the numbers in a sample. Latencies are in milliseconds.
+const COLUMNS: [&str; 7] =
+    ["reads", "writes", "read_p50", "read_p99", "write_p50", "write_p99", "sync_p99"];
+
+struct Sample {
+    at_ms: i64,
+    values: [f32; COLUMNS.len()],
+}
+
+/// Something that is wrong. The text may change while it lasts, the key does not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Condition {
+    key: String,
+    what: String,
+}
+
+/// Something that began, and may have ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Event {
+    /// Key of the condition; empty for what has no duration.
+    key: String,
+    at_ms: i64,
+    /// `None` while it lasts. Equal to the beginning if it has no duration, such as a new leader.
+    until_ms: Option<i64>,
+    what: String,
+}
+
+#[derive(Default)]
+struct Records {
+    samples: VecDeque<Sample>,
+    events: VecDeque<Event>,
+}
+
+/// The last hour of a server. Its thread ends with it.
+pub struct History {
+    records: Arc<Mutex<Records>>,
+    thread: Option<(Sender<()>, JoinHandle<()>)>,
+}
+
+impl History {
+    /// Begins to record. Without a thread the history stays empty.
+    pub fn start(dispatcher: &Arc<Dispatcher>) -> Self {
+        let records = Arc::<Mutex<Records>>::default();
+        // A strong reference would keep the server's files open after its end.
+        let (own, dispatcher) = (records.clone(), Arc::downgrade(dispatcher));
+        let (end, ended) = mpsc::channel();
+        let run = move || {
+            let mut recorder = Recorder::new(own, dispatcher);
+            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && recorder.look()
+            {}
+        };
+        let thread = std::thread::Builder::new().name("History".to_owned()).spawn(run);
+        Self { records, thread: thread.ok().map(|thread| (end, thread)) }
+    }
+
+    /// Writes samples later than `since_ms`, and all events.
+    pub fn write(&self, since_ms: i64, json: &mut Json) {
+        let records = unpoisoned(self.records.lock());
+        json.key("columns").array(|json| COLUMNS.iter().for_each(|name| json.text(name)));
+        json.key("interval_ms").integer((LOOK_INTERVAL * LOOKS_PER_SAMPLE).as_millis() as u64);
+        json.key("samples").array(|json| {
+            for sample in records.samples.iter().filter(|sample| sample.at_ms > since_ms) {
+                json.array(|json| {
+                    json.integer(sample.at_ms);
+                    // Two decimals are more than a chart shows.
+                    sample.values.iter().for_each(|value| {
+                        json.decimal((f64::from(*value) * 100.0).round() / 100.0)
+                    });
+                });
+            }
+        });
+        json.key("events").array(|json| {
+            for event in records.events.iter().rev() {
+                json.object(|json| {
+                    json.key("at_ms").integer(event.at_ms);
+                    match event.until_ms {
+                        Some(until_ms) => json.key("until_ms").integer(until_ms),
+                        None => json.key("until_ms").null(),
+                    }
+                    json.key("what").text(&event.what);
+                });
+            }
+        });
+    }
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if let Some((end, thread)) = self.thread.take() {
+            drop(end);
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Records {
+    /// Compares what is wrong with what was wrong at the last look.
+    fn note_conditions(&mut self, now_ms: i64, conditions: Vec<Condition>) {
+        for event in self.events.iter_mut().filter(|event| event.until_ms.is_none()) {
+            if !conditions.iter().any(|condition| condition.key == event.key) {
+                event.until_ms = Some(now_ms);
+            }
+        }
+        for Condition { key, what } in conditions {
+            match self.events.iter_mut().find(|event| event.until_ms.is_none() && event.key == key)
+            {
+                Some(known) => known.what = what,
+                None => self.push(Event { key, at_ms: now_ms, until_ms: None, what }),
+            }
+        }
+    }
+
+    fn note_moment(&mut self, at_ms: i64, what: String) {
+        self.push(Event { key: String::new(), at_ms, until_ms: Some(at_ms), what });
+    }
+
+    fn push(&mut self, event: Event) {
+        if self.events.len() == MOST_EVENTS {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+    }
+
+    fn forget_before(&mut self, at_ms: i64) {
+        while self
+            .events
+            .front()
+            .is_some_and(|event| event.until_ms.is_some_and(|until_ms| until_ms < at_ms))
+        {
+            self.events.pop_front();
+        }
+    }
+}
+
+/// The buckets at the last sample.
+#[derive(Default)]
+struct Known {
+    reads: Distribution,
+    writes: Distribution,
+    syncs: Distribution,
+    slow_syncs: u64,
+}
+
+impl Known {
+    fn read(metrics: &Metrics) -> Self {
+        let all = metrics.distributions();
+        Self {
+            reads: all.summary(Summary::ReadLatency),
+            writes: all.summary(Summary::UpdateLatency),
+            syncs: all.stage(Stage::LogSync).0.clone(),
+            slow_syncs: metrics.read().lasting(Lasting::FsyncThresholdExceeded),
+        }
+    }
+
+    /// Returns the numbers of a sample after so many seconds.
+    fn sample(&self, earlier: &Self, seconds: f64) -> [f32; COLUMNS.len()] {
+        let [reads, writes, syncs] = [
+            (&self.reads, &earlier.reads),
+            (&self.writes, &earlier.writes),
+            (&self.syncs, &earlier.syncs),
+        ]
+        .map(|(now, then)| now.since(then));
+        let rate = |of: &Distribution| (of.count() as f64 / seconds) as f32;
+        let quantile =
+            |of: &Distribution, part| if of.count() == 0 { 0.0 } else { of.quantile(part) as f32 };
+        [
+            rate(&reads),
+            rate(&writes),
+            quantile(&reads, 0.5),
+            quantile(&reads, 0.99),
+            quantile(&writes, 0.5),
+            quantile(&writes, 0.99),
+            // Stages are measured in microseconds.
+            quantile(&syncs, 0.99) / 1000.0,
+        ]
+    }
+}
+
+struct Recorder {
+    records: Arc<Mutex<Records>>,
+    dispatcher: Weak<Dispatcher>,
+    looks: u32,
+    known: Known,
+    sampled_ms: u64,
+    leader: Option<Sid>,
+}
+
+impl Recorder {
+    fn new(records: Arc<Mutex<Records>>, dispatcher: Weak<Dispatcher>) -> Self {
+        Self { records, dispatcher, looks: 0, known: Known::default(), sampled_ms: 0, leader: None }
+    }
+
+    /// Looks at the server once. Returns whether it still runs.
+    fn look(&mut self) -> bool {
+        let Some(dispatcher) =
+            self.dispatcher.upgrade().filter(|dispatcher| !dispatcher.services.is_stopping())
+        else {
+            return false;
+        };
+        let now = dispatcher.services.now();
+        let found = leader(&dispatcher);
+        let conditions = conditions(&dispatcher);
+        {
+            let mut records = unpoisoned(self.records.lock());
+            if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader))
+            {
+                records.note_moment(now.wall_ms, story_of_election(leader, &counts));
+                self.leader = Some(leader);
+            }
+            records.note_conditions(now.wall_ms, conditions);
+        }
+        if self.looks.is_multiple_of(LOOKS_PER_SAMPLE) {
+            self.sample(&dispatcher.services.metrics, now.mono_ms, now.wall_ms);
+        }
+        self.looks = self.looks.wrapping_add(1);
+        true
+    }
+
+    fn sample(&mut self, metrics: &Metrics, mono_ms: u64, wall_ms: i64) {
+        let known = Known::read(metrics);
+        let earlier = std::mem::replace(&mut self.known, known);
+        let elapsed_ms = mono_ms.saturating_sub(std::mem::replace(&mut self.sampled_ms, mono_ms));
+        let mut records = unpoisoned(self.records.lock());
+        let slow = self.known.slow_syncs.saturating_sub(earlier.slow_syncs);
+        if slow > 0 && self.looks > 0 {
+            records.note_moment(
+                wall_ms,
+                format!(
+                    "{slow} slow {} of the transaction log",
+                    if slow == 1 { "sync" } else { "syncs" }
+                ),
+            );
+        }
+        // The first look has nothing to compare with.
+        if self.looks > 0 {
+            if records.samples.len() == MOST_SAMPLES {
+                records.samples.pop_front();
+            }
+            records.samples.push_back(Sample {
+                at_ms: wall_ms,
+                values: self.known.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0),
+            });
+        }
+        records.forget_before(
+            wall_ms
+                - LOOK_INTERVAL.as_millis() as i64
+                    * i64::from(LOOKS_PER_SAMPLE)
+                    * MOST_SAMPLES as i64,
+        );
+    }
+}
+
+/// Returns the member that this one follows, or itself if it leads, and the counters of elections.
+fn leader(dispatcher: &Dispatcher) -> Option<(Sid, PeerCounts)> {
+    dispatcher.services.config.ensemble.as_ref()?;
+    let core = dispatcher.core();
+    let peer = core.peer();
+    Some((peer.upstream().filter(|_| peer.is_serving())?, core.counts().peer))
+}
+
+/// Returns what is wrong now.
+fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
+    let health = health::check(dispatcher);
+    let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());
+    let of = |finding: Finding| Condition {
+        key: format!("{} {}", finding.kind.name(), member(&finding)),
+        what: finding.what,
+    };
+    health.findings.into_iter().map(of).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_wrong_has_a_beginning_and_an_end() {
+        let mut records = Records::default();
+        let missing = || {
+            vec![Condition { key: "missing 2".to_owned(), what: "server 2 is missing".to_owned() }]
+        };
+        records.note_conditions(10, missing());
+        records.note_conditions(20, missing());
+        records.note_conditions(30, Vec::new());
+        records.note_conditions(40, missing());
+        let events: Vec<(i64, Option<i64>)> =
+            records.events.iter().map(|event| (event.at_ms, event.until_ms)).collect();
+        assert_eq!(events, [(10, Some(30)), (40, None)]);
+        records.forget_before(1000);
+        assert_eq!(records.events.len(), 1, "what lasts is kept");
+        for at_ms in 0..1000 {
+            records.note_moment(at_ms, String::new());
+        }
+        assert_eq!(records.events.len(), MOST_EVENTS);
+    }
+
+    #[test]
+    fn a_sample_counts_what_is_new() {
+        let metrics = Metrics::new();
+        let observe = |count, ms| {
+            metrics.record(|recorder| {
+                (0..count).for_each(|_| recorder.observe(Summary::ReadLatency, ms))
+            })
+        };
+        observe(100, 50);
+        let earlier = Known::read(&metrics);
+        observe(10, 2);
+        let [reads, writes, p50, p99, ..] = Known::read(&metrics).sample(&earlier, 5.0);
+        assert_eq!((reads, writes, p50, p99), (2.0, 0.0, 2.0, 2.0));
+    }
+}

@@ -1,0 +1,307 @@
+//! A znode in the console: what it holds, a page of its children, and changes.
+//!
+//! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL
+//! need READ or ADMIN. Each request carries its login, which is not stored.
+
+use super::{answer, refuse};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::admin::Attached;
+use crate::operator::loopback::{self, Change, ChangeError};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_monitor::admin::http::{Body, Request, Response};
+use oxkeeper_proto::{AclList, ErrorCode, perms};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+/// Children on a page.
+const PAGE: usize = 200;
+/// Parts of a list of children that are looked at under one lock of the tree: some ten thousand
+/// names, for less than a millisecond.
+const PARTS_AT_ONCE: usize = 32;
+/// Longest data that is shown or written.
+const MOST_DATA_BYTES: usize = 64 << 10;
+
+/// Which children to show: those with a text in their name, behind or before the last ones that
+/// were shown. An empty text stands for none.
+struct Wanted<'a> {
+    filter: &'a str,
+    after: &'a str,
+    before: &'a str,
+}
+
+/// Children in the order of their names.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Page {
+    names: Vec<String>,
+    /// Number of all children with the text in their names.
+    matching: usize,
+    /// Number of those that come before this page.
+    first: usize,
+}
+
+impl Wanted<'_> {
+    /// Selects the page in one pass over the children of a node. Transactions go on meanwhile.
+    fn page(&self, dispatcher: &Dispatcher, path: &str, czxid: i64) -> Page {
+        let mut page = Page::default();
+        let mut part = 0;
+        'all: loop {
+            let tree = dispatcher.tree();
+            let Some(node) = tree.get(path).filter(|node| node.stat().czxid == czxid) else {
+                break;
+            };
+            for _ in 0..PARTS_AT_ONCE {
+                let Some(names) = node.children_in_part(part) else { break 'all };
+                self.add(&mut page, names);
+                part += 1;
+            }
+        }
+        self.finish(page)
+    }
+
+    /// Adds some of the children. The page holds no more names than it shows, whatever their
+    /// number.
+    fn add<'a>(&self, page: &mut Page, children: impl Iterator<Item = &'a str>) {
+        let goes_back = !self.before.is_empty();
+        // The names nearest to the last page. The farthest one is on top, and gives way.
+        let (mut next, mut previous) = (BinaryHeap::new(), BinaryHeap::new());
+        for name in children.filter(|name| self.filter.is_empty() || name.contains(self.filter)) {
+            page.matching += 1;
+            if goes_back && name < self.before {
+                page.first += 1;
+                keep_nearest(&mut previous, Reverse(name));
+            } else if !goes_back && name > self.after {
+                keep_nearest(&mut next, name);
+            } else if !goes_back {
+                page.first += 1;
+            }
+        }
+        page.names.extend(
+            next.into_iter()
+                .chain(previous.into_iter().map(|Reverse(name)| name))
+                .map(str::to_owned),
+        );
+        page.names.sort_unstable();
+        let too_many = page.names.len().saturating_sub(PAGE);
+        if goes_back {
+            page.names.drain(..too_many);
+        } else {
+            page.names.truncate(PAGE);
+        }
+    }
+
+    /// Until then, `first` counts the names of the page itself if it ends before others.
+    fn finish(&self, page: Page) -> Page {
+        let own = if self.before.is_empty() { 0 } else { page.names.len() };
+        Page { first: page.first - own, ..page }
+    }
+}
+
+fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
+    if nearest.len() < PAGE {
+        nearest.push(name);
+    } else if nearest.peek().is_some_and(|farthest| name < *farthest) {
+        nearest.pop();
+        nearest.push(name);
+    }
+}
+
+/// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children.
+pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Response {
+    let path = request.parameter("path").unwrap_or("/");
+    let schemes = &attached.services.schemes;
+    let tree = attached.dispatcher.tree();
+    let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
+        drop(tree);
+        return refuse(404, "There is no such znode.");
+    };
+    let may_read = schemes.permits(node.acl(), perms::READ, ids);
+    let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
+    let stat = node.stat();
+    let child_count = if may_see_acl { node.child_count() } else { 0 };
+    let data: Option<Vec<u8>> = may_read
+        .then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec()))
+        .flatten();
+    let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
+    let wanted = Wanted {
+        filter: request.parameter("filter").unwrap_or_default(),
+        after: request.parameter("after").unwrap_or_default(),
+        before: request.parameter("before").unwrap_or_default(),
+    };
+    drop(tree);
+    let page = if may_read {
+        wanted.page(&attached.dispatcher, path, stat.czxid)
+    } else {
+        Page::default()
+    };
+    answer(200, |json| {
+        json.key("path").text(path);
+        json.key("may_read").boolean(may_read);
+        json.key("stat").object(|json| {
+            if !may_see_acl {
+                return;
+            }
+            // As text, since numbers in a browser have 53 bits.
+            for (key, value) in [
+                ("czxid", stat.czxid),
+                ("mzxid", stat.mzxid),
+                ("pzxid", stat.pzxid),
+                ("ephemeralOwner", stat.ephemeral_owner),
+            ] {
+                json.key(key).text(&format!("{value:#x}"));
+            }
+            json.key("ctime").integer(stat.ctime);
+            json.key("mtime").integer(stat.mtime);
+            for (key, value) in [
+                ("version", stat.version),
+                ("cversion", stat.cversion),
+                ("aclVersion", stat.aversion),
+                ("dataLength", stat.data_length),
+            ] {
+                json.key(key).integer(value);
+            }
+            json.key("numChildren").integer(stat.num_children);
+        });
+        match &data {
+            None => json.key("data").null(),
+            Some(data) => match std::str::from_utf8(data) {
+                Ok(text) => {
+                    json.key("encoding").text("text");
+                    json.key("data").text(text);
+                }
+                Err(_) => {
+                    json.key("encoding").text("base64");
+                    json.key("data").text(&STANDARD.encode(data));
+                }
+            },
+        }
+        json.key("is_cut_off").boolean(
+            data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length)),
+        );
+        json.key("acl").array(|json| {
+            for entry in acl.iter().flat_map(|acl| acl.iter()) {
+                json.text(&format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms)));
+            }
+        });
+        json.key("child_count").integer(child_count as u64);
+        json.key("matching").integer(page.matching as u64);
+        json.key("first").integer(page.first as u64);
+        json.key("children").array(|json| page.names.iter().for_each(|child| json.text(child)));
+    })
+}
+
+/// Returns permissions in the letters of zkCli.
+fn letters(bits: i32) -> String {
+    [
+        (perms::CREATE, 'c'),
+        (perms::DELETE, 'd'),
+        (perms::READ, 'r'),
+        (perms::WRITE, 'w'),
+        (perms::ADMIN, 'a'),
+    ]
+    .into_iter()
+    .filter(|(bit, _)| bits & bit != 0)
+    .map(|(_, letter)| letter)
+    .collect()
+}
+
+/// Creates, changes or deletes a znode as the user of the request.
+pub fn edit(
+    attached: &Attached,
+    ids: Vec<Identity>,
+    request: &Request,
+    body: &mut Body<'_, '_>,
+) -> Response {
+    let (Some(path), Some(what)) = (request.parameter("path"), request.parameter("do")) else {
+        return refuse(400, "path and do are wanted.");
+    };
+    // A browser sends its address and its certificate for a page of any site, but this field only
+    // for ours.
+    if !request
+        .field("authorization")
+        .is_some_and(|proof| proof.starts_with("digest ") || proof == "x509")
+    {
+        return refuse(401, "Log in first: changes are made as a user.");
+    }
+    if !path.starts_with('/') || path.len() < 2 {
+        return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
+    }
+    let version = match request.parameter("version").map_or(Ok(-1), str::parse) {
+        Ok(version) => version,
+        Err(_) => return refuse(400, "The version is no number."),
+    };
+    let Ok(data) = body.read_all(MOST_DATA_BYTES) else {
+        return refuse(413, "The data cannot be read, or is longer than 64 KB.");
+    };
+    let parent = match path.rfind('/') {
+        Some(0) | None => "/",
+        Some(slash) => &path[..slash],
+    };
+    let change = match what {
+        "create" => match attached.dispatcher.tree().get(parent) {
+            Some(node) => Change::Create { data: &data, acl: node.acl().clone() },
+            None => return refuse(404, "There is no such znode."),
+        },
+        "set" => Change::Set { data: &data, version },
+        "delete" => Change::Delete { version },
+        _ => return refuse(400, "do is create, set or delete."),
+    };
+    let users: Vec<&str> = ids
+        .iter()
+        .filter(|identity| !matches!(&*identity.scheme, "ip" | "super"))
+        .map(user_name)
+        .collect();
+    log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
+    match loopback::change(&attached.tasks, request.peer, ids, path, &change) {
+        Ok(()) => answer(200, |json| json.key("done").boolean(true)),
+        Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => {
+            refuse(409, "Somebody has changed it since: load it again.")
+        }
+        Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => refuse(409, "It exists already."),
+        Err(ChangeError::Refused(ErrorCode::NO_NODE)) => refuse(404, "There is no such znode."),
+        Err(ChangeError::Refused(ErrorCode::NOT_EMPTY)) => refuse(409, "It has children."),
+        Err(ChangeError::Refused(ErrorCode::NO_AUTH)) => {
+            refuse(403, "The ACL does not grant that to you.")
+        }
+        Err(ChangeError::Refused(error)) => {
+            refuse(409, &format!("The server refused it: error {}.", error.0))
+        }
+        Err(ChangeError::Unreachable(error)) => {
+            refuse(500, &format!("The server could not be asked: {error}."))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(
+        filter: &str,
+        after: &str,
+        before: &str,
+        names: &[String],
+    ) -> (usize, usize, Option<String>, Option<String>) {
+        let (wanted, mut page) = (Wanted { filter, after, before }, Page::default());
+        names.chunks(70).for_each(|part| wanted.add(&mut page, part.iter().map(String::as_str)));
+        let page = wanted.finish(page);
+        assert!(page.names.len() <= PAGE && page.names.is_sorted());
+        (page.matching, page.first, page.names.first().cloned(), page.names.last().cloned())
+    }
+
+    #[test]
+    fn pages_follow_each_other_both_ways() {
+        // An order that is not that of the names.
+        let names: Vec<String> =
+            (0..1000).map(|number| format!("n{:03}", number * 7 % 1000)).collect();
+        let name = |number: usize| Some(format!("n{number:03}"));
+        assert_eq!(page("", "", "", &names), (1000, 0, name(0), name(199)));
+        assert_eq!(page("", "n199", "", &names), (1000, 200, name(200), name(399)));
+        assert_eq!(page("", "", "n400", &names), (1000, 200, name(200), name(399)));
+        assert_eq!(page("", "", "n100", &names), (1000, 0, name(0), name(99)));
+        assert_eq!(page("", "n999", "", &names), (1000, 1000, None, None));
+        assert_eq!(page("99", "n500", "", &names), (19, 5, name(599), name(999)));
+        assert_eq!(page("none", "", "", &names), (0, 0, None, None));
+    }
+}

@@ -1,0 +1,236 @@
+//! Who may ask the AdminServer for what.
+//!
+//! Our own routes below `/api/` serve only callers whom a port for clients would serve
+//! ([`caller`]). ZooKeeper's commands keep its rules. Neither serves a page of another site
+//! ([`check_site`]).
+
+use super::Attached;
+use crate::operator::https;
+use crate::tls::{self, ClientAuth, Family};
+use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
+use oxkeeper_config::AdminConfig;
+use oxkeeper_monitor::admin::http::Request;
+use oxkeeper_proto::perms;
+use std::net::IpAddr;
+
+/// The status and the text of a refusal.
+pub type Refusal = (u16, &'static str);
+
+const EVERY_PERMISSION: [i32; 5] =
+    [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+const NO_LOGIN: Refusal = (401, "Auth info is missing for the command");
+const WRONG_LOGIN: Refusal = (401, "Not authenticated");
+const NOT_PERMITTED: Refusal = (403, "Not authorized");
+
+/// Returns the identities that a field `Authorization: scheme data` proves; `None` if it proves
+/// none.
+fn login(attached: &Attached, request: &Request, proof: &str) -> Option<Vec<Identity>> {
+    let (scheme, data) =
+        proof.split_once(' ').map_or((proof, None), |(scheme, data)| (scheme, Some(data)));
+    if scheme == "x509" {
+        return https::identities(&attached.services.config, request.certificate.as_ref()?);
+    }
+    let mut ids = Vec::new();
+    let is_ok = scheme != "ensemble"
+        && attached.services.schemes.authenticate(
+            scheme,
+            data.map(str::as_bytes),
+            request.peer.ip(),
+            &mut ids,
+        ) == AuthOutcome::Ok;
+    (is_ok && !ids.is_empty()).then_some(ids)
+}
+
+/// Returns the identities that the caller would have on a port for clients: its address, its
+/// certificate and its login.
+///
+/// # Errors
+/// The login is wrong, or no port for clients would serve this caller.
+pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let (services, peer) = (&attached.services, request.peer.ip());
+    let config = &services.config;
+    let rules = tls::options(config, Family::Client).ok();
+    let checks_name = rules.as_ref().is_none_or(tls::Options::checks_client_name);
+    let certificate = request
+        .certificate
+        .as_ref()
+        .filter(|shown| !checks_name || shown.names_host(&peer.to_string()));
+    let certified = certificate
+        .filter(|_| https::trusts_clients(config))
+        .and_then(|shown| https::identities(config, shown));
+    let needs_certificate = rules.is_none_or(|rules| rules.client_auth() == ClientAuth::Need);
+
+    let reaches = |bound: IpAddr| !bound.is_loopback() || peer.is_loopback();
+    let by_plain_port = services.client_port() != 0 && reaches(config.client_address().ip());
+    let by_secure_port =
+        config.security.secure_client_address.is_some_and(|address| reaches(address.ip()));
+    if !by_plain_port && !by_secure_port {
+        return Err((403, "This server has no port for clients that your address could reach."));
+    }
+    if !by_plain_port && needs_certificate && certified.is_none() {
+        return Err((
+            403,
+            "Clients need a certificate here. Show yours: the AdminServer asks for it with \
+             admin.needClientAuth=true.",
+        ));
+    }
+    let proof = request.field("authorization");
+    let proven = proof
+        .map(|proof| login(attached, request, proof).ok_or((401, "That login is not accepted.")))
+        .transpose()?;
+    let mut ids = vec![Identity::ip(peer)];
+    certified
+        .into_iter()
+        .chain(proven)
+        .flatten()
+        .for_each(|identity| add_identity(&mut ids, identity));
+    match &services.schemes {
+        schemes if schemes.admits(&ids) => Ok(ids),
+        schemes if schemes.enforces("digest") => {
+            Err((401, "Log in first: this server serves only clients that have."))
+        }
+        _ => Err((
+            403,
+            "This server serves only clients with a login by SASL or a certificate. Use `oxkeeper \
+             cli`.",
+        )),
+    }
+}
+
+/// Checks the user of `snapshot` or `restore`, who needs all permissions on `/`.
+///
+/// # Errors
+/// As in Java.
+pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Refusal> {
+    let proof = request.field("authorization").ok_or(NO_LOGIN)?;
+    // Java takes no blank in the credentials.
+    let ids = login(attached, request, proof)
+        .filter(|_| proof.matches(' ').count() < 2)
+        .ok_or(WRONG_LOGIN)?;
+    owns_root(attached, &ids, false)
+}
+
+/// Checks the user who moves the leader or sets the level of the log. The identities of the login
+/// are left in `ids`, also after a refusal.
+///
+/// # Errors
+/// The user lacks a permission on `/`, or is neither the super user nor one whom a port for clients
+/// would serve.
+pub fn admit_operator(
+    attached: &Attached,
+    request: &Request,
+    ids: &mut Vec<Identity>,
+) -> Result<(), Refusal> {
+    let proof = request.field("authorization").ok_or(NO_LOGIN)?;
+    *ids = login(attached, request, proof).ok_or(WRONG_LOGIN)?;
+    // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
+    if !ids.contains(&Identity::super_user()) {
+        caller(attached, request)?;
+    }
+    owns_root(attached, ids, is_only_address(ids))
+}
+
+/// Returns whether a login proves nothing but the address, which every caller has.
+fn is_only_address(ids: &[Identity]) -> bool {
+    ids.iter().all(|identity| &*identity.scheme == "ip")
+}
+
+/// Checks all permissions on `/`. With `must_be_named`, entries for `world` do not count.
+fn owns_root(attached: &Attached, ids: &[Identity], must_be_named: bool) -> Result<(), Refusal> {
+    let (tree, schemes) = (attached.dispatcher.tree(), &attached.services.schemes);
+    let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
+    let has = |perm| {
+        if must_be_named {
+            schemes.names(root.acl(), perm, ids)
+        } else {
+            schemes.permits(root.acl(), perm, ids)
+        }
+    };
+    if EVERY_PERMISSION.into_iter().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
+}
+
+/// Returns whether the caller may read the znode at a path and each one above it, as far as they
+/// exist. Lists leave out other paths, whose names the caller could not have found.
+pub fn may_see(attached: &Attached, ids: &[Identity], path: &str) -> bool {
+    let tree = attached.dispatcher.tree();
+    let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
+    above
+        .chain([path])
+        .map_while(|path| tree.get(path))
+        .all(|node| attached.services.schemes.permits(node.acl(), perms::READ, ids))
+}
+
+/// What a request would do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// One of ZooKeeper's commands that changes nothing.
+    Report,
+    /// A route of our own, or a command that needs `Authorization`. A browser lets no other site
+    /// set that field or read the answer.
+    Guarded,
+    /// A command that changes something with a mere GET.
+    Change,
+}
+
+/// Refuses requests that a page of another site may have caused.
+///
+/// Browsers send `Sec-Fetch-Site` only to https and localhost, and a page can suppress `Origin` and
+/// `Referer`. So a browser has to show that a change comes from our own page. A site can also point
+/// its own name at this server (DNS rebinding), which only `Host` reveals.
+///
+/// # Errors
+/// The request may come from such a page.
+pub fn check_site(
+    config: &AdminConfig,
+    own_host: &str,
+    request: &Request,
+    action: Action,
+) -> Result<(), Refusal> {
+    let is_browser = request
+        .field("user-agent")
+        .is_some_and(|agent| agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
+        || request.field("accept").is_some_and(|accept| accept.starts_with("image/"));
+    let knows_its_names = config.address.is_some_and(|address| address.is_loopback())
+        || !config.host_names.is_empty();
+    let is_other_host = knows_its_names
+        && request.field("host").is_some_and(|host| !is_own_host(config, own_host, host));
+    if is_other_host && (is_browser || request.path.starts_with("/api/")) {
+        return Err((
+            403,
+            "This server does not know the name under which it was asked: add it to \
+             oxkeeper.admin.hostNames",
+        ));
+    }
+    let source = request.field("origin").or_else(|| request.field("referer"));
+    let is_foreign = match (request.field("sec-fetch-site"), source) {
+        _ if action == Action::Report => false,
+        (Some(site), _) => !matches!(site, "same-origin" | "none"),
+        (None, Some(url)) => {
+            let site = url.split('/').nth(2).unwrap_or(url);
+            // A proxy may have replaced `Host`.
+            let mut hosts =
+                ["host", "x-forwarded-host"].into_iter().filter_map(|name| request.field(name));
+            !hosts.any(|host| host.eq_ignore_ascii_case(site))
+        }
+        (None, None) => is_browser && action == Action::Change,
+    };
+    if is_foreign {
+        Err((
+            403,
+            "A page of another site may not ask for this. Use curl, or a link of this server",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns whether no other site can have the name in a field `Host`.
+fn is_own_host(config: &AdminConfig, own_host: &str, field: &str) -> bool {
+    let host = field.split(':').next().unwrap_or(field).trim_end_matches('.');
+    let mut names = ["localhost", own_host, own_host.split('.').next().unwrap_or(own_host)]
+        .into_iter()
+        .chain(config.host_names.iter().map(String::as_str));
+    field.starts_with('[')
+        || host.parse::<IpAddr>().is_ok()
+        || names.any(|name| name == "*" || name.eq_ignore_ascii_case(host))
+}

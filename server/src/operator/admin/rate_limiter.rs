@@ -1,0 +1,32 @@
+//! Limits how often an operator may ask for something expensive.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// Allows so many requests in each interval.
+pub struct RateLimiter {
+    most: usize,
+    interval: Duration,
+    /// When those of the last interval came, oldest first.
+    allowed: VecDeque<Instant>,
+}
+
+impl RateLimiter {
+    pub fn new(most: usize, interval: Duration) -> Self {
+        Self { most, interval, allowed: VecDeque::new() }
+    }
+
+    /// Does not count the last request, which has had no effect.
+    pub fn take_back(&mut self) {
+        self.allowed.pop_back();
+    }
+
+    pub fn allow(&mut self, now: Instant) -> bool {
+        self.allowed.retain(|at| now.saturating_duration_since(*at) <= self.interval);
+        let free = self.allowed.len() < self.most;
+        if free {
+            self.allowed.push_back(now);
+        }
+        free
+    }
+}

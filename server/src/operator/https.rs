@@ -1,0 +1,79 @@
+//! TLS on the ports for HTTP, from their options: the AdminServer and `/metrics`.
+
+use crate::system::failure::Failure;
+use crate::tls::{self, Certificate, ClientAuth, Family, PortMode, Side};
+use log::warn;
+use oxkeeper_auth::Identity;
+use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
+use oxkeeper_monitor::admin::http::TlsPort;
+use oxkeeper_sasl::X509Scheme;
+
+/// Returns what the AdminServer's port takes besides plain connections. Its stores are those of the
+/// links between servers, as in Java.
+///
+/// # Errors
+/// The stores cannot be used, or certificates are asked for on a port without TLS.
+pub fn of_admin_server(
+    config: &ServerConfig,
+    admin: &AdminConfig,
+) -> Result<Option<TlsPort>, Failure> {
+    let client_auth = admin.tls().map_err(|message| Failure {
+        exit_code: EXIT_INVALID_INVOCATION,
+        message: message.to_owned(),
+    })?;
+    let mode = if admin.force_https { PortMode::Tls } else { PortMode::Either };
+    client_auth.map(|client_auth| open(config, Family::Quorum, client_auth, mode)).transpose()
+}
+
+/// Returns the rules of the port for metrics with TLS.
+///
+/// # Errors
+/// The stores cannot be used.
+pub fn of_metrics(
+    config: &ServerConfig,
+    metrics: &MetricsTls,
+    mode: PortMode,
+) -> Result<TlsPort, Failure> {
+    open(config, Family::Metrics, metrics.client_auth, mode)
+}
+
+fn open(
+    config: &ServerConfig,
+    family: Family,
+    client_auth: ClientAuth,
+    mode: PortMode,
+) -> Result<TlsPort, Failure> {
+    let options = tls::options(config, family)?.with_client_auth(client_auth);
+    // `ssl.quorum.hostnameVerification=true` is meant for members. The certificates of operators
+    // seldom name their addresses.
+    let options = if family == Family::Quorum && config.security.fips_mode {
+        options.without_client_names()
+    } else {
+        options
+    };
+    Ok(TlsPort { context: tls::open(options, Side::Server)?, mode })
+}
+
+/// Returns the identities of a client of the AdminServer, which shows this certificate
+/// (`Authorization: x509`).
+///
+/// The port has checked it with the trust store for servers. Clients are those whom the trust store
+/// of the port for clients knows, as in Java, so both must be the same.
+pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
+    if !trusts_clients(config) {
+        warn!(
+            "x509 is refused by the AdminServer: ssl.trustStore.location and \
+             ssl.quorum.trustStore.location must name the same file for it"
+        );
+        return None;
+    }
+    let super_user = config.raw.0.get("zookeeper.X509AuthenticationProvider.superUser").cloned();
+    Some(X509Scheme { super_user }.identities(&certificate.subject()))
+}
+
+/// Returns whether the AdminServer has the trust store of the port for clients.
+pub fn trusts_clients(config: &ServerConfig) -> bool {
+    let texts = &config.security.tls.0;
+    let of_servers = texts.get("ssl.quorum.trustStore.location");
+    of_servers.is_some() && of_servers == texts.get("ssl.trustStore.location")
+}

@@ -1,0 +1,158 @@
+//! Carries out a change from the console as a client of this server.
+//!
+//! A reactor gets one end of a socket pair, with the address and the identities of the console's
+//! user. So the change is checked and audited like any other, and needs no port.
+
+use crate::clients::connection::Accepted;
+use crate::clients::tasks::{ReactorTask, Tasks};
+use oxkeeper_auth::Identity;
+use oxkeeper_net::{ConnectionLimits, mio};
+use oxkeeper_proto::acl::{self, AclList};
+use oxkeeper_proto::records::{
+    ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader,
+    SetDataRequest,
+};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record};
+use std::io::{self, Read, Write};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+/// Limit for each step.
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+/// Answers consist of a path and a Stat.
+const LONGEST_ANSWER_BYTES: usize = 1 << 20;
+
+/// A change of a znode.
+pub enum Change<'a> {
+    /// Creates it, persistent.
+    Create { data: &'a [u8], acl: AclList },
+    /// Sets its data if the version matches.
+    Set { data: &'a [u8], version: i32 },
+    /// Deletes it if the version matches.
+    Delete { version: i32 },
+}
+
+/// Why a change was not carried out.
+pub enum ChangeError {
+    Refused(ErrorCode),
+    /// The server does not answer.
+    Unreachable(io::Error),
+}
+
+impl From<io::Error> for ChangeError {
+    fn from(error: io::Error) -> Self {
+        Self::Unreachable(error)
+    }
+}
+
+/// Carries out a change for the user with this address and these identities.
+///
+/// # Errors
+/// The server refuses the change or does not answer.
+pub fn change(
+    tasks: &Tasks,
+    peer: SocketAddr,
+    identities: Vec<Identity>,
+    path: &str,
+    change: &Change<'_>,
+) -> Result<(), ChangeError> {
+    let (mut stream, served) = UnixStream::pair()?;
+    served.set_nonblocking(true)?;
+    let accepted = Accepted {
+        // A reactor only polls, reads, writes and closes it, which is the same for both kinds of
+        // socket.
+        stream: mio::net::TcpStream::from_std(OwnedFd::from(served).into()).into(),
+        peer,
+        // The AdminServer bounds the number of its requests.
+        admission: ConnectionLimits::new(0, 0)
+            .admit(peer.ip())
+            .map_err(|_| io::Error::other("too many connections"))?,
+        limits_later: None,
+        is_by_secure_port: false,
+        identities,
+    };
+    tasks[0]
+        .push(ReactorTask::Serve(accepted))
+        .map_err(|_| io::Error::other("too many connections at once"))?;
+    stream.set_read_timeout(Some(STEP_LIMIT))?;
+    stream.set_write_timeout(Some(STEP_LIMIT))?;
+    let hello = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        time_out: 10_000,
+        session_id: 0,
+        passwd: Some(&[0; 16]),
+    };
+    send(&mut stream, |out| hello.write(out))?;
+    let welcome = receive(&mut stream)?;
+    let welcome = ConnectResponse::read(&mut Reader::new(&welcome)).map_err(io::Error::other)?;
+    if welcome.session_id == 0 {
+        return Err(io::Error::other("the server gave no session").into());
+    }
+    let path = Some(path.into());
+    let outcome = match change {
+        Change::Create { data, acl } => {
+            let record =
+                CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
+            request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
+        }
+        Change::Set { data, version } => {
+            let record = SetDataRequest { path, data: Some(data), version: *version };
+            request(&mut stream, 1, OpCode::SET_DATA, |out| record.write(out))
+        }
+        Change::Delete { version } => {
+            let record = DeleteRequest { path, version: *version };
+            request(&mut stream, 1, OpCode::DELETE, |out| record.write(out))
+        }
+    };
+    if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
+        // Otherwise the session would expire.
+        let _ = request(&mut stream, 2, OpCode::CLOSE_SESSION, |_| {});
+    }
+    outcome
+}
+
+fn request(
+    stream: &mut UnixStream,
+    xid: i32,
+    op: OpCode,
+    fill: impl FnOnce(&mut Vec<u8>),
+) -> Result<(), ChangeError> {
+    send(stream, |out| {
+        RequestHeader { xid, kind: op.0 }.write(out);
+        fill(out);
+    })?;
+    loop {
+        let answer = receive(stream)?;
+        let header = ReplyHeader::read(&mut Reader::new(&answer)).map_err(io::Error::other)?;
+        if header.xid == xid {
+            return if header.err == 0 {
+                Ok(())
+            } else {
+                Err(ChangeError::Refused(ErrorCode(header.err)))
+            };
+        }
+    }
+}
+
+fn send(stream: &mut UnixStream, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+    let mut frame = vec![0; 4];
+    fill(&mut frame);
+    let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    stream.write_all(&frame)
+}
+
+fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > LONGEST_ANSWER_BYTES {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut answer = vec![0; length];
+    stream.read_exact(&mut answer)?;
+    Ok(answer)
+}

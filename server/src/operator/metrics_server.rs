@@ -1,0 +1,118 @@
+//! Serves `/metrics` to Prometheus, on `metricsProvider.httpPort` and `metricsProvider.httpsPort`.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::https;
+use crate::operator::metrics_page;
+use crate::operator::views::Views;
+use crate::system::failure::Failure;
+use crate::tls::PortMode;
+use log::info;
+use oxkeeper_config::{MetricsProvider, ServerConfig};
+use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
+use oxkeeper_monitor::metrics::prometheus;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+/// Idle connections are closed after this time.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+/// Java's exit code for any unexpected error.
+const EXIT_METRICS: i32 = 1;
+
+pub struct MetricsServer {
+    process_info: bool,
+    views: RwLock<Option<Arc<Views>>>,
+}
+
+impl MetricsServer {
+    /// Listens and answers from now on, if the configuration asks for it.
+    ///
+    /// # Errors
+    /// A port cannot be bound, or its certificates cannot be used.
+    pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
+        let MetricsProvider::Prometheus { address, port, process_info } = config.operator.metrics
+        else {
+            return Ok(None);
+        };
+        let server = Arc::new(Self { process_info, views: RwLock::default() });
+        let secured = config.operator.metrics_tls.as_ref();
+        let is_shared =
+            secured.is_some_and(|secured| !secured.is_only_port && secured.port == port);
+        if secured.is_none_or(|secured| !secured.is_only_port) && !is_shared {
+            server.listen(address, port, None)?;
+        }
+        if let Some(secured) = secured {
+            let mode = if is_shared { PortMode::Either } else { PortMode::Tls };
+            server.listen(
+                address,
+                secured.port,
+                Some(https::of_metrics(config, secured, mode)?),
+            )?;
+        }
+        Ok(Some(server))
+    }
+
+    fn listen(
+        self: &Arc<Self>,
+        address: Option<IpAddr>,
+        port: u16,
+        tls: Option<TlsPort>,
+    ) -> Result<(), Failure> {
+        let shown = address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
+        let (scheme, option) =
+            if tls.is_some() { ("HTTPS", "httpsPort") } else { ("HTTP", "httpPort") };
+        let refuse = |error: io::Error| Failure {
+            exit_code: EXIT_METRICS,
+            message: format!(
+                "Cannot boot MetricsProvider \
+                 org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, \
+                 port {port}: {error} (metricsProvider.{option} sets another port)"
+            ),
+        };
+        let listener = http::bind(address, port).map_err(refuse)?;
+        let bound = listener.local_addr().map_err(refuse)?.port();
+        let handler: Arc<dyn Handler> = self.clone();
+        std::thread::Builder::new()
+            .name("metrics".to_owned())
+            .spawn(move || http::serve(&listener, IDLE_TIME, &handler, tls.as_ref()))
+            .map_err(refuse)?;
+        info!(
+            "Starting /metrics {scheme} endpoint at host: {shown}, port: {bound}, exportJvmInfo: \
+             {}",
+            self.process_info
+        );
+        Ok(())
+    }
+
+    /// Shows the metrics of this server from now on.
+    pub fn attach(&self, dispatcher: &Arc<Dispatcher>) {
+        *self.views.write().unwrap_or_else(PoisonError::into_inner) =
+            Some(Arc::new(Views::new(dispatcher.clone())));
+    }
+
+    /// Shows only metrics of the process from now on.
+    pub fn detach(&self) {
+        *self.views.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+impl Handler for MetricsServer {
+    fn handle(&self, request: &Request, _body: &mut Body<'_, '_>) -> Response {
+        match request.method.as_str() {
+            "GET" | "HEAD" | "POST" => {}
+            "TRACE" => return Response::empty(403),
+            _ => return Response::empty(405).with("Allow", "GET, HEAD, POST"),
+        }
+        if request.path != "/metrics" {
+            return Response::failure(404, "Metrics are at <a href=\"/metrics\">/metrics</a>.");
+        }
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let families = match views {
+            Some(views) => views.families(self.process_info),
+            None if self.process_info => prometheus::process(),
+            None => Vec::new(),
+        };
+        metrics_page::print(families, request)
+    }
+}

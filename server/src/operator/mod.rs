@@ -1,0 +1,11 @@
+//! The threads that answer operators. They gather [`views`] of the running server, which
+//! `oxkeeper-monitor` renders.
+
+pub mod admin;
+pub mod four_letter;
+pub mod health;
+mod https;
+mod loopback;
+mod metrics_page;
+pub mod metrics_server;
+mod views;
