@@ -1,6 +1,6 @@
 //! Moves the memory of a large tree into huge pages, a block at a time. That saves TLB misses, and
 //! the kernel frees a killed process sooner. Its connections end only then, so the other members
-//! notice the death of a leader sooner: with 1.1 GB after 12 ms in place of 120 to 180.
+//! notice the death of a leader sooner. `docs/internals/tuning.md` has the figure.
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
