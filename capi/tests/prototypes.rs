@@ -75,22 +75,19 @@ fn the_headers_match_the_exported_functions() {
         "#include <stdbool.h>\n#include <zookeeper.h>\n#include <zookeeper_log.h>\n#include \
          <zookeeper_ext.h>\n{TYPES}\n{prototypes}"
     );
-    let directory =
-        std::env::temp_dir().join(format!("oxkeeper-prototypes-{}", std::process::id()));
-    std::fs::create_dir_all(&directory).expect("a directory");
-    let source = directory.join("prototypes.c");
+    let directory = tempfile::tempdir().expect("a directory");
+    let source = directory.path().join("prototypes.c");
     std::fs::write(&source, &text).expect("written");
     // Once for each library: THREADED enables the declarations of the synchronous functions.
     for threading in [&["-DTHREADED"][..], &[]] {
-        let mut command = Command::new("gcc");
+        let mut command = Command::new("cc");
         command.args(["-fsyntax-only", "-Wall", "-Werror"]).args(threading);
         let output = command
             .arg("-I")
             .arg(capi.join("../include/zookeeper"))
             .arg(&source)
             .output()
-            .expect("gcc runs");
+            .expect("the C compiler runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
-    std::fs::remove_dir_all(directory).expect("removable");
 }

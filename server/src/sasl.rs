@@ -133,7 +133,7 @@ fn unreadable(option: &str, path: &Path, error: &std::io::Error) -> String {
 ///
 /// # Errors
 /// The file cannot be read. The text shows no password.
-pub fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
+pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read(path).map_err(|error| unreadable(JAAS_FILE, path, &error))?;
     let property = |name: &str| {
         let variable = match name {

@@ -10,7 +10,6 @@ use oxkeeper_zab::{HostPort, Opening, Sid};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// Long enough for whatever is expected to come.
@@ -18,11 +17,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A file of server lines, as a member reads it.
 fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
-    static COUNT: AtomicU32 = AtomicU32::new(0);
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let directory =
-        std::env::temp_dir().join(format!("oxkeeper-links-{}-{count}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let directory = scratch.path();
     std::fs::write(directory.join("myid"), my_id.to_string()).unwrap();
     let file: PathBuf = directory.join("zoo.cfg");
     let text = format!(
@@ -33,7 +29,6 @@ fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
     let parsed = args::parse([file.display().to_string()], |_| None).unwrap();
     let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
     let loaded = config::load(&request).unwrap();
-    std::fs::remove_dir_all(&directory).unwrap();
     loaded.config.ensemble.expect("an ensemble")
 }
 

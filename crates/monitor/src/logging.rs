@@ -494,8 +494,8 @@ mod tests {
 
     #[test]
     fn files_are_put_aside() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-log-{}", std::process::id()));
-        let path = directory.join("deep/zookeeper.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("deep/zookeeper.log");
         let mut file = RollingFile::open(&path, 10, 2).unwrap();
         for line in [
             "one\n",
@@ -518,7 +518,6 @@ mod tests {
         file.write(b"six\n");
         assert_eq!(read("").as_deref(), Some("six\n"));
         assert_eq!(read(".1").as_deref(), Some("four\nfive\n"));
-        fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]

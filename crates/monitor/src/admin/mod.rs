@@ -4,7 +4,7 @@
 //! - `commands`: which commands there are, and what each prints of a view.
 //! - `page`: the console's page.
 //!
-//! Which thread serves, and where the view is from, is the runtime's (`runtime/admin.rs`).
+//! The server's `operator::admin` runs the thread and gathers the views.
 
 pub mod commands;
 pub mod http;

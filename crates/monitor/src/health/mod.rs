@@ -1,4 +1,4 @@
-//! Whether the server is well: one value that all doors read, from `/readyz` to the log.
+//! Whether the server is well: one value that probes, `status`, console and log all report.
 //!
 //! The runtime gathers [`Facts`], and [`assess`] turns them into a [`Health`].
 //!
@@ -10,11 +10,11 @@
 
 mod assess;
 mod facts;
-mod words;
+mod text;
 
 pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
 pub use facts::{Certificate, ClockFacts, Contact, EnsembleFacts, Facts, ServiceFacts, SyncFacts};
-pub use words::shown_time;
+pub use text::shown_time;
 
 use oxkeeper_zab::Sid;
 

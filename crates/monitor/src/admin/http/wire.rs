@@ -1,0 +1,580 @@
+//! The bytes of one connection: heads, bodies and answers, each within its deadline.
+
+use super::*;
+
+/// A socket with the bytes that have been read and not used yet.
+pub(super) struct Wire<'a> {
+    pub(super) stream: &'a TcpStream,
+    pub(super) buffer: Vec<u8>,
+    pub(super) idle_time: Duration,
+    /// `None` on a plain connection.
+    pub(super) tls: Option<Session>,
+    pub(super) handler: &'a dyn Handler,
+}
+
+impl Wire<'_> {
+    /// Reads more. Returns false at the end of the stream.
+    fn fill(&mut self, deadline: Instant) -> io::Result<bool> {
+        let mut piece = [0; 16 << 10];
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
+            if left.is_zero() {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            self.stream.set_read_timeout(Some(left))?;
+            match self.stream.read(&mut piece) {
+                Ok(0) => return Ok(false),
+                Ok(count) if self.tls.is_some() => {
+                    let before = self.buffer.len();
+                    let phase = self.decrypt(&mut piece[..count], deadline)?;
+                    if self.buffer.len() > before || phase == Phase::Ended {
+                        return Ok(self.buffer.len() > before);
+                    }
+                }
+                Ok(count) => {
+                    self.buffer.extend_from_slice(&piece[..count]);
+                    return Ok(true);
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Decrypts received bytes into the buffer, and answers what belongs to the handshake.
+    fn decrypt(&mut self, received: &mut [u8], deadline: Instant) -> io::Result<Phase> {
+        let Some(session) = &mut self.tls else { return Ok(Phase::Plain) };
+        let mut unsent = Vec::new();
+        let outcome = session.receive(received, &mut self.buffer, &mut unsent);
+        if let Ok(Phase::Plain) = outcome {
+            self.handler.takes_plain();
+            self.tls = None;
+        }
+        // After an error this is the alert that tells the client why.
+        self.write(&unsent, deadline)?;
+        outcome.map_err(io::Error::other)
+    }
+
+    /// Returns the client's certificate.
+    pub(super) fn certificate(&self) -> Option<Certificate> {
+        self.tls.as_ref().and_then(Session::peer)
+    }
+
+    fn send(&mut self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
+        for piece in bytes.chunks(PIECE_BYTES) {
+            match &mut self.tls {
+                None => self.write(piece, deadline)?,
+                Some(session) => {
+                    let mut encrypted = Vec::with_capacity(piece.len() + 1024);
+                    session.send(piece, &mut encrypted).map_err(io::Error::other)?;
+                    self.write(&encrypted, deadline)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn write(&self, bytes: &[u8], deadline: Instant) -> io::Result<()> {
+        let mut stream = self.stream;
+        for piece in bytes.chunks(PIECE_BYTES) {
+            let mut left = piece;
+            while !left.is_empty() {
+                let time = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
+                if time.is_zero() {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                self.stream.set_write_timeout(Some(time))?;
+                match stream.write(left) {
+                    Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                    Ok(count) => left = &left[count..],
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A request with the framing of its body.
+struct Head {
+    request: Request,
+    framing: Framing,
+    keep_alive: bool,
+    expects_continue: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Framing {
+    /// This many bytes are left.
+    Length(u64),
+    /// The size of a chunk follows, behind the end of the previous chunk if `true`.
+    ChunkSize { after_chunk: bool },
+    /// This many bytes of a chunk are left.
+    Chunk(u64),
+    /// The body is complete.
+    Done,
+}
+
+/// Answers requests until one side closes the connection.
+pub(super) fn converse(
+    wire: &mut Wire<'_>,
+    connection: &Connection,
+    most_requests: usize,
+) -> io::Result<()> {
+    let Connection { peer, place, handler, .. } = connection;
+    wire.stream.set_nodelay(true)?;
+    for left in (0..most_requests).rev() {
+        place.set_idle(true);
+        if wire.buffer.is_empty() {
+            match wire.fill(Instant::now() + wire.idle_time) {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(()),
+                Err(error) => return Err(error),
+            }
+        }
+        let head_time = if most_requests == 1 { wire.idle_time } else { HEAD_TIME };
+        let head = match read_head(wire, *peer, Instant::now() + head_time) {
+            Ok(head) => head,
+            Err(HeadError::Broken(error)) => return Err(error),
+            Err(HeadError::Refused(status)) => {
+                answer(
+                    wire,
+                    Response::failure(status, "The request cannot be understood."),
+                    false,
+                    false,
+                )?;
+                return hang_up(wire);
+            }
+        };
+        place.set_idle(false);
+        let is_head = head.request.method == "HEAD";
+        let mut body = Body {
+            wire,
+            framing: head.framing,
+            expects_continue: head.expects_continue,
+            deadline: Instant::now() + BODY_TIME,
+            patience: None,
+        };
+        let response = handler.handle(&head.request, &mut body);
+        let keep_alive = head.keep_alive && left > 0 && body.drain();
+        answer(wire, response, is_head, keep_alive)?;
+        if !keep_alive {
+            return hang_up(wire);
+        }
+    }
+    Ok(())
+}
+
+/// Closes the connection after the peer has had time to read the answer. Unread input would cause a
+/// reset, which destroys it.
+fn hang_up(wire: &mut Wire<'_>) -> io::Result<()> {
+    if let Some(session) = &mut wire.tls {
+        let mut farewell = Vec::new();
+        session.close(&mut farewell);
+        wire.write(&farewell, Instant::now() + wire.idle_time)?;
+    }
+    wire.stream.shutdown(Shutdown::Write)?;
+    let deadline = Instant::now() + Duration::from_secs(1);
+    for _ in 0..64 {
+        wire.buffer.clear();
+        if !wire.fill(deadline)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Why a request has no head.
+enum HeadError {
+    /// It is answered with this status.
+    Refused(u16),
+    /// The connection has ended.
+    Broken(io::Error),
+}
+
+fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result<Head, HeadError> {
+    loop {
+        match parse_head(&wire.buffer, peer) {
+            Ok(Some((mut head, length))) => {
+                wire.buffer.drain(..length);
+                head.request.certificate = wire.certificate();
+                return Ok(head);
+            }
+            Ok(None) if wire.buffer.len() >= LONGEST_HEAD_BYTES => {
+                return Err(HeadError::Refused(431));
+            }
+            Ok(None) => {}
+            Err(status) => return Err(HeadError::Refused(status)),
+        }
+        match wire.fill(deadline) {
+            Ok(true) => {}
+            Ok(false) => return Err(HeadError::Broken(io::ErrorKind::UnexpectedEof.into())),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                return Err(HeadError::Refused(408));
+            }
+            Err(error) => return Err(HeadError::Broken(error)),
+        }
+    }
+}
+
+/// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
+/// refusal.
+fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
+    let mut fields = [httparse::EMPTY_HEADER; MOST_FIELDS];
+    let mut parsed = httparse::Request::new(&mut fields);
+    let length = match parsed.parse(bytes) {
+        Ok(httparse::Status::Complete(length)) if length <= LONGEST_HEAD_BYTES => length,
+        Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => {
+            return Err(431);
+        }
+        Ok(httparse::Status::Partial) => return Ok(None),
+        Err(httparse::Error::Version) => return Err(505),
+        Err(_) => return Err(400),
+    };
+    let (Some(method), Some(target), Some(version)) = (parsed.method, parsed.path, parsed.version)
+    else {
+        return Err(400);
+    };
+    let fields: Vec<(String, String)> = parsed
+        .headers
+        .iter()
+        .map(|field| {
+            (
+                field.name.to_ascii_lowercase(),
+                String::from_utf8_lossy(field.value).trim().to_owned(),
+            )
+        })
+        .collect();
+    let all = |name: &'static str| {
+        fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    };
+    // Two lengths, or a length beside chunks, are a sign of request smuggling.
+    let framing = match (
+        all("content-length").collect::<Vec<_>>().as_slice(),
+        all("transfer-encoding").collect::<Vec<_>>().as_slice(),
+    ) {
+        ([], []) => Framing::Done,
+        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => {
+            match length.parse::<u64>() {
+                Ok(0) => Framing::Done,
+                Ok(length) => Framing::Length(length),
+                Err(_) => return Err(400),
+            }
+        }
+        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => {
+            Framing::ChunkSize { after_chunk: false }
+        }
+        ([], [_]) => return Err(501),
+        _ => return Err(400),
+    };
+    if version == 1 && all("host").count() != 1 {
+        return Err(400);
+    }
+    let says = |word: &str| {
+        all("connection")
+            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word)))
+    };
+    let keep_alive = if version == 1 { !says("close") } else { says("keep-alive") };
+    let expects_continue =
+        version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
+    let (path, query) = split_target(target).ok_or(400u16)?;
+    let request =
+        Request { method: method.to_owned(), path, query, fields, peer, certificate: None };
+    Ok(Some((Head { request, framing, keep_alive, expects_continue }, length)))
+}
+
+type Query = Vec<(String, String)>;
+
+/// Returns the decoded path and query of a target.
+fn split_target(target: &str) -> Option<(String, Query)> {
+    let relative = match target.strip_prefix("http://").or_else(|| target.strip_prefix("https://"))
+    {
+        // The absolute form, which proxies receive.
+        Some(rest) => rest.find('/').map_or("/", |slash| &rest[slash..]),
+        None => target,
+    };
+    let relative = relative.split('#').next().unwrap_or_default();
+    let (path, query) = relative.split_once('?').unwrap_or((relative, ""));
+    let query = query
+        .split('&')
+        .filter(|pair| !pair.is_empty())
+        .map(|pair| {
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Some((decode(key, true)?, decode(value, true)?))
+        })
+        .collect::<Option<_>>()?;
+    Some((decode(path, false)?, query))
+}
+
+/// Decodes `%41`, and `+` in a query. Returns `None` if the result is not UTF-8.
+fn decode(text: &str, plus_is_blank: bool) -> Option<String> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        bytes.push(match byte {
+            b'%' => {
+                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
+                let (high, low) = (digit(rest.next())?, digit(rest.next())?);
+                (high * 16 + low) as u8
+            }
+            b'+' if plus_is_blank => b' ',
+            other => other,
+        });
+    }
+    String::from_utf8(bytes).ok()
+}
+
+/// The body of a request, which is read from the connection on demand.
+pub struct Body<'a, 'w> {
+    wire: &'a mut Wire<'w>,
+    framing: Framing,
+    expects_continue: bool,
+    deadline: Instant,
+    /// Limit for one read; by default that of the connection.
+    patience: Option<Duration>,
+}
+
+impl Body<'_, '_> {
+    /// Whether the request has no body.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.framing == Framing::Done
+    }
+
+    /// Extends the limit for the body, counted from now.
+    pub fn allow(&mut self, time: Duration) {
+        self.deadline = Instant::now() + time;
+    }
+
+    /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It
+    /// can be repeated.
+    pub fn look_up_after(&mut self, patience: Duration) {
+        self.patience = Some(patience);
+    }
+
+    /// Reads the whole body.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::FileTooLarge`] if it is longer than `most`, or those of the connection.
+    pub fn read_all(&mut self, most_bytes: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.take(most_bytes as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > most_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
+    }
+
+    /// Discards the rest of the body. Returns false if it is too long, and the connection has to
+    /// end.
+    fn drain(&mut self) -> bool {
+        // A client that waits for `100 Continue` has not sent its body.
+        if self.is_empty() || self.expects_continue {
+            return self.is_empty();
+        }
+        let drained = io::copy(&mut self.by_ref().take(DRAINED_BYTES as u64), &mut io::sink());
+        drained.is_ok() && self.is_empty()
+    }
+
+    pub(super) fn line(&mut self) -> io::Result<Vec<u8>> {
+        /// Reads a line: the size of a chunk or a trailing field.
+        const LONGEST_LINE_BYTES: usize = 4096;
+        loop {
+            if let Some(end) = self.wire.buffer.windows(2).position(|pair| pair == b"\r\n") {
+                let line = self.wire.buffer.drain(..end + 2).take(end).collect();
+                return Ok(line);
+            }
+            if self.wire.buffer.len() > LONGEST_LINE_BYTES {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+            self.fill()?;
+        }
+    }
+
+    fn fill(&mut self) -> io::Result<()> {
+        if Instant::now() >= self.deadline {
+            return Err(io::Error::other("the request takes too long"));
+        }
+        let deadline = self
+            .patience
+            .map_or(self.deadline, |patience| self.deadline.min(Instant::now() + patience));
+        if self.wire.fill(deadline)? { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    /// Continues with the next chunk, or ends the body.
+    fn next_chunk(&mut self, after_chunk: bool) -> io::Result<()> {
+        if after_chunk && !self.line()?.is_empty() {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        // Reading continues here after a timeout.
+        self.framing = Framing::ChunkSize { after_chunk: false };
+        let line = self.line()?;
+        let digits = line.split(|byte| *byte == b';').next().unwrap_or_default();
+        let size = std::str::from_utf8(digits)
+            .ok()
+            .map(str::trim)
+            .filter(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let size = size
+            .and_then(|text| u64::from_str_radix(text, 16).ok())
+            .ok_or(io::ErrorKind::InvalidData)?;
+        if size > 0 {
+            self.framing = Framing::Chunk(size);
+            return Ok(());
+        }
+        // Trailing fields are ignored.
+        self.patience = None;
+        for _ in 0..MOST_FIELDS {
+            if self.line()?.is_empty() {
+                self.framing = Framing::Done;
+                return Ok(());
+            }
+        }
+        Err(io::ErrorKind::InvalidData.into())
+    }
+}
+
+impl Read for Body<'_, '_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if std::mem::take(&mut self.expects_continue) {
+            self.wire.send(b"HTTP/1.1 100 Continue\r\n\r\n", self.deadline)?;
+        }
+        loop {
+            match self.framing {
+                Framing::Done => return Ok(0),
+                Framing::ChunkSize { after_chunk } => self.next_chunk(after_chunk)?,
+                Framing::Length(left) | Framing::Chunk(left) => {
+                    if out.is_empty() {
+                        return Ok(0);
+                    }
+                    if self.wire.buffer.is_empty() {
+                        self.fill()?;
+                    }
+                    let count = self
+                        .wire
+                        .buffer
+                        .len()
+                        .min(out.len())
+                        .min(usize::try_from(left).unwrap_or(usize::MAX));
+                    out[..count].copy_from_slice(&self.wire.buffer[..count]);
+                    self.wire.buffer.drain(..count);
+                    let left = left - count as u64;
+                    self.framing = match self.framing {
+                        Framing::Length(_) if left == 0 => Framing::Done,
+                        Framing::Length(_) => Framing::Length(left),
+                        _ if left == 0 => Framing::ChunkSize { after_chunk: true },
+                        _ => Framing::Chunk(left),
+                    };
+                    return Ok(count);
+                }
+            }
+        }
+    }
+}
+
+/// Fields for security, which every answer has: they forbid guessing the type, framing, caching and
+/// referrers.
+const SAFE_FIELDS: &[(&str, &str)] = &[
+    ("X-Content-Type-Options", "nosniff"),
+    ("X-Frame-Options", "DENY"),
+    ("Referrer-Policy", "no-referrer"),
+    ("Cache-Control", "no-store"),
+    ("Cross-Origin-Resource-Policy", "same-origin"),
+    (
+        "Content-Security-Policy",
+        "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
+    ),
+];
+
+pub(super) fn answer(
+    wire: &mut Wire<'_>,
+    response: Response,
+    is_head: bool,
+    keep_alive: bool,
+) -> io::Result<()> {
+    let Response { status, fields, content } = response;
+    let length = match &content {
+        Content::Bytes(bytes) => bytes.len() as u64,
+        Content::File(_, length) => *length,
+    };
+    let mut head = format!(
+        "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
+        reason(status),
+        http_date(SystemTime::now())
+    );
+    let given = |name: &str| fields.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+    for (name, value) in fields
+        .iter()
+        .map(|(name, value)| (*name, value.as_str()))
+        .chain(SAFE_FIELDS.iter().filter(|(name, _)| !given(name)).copied())
+    {
+        head.push_str(&format!("{name}: {value}\r\n"));
+    }
+    if wire.tls.is_some() {
+        // As Jetty: browsers come back over TLS only.
+        head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
+    }
+    head.push_str(&format!("Content-Length: {length}\r\n"));
+    if !keep_alive {
+        head.push_str("Connection: close\r\n");
+    }
+    head.push_str("\r\n");
+    let deadline =
+        Instant::now() + ANSWER_TIME + Duration::from_secs(length / LEAST_BYTES_PER_SECOND);
+    let mut head = head.into_bytes();
+    match content {
+        _ if is_head => wire.send(&head, deadline),
+        Content::Bytes(bytes) if bytes.len() <= PIECE_BYTES => {
+            head.extend_from_slice(&bytes);
+            wire.send(&head, deadline)
+        }
+        Content::Bytes(bytes) => {
+            wire.send(&head, deadline)?;
+            wire.send(&bytes, deadline)
+        }
+        Content::File(mut file, length) => {
+            wire.send(&head, deadline)?;
+            let mut piece = vec![0; PIECE_BYTES];
+            let mut left = length;
+            while left > 0 {
+                let wanted = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+                file.read_exact(&mut piece[..wanted])?;
+                wire.send(&piece[..wanted], deadline)?;
+                left -= wanted as u64;
+            }
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn reason(status: u16) -> &'static str {
+    match status {
+        200 => "OK",
+        204 => "No Content",
+        400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "Not Found",
+        405 => "Method Not Allowed",
+        408 => "Request Timeout",
+        409 => "Conflict",
+        413 => "Content Too Large",
+        429 => "Too Many Requests",
+        431 => "Request Header Fields Too Large",
+        500 => "Server Error",
+        501 => "Not Implemented",
+        503 => "Service Unavailable",
+        505 => "HTTP Version Not Supported",
+        _ => "",
+    }
+}
+
+/// Shows a time as `Mon, 23 Nov 2026 04:43:36 GMT`.
+fn http_date(at: SystemTime) -> String {
+    let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let Civil { year, month, day, weekday, hour, minute, second } =
+        Civil::from_epoch_seconds(seconds);
+    let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
+    format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
+}

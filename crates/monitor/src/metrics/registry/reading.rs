@@ -1,0 +1,140 @@
+//! The merged values of all threads at one moment.
+
+use super::*;
+
+/// The metrics at one moment.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    pub(super) counters: Vec<u64>,
+    pub(super) summaries: Vec<SummaryReading>,
+    pub(super) summary_sets: Vec<Vec<(String, SummaryReading)>>,
+    pub(super) counter_sets: Vec<Vec<(String, u64)>>,
+    /// Latency of all requests in ms, as `srvr` and `stat` print it.
+    pub latency: SummaryReading,
+    /// Packets received from clients.
+    pub packets_received: u64,
+    /// Packets sent to clients.
+    pub packets_sent: u64,
+    /// Sizes of replies.
+    pub response_sizes: ResponseSizes,
+    pub(super) lasting: [u64; Lasting::COUNT],
+}
+
+impl Reading {
+    /// A counter's sum.
+    pub fn counter(&self, counter: Counter) -> u64 {
+        self.counters[counter.index()]
+    }
+
+    /// A distribution over all threads.
+    pub fn summary(&self, summary: Summary) -> &SummaryReading {
+        &self.summaries[summary.index()]
+    }
+
+    /// A set's distributions by key, sorted by key.
+    pub fn summary_set(&self, set: SummarySet) -> &[(String, SummaryReading)] {
+        &self.summary_sets[set.index()]
+    }
+
+    /// A set's counts by key, sorted by key.
+    pub fn counter_set(&self, set: CounterSet) -> &[(String, u64)] {
+        &self.counter_sets[set.index()]
+    }
+
+    /// Returns a counter that `srst` does not reset.
+    pub fn lasting(&self, what: Lasting) -> u64 {
+        self.lasting[what as usize]
+    }
+}
+
+/// The buckets of all distributions at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Distributions {
+    pub(super) summaries: Vec<Distribution>,
+    pub(super) sets: Vec<BTreeMap<String, Distribution>>,
+    pub(super) stages: [(Distribution, i64); Stage::ALL.len()],
+}
+
+impl Distributions {
+    /// Returns the buckets of a summary; empty without values.
+    pub fn summary(&self, summary: Summary) -> Distribution {
+        self.summaries.get(summary.index()).cloned().unwrap_or_default()
+    }
+
+    /// Returns the buckets of a key in a set; empty without values.
+    pub fn of_key(&self, set: SummarySet, key: &str) -> Distribution {
+        self.sets.get(set.index()).and_then(|keys| keys.get(key)).cloned().unwrap_or_default()
+    }
+
+    /// Returns the buckets of a stage in microseconds, and their sum.
+    pub fn stage(&self, stage: Stage) -> &(Distribution, i64) {
+        &self.stages[stage as usize]
+    }
+}
+
+/// The values of a distribution.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SummaryReading {
+    /// Number of values.
+    pub count: u64,
+    /// Their sum.
+    pub sum: i64,
+    /// The least, 0 without values.
+    pub min: i64,
+    /// The greatest, 0 without values.
+    pub max: i64,
+    /// 50 %, 95 %, 99 % and 99.9 % of the values lie below; only for advanced summaries.
+    pub percentiles: Option<[i64; 4]>,
+}
+
+impl SummaryReading {
+    /// Returns the mean with four decimals, rounded as in ZooKeeper.
+    pub fn average(&self) -> f64 {
+        average(self.sum, self.count)
+    }
+
+    pub(super) fn merge<'a>(detail: Detail, cells: impl Iterator<Item = &'a SummaryCell>) -> Self {
+        let (mut count, mut sum, mut min, mut max) = (0, 0i64, i64::MAX, i64::MIN);
+        let mut merged = (detail == Detail::Advanced).then(Merged::new);
+        for cell in cells {
+            count += cell.count();
+            sum = sum.wrapping_add(cell.sum());
+            min = min.min(cell.min());
+            max = max.max(cell.max());
+            if let Some(merged) = &mut merged {
+                cell.add_to(merged);
+            }
+        }
+        let (min, max) = if min > max { (0, 0) } else { (min, max) };
+        let percentiles = merged.map(|merged| {
+            [0.5, 0.95, 0.99, 0.999].map(|quantile| merged.quantile(quantile).clamp(min, max))
+        });
+        Self { count, sum, min, max, percentiles }
+    }
+}
+
+/// Sizes of replies in bytes; -1 before the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ResponseSizes {
+    /// The last one of the first thread that has sent any.
+    pub last: i64,
+    /// The smallest.
+    pub min: i64,
+    /// The largest.
+    pub max: i64,
+}
+
+impl ResponseSizes {
+    /// No reply yet.
+    pub const NONE: ResponseSizes = ResponseSizes { last: -1, min: -1, max: -1 };
+
+    pub(super) fn merge(self, other: Self) -> Self {
+        match (self.last < 0, other.last < 0) {
+            (true, _) => other,
+            (_, true) => self,
+            _ => {
+                Self { last: self.last, min: self.min.min(other.min), max: self.max.max(other.max) }
+            }
+        }
+    }
+}

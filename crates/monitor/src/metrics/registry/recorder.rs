@@ -1,0 +1,228 @@
+//! How one thread records its metrics.
+
+use super::*;
+
+/// Records the metrics of one thread. It is neither `Sync` nor cloned, since its additions are not
+/// atomic.
+pub struct Recorder {
+    pub(super) shared: Arc<Shared>,
+    pub(super) shard: Arc<Shard>,
+    pub(super) keys: [RefCell<Keys>; SummarySet::ALL.len()],
+    one_thread: PhantomData<Cell<()>>,
+}
+
+impl Recorder {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        let idle = lock(&shared.idle).pop();
+        let shard = idle.unwrap_or_else(|| {
+            let shard = Arc::new(Shard::new(shared.generation.load(Acquire)));
+            lock(&shared.shards).push(shard.clone());
+            shard
+        });
+        let keys = std::array::from_fn(|set| {
+            RefCell::new(Keys {
+                cells: lock(&shard.sets[set])
+                    .iter()
+                    .map(|(key, cell)| (key.clone(), cell.clone()))
+                    .collect(),
+                last: None,
+            })
+        });
+        Self { shared, shard, keys, one_thread: PhantomData }
+    }
+
+    /// Returns what records several values at the same time for less.
+    #[inline]
+    pub fn batch(&self) -> Batch<'_> {
+        Batch { recorder: self, shard: self.shard() }
+    }
+
+    /// Adds to a counter.
+    #[inline]
+    pub fn add(&self, counter: Counter, amount: u64) {
+        if amount > 0 {
+            self.batch().add(counter, amount);
+        }
+    }
+
+    /// Adds a value to a distribution, in the unit of the metric.
+    #[inline]
+    pub fn observe(&self, summary: Summary, value: i64) {
+        self.observe_times(summary, value, 1);
+    }
+
+    /// Adds a value so many times.
+    #[inline]
+    pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
+        if times > 0 {
+            self.batch().observe_times(summary, value, times);
+        }
+    }
+
+    /// Returns the buckets of a distribution that keeps them.
+    #[inline]
+    pub(super) fn detail(&self, detail: Detail) -> Detail {
+        if detail == Detail::Basic && self.shared.keeps_all.load(Relaxed) {
+            Detail::Advanced
+        } else {
+            detail
+        }
+    }
+
+    /// Adds a value to the distribution of a key.
+    pub fn observe_for(&self, set: SummarySet, key: &str, value: i64) {
+        self.observe_times_for(set, key, value, 1);
+    }
+
+    /// Adds a value so many times to the distribution of a key. The last key is found without a
+    /// search.
+    pub fn observe_times_for(&self, set: SummarySet, key: &str, value: i64, times: u64) {
+        let shard = self.shard();
+        let mut keys = self.keys[set.index()].borrow_mut();
+        if let Some((last, cell)) = &keys.last
+            && **last == *key
+        {
+            return cell.observe(|| self.detail(set.detail()), value, times);
+        }
+        let found = keys.cells.get_key_value(key).map(|(key, cell)| (key.clone(), cell.clone()));
+        let (key, cell) = match found {
+            Some(known) => known,
+            None if keys.cells.len() >= KEYS_MAX => return,
+            None => {
+                let new: (Arc<str>, _) = (Arc::from(key), Arc::new(SummaryCell::new()));
+                keys.cells.insert(new.0.clone(), new.1.clone());
+                lock(&shard.sets[set.index()]).insert(new.0.clone(), new.1.clone());
+                new
+            }
+        };
+        cell.observe(|| self.detail(set.detail()), value, times);
+        keys.last = Some((key, cell));
+    }
+
+    /// Counts an answered request and its latency.
+    pub fn request_done(&self, kind: RequestKind, latency_ms: i64) {
+        self.requests_done(kind, latency_ms, 1);
+    }
+
+    /// Counts answered requests that had the same latency. A negative latency is ignored: the clock
+    /// was set back.
+    #[inline]
+    pub fn requests_done(&self, kind: RequestKind, latency_ms: i64, count: u64) {
+        if latency_ms < 0 || count == 0 {
+            return;
+        }
+        let shard = self.shard();
+        shard.latency.observe(|| Detail::Basic, latency_ms, count);
+        let summary = match kind {
+            RequestKind::Read => Summary::ReadLatency,
+            RequestKind::Update => Summary::UpdateLatency,
+        };
+        shard.summaries[summary.index()].observe(|| Detail::Advanced, latency_ms, count);
+        // A read waits for the earlier writes of its session, and for nothing else.
+        if kind == RequestKind::Read && self.shared.is_member.load(Relaxed) {
+            shard.summaries[Summary::ReadCommitProcTime.index()].observe(
+                || Detail::Advanced,
+                latency_ms,
+                count,
+            );
+        }
+    }
+
+    /// Returns the thread's part, cleared if there was a reset since the last record.
+    #[inline]
+    pub(super) fn shard(&self) -> &Shard {
+        let generation = self.shared.generation.load(Relaxed);
+        if self.shard.generation.load(Relaxed) != generation {
+            self.shard.clear(generation);
+        }
+        &self.shard
+    }
+}
+
+/// Records values of one thread that belong together.
+pub struct Batch<'a> {
+    pub(super) recorder: &'a Recorder,
+    pub(super) shard: &'a Shard,
+}
+
+impl Batch<'_> {
+    /// Adds to a counter.
+    #[inline]
+    pub fn add(&self, counter: Counter, amount: u64) {
+        if amount > 0 {
+            bump(&self.shard.counters[counter.index()], amount);
+        }
+    }
+
+    /// Adds a value to a distribution, in the unit of the metric.
+    #[inline]
+    pub fn observe(&self, summary: Summary, value: i64) {
+        self.observe_times(summary, value, 1);
+    }
+
+    /// Adds a value so many times.
+    #[inline]
+    pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
+        if times > 0 {
+            self.shard.summaries[summary.index()].observe(
+                || self.recorder.detail(summary.detail()),
+                value,
+                times,
+            );
+        }
+    }
+
+    /// Adds all values: equal ones in a row, which are usual for the requests of a batch, cost as
+    /// much as one.
+    #[inline]
+    pub fn observe_all(&self, summary: Summary, mut values: impl Iterator<Item = i64>) {
+        let Some(mut run) = values.next() else { return };
+        let mut times = 1;
+        for value in values {
+            if value != run {
+                self.observe_times(summary, run, times);
+                (run, times) = (value, 0);
+            }
+            times += 1;
+        }
+        self.observe_times(summary, run, times);
+    }
+
+    /// Adds a time to the distribution of a stage, in microseconds.
+    #[inline]
+    pub fn observe_stage(&self, stage: Stage, micros: i64) {
+        self.shard.stages[stage as usize].observe(|| Detail::Advanced, micros, 1);
+    }
+
+    /// Counts packets received from clients (a four-letter word is one).
+    #[inline]
+    pub fn packets_received(&self, packets: u64) {
+        bump(&self.shard.packets_received, packets);
+    }
+
+    /// Counts packets sent to clients.
+    #[inline]
+    pub fn packets_sent(&self, packets: u64) {
+        bump(&self.shard.packets_sent, packets);
+    }
+
+    /// Records the sizes of replies, for `last_`, `min_` and `max_client_response_size`.
+    #[inline]
+    pub fn response_sizes(&self, sizes: ResponseSizes) {
+        let cells = &self.shard.response_sizes;
+        cells.last.store(sizes.last, Relaxed);
+        let min = cells.min.load(Relaxed);
+        if min < 0 || sizes.min < min {
+            cells.min.store(sizes.min, Relaxed);
+        }
+        if sizes.max > cells.max.load(Relaxed) {
+            cells.max.store(sizes.max, Relaxed);
+        }
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        lock(&self.shared.idle).push(self.shard.clone());
+    }
+}
