@@ -52,7 +52,7 @@ fn exit_codes_are_those_of_java() {
     let vectors =
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     let table = std::fs::read_to_string(vectors.join("exit-codes.tsv")).expect("Java's answers");
-    let base = std::env::temp_dir().join(format!("oxkeeper-exit-codes-{}", std::process::id()));
+    let base = tempfile::tempdir().expect("a directory");
     let mut wrong = Vec::new();
     let mut count = 0;
     for (index, line) in table.lines().enumerate() {
@@ -63,7 +63,7 @@ fn exit_codes_are_those_of_java() {
             .iter()
             .find(|difference| (difference.0, difference.1) == (flags, words))
             .map_or(java, |difference| difference.2);
-        let directory = base.join(index.to_string());
+        let directory = base.path().join(index.to_string());
         std::fs::create_dir_all(&directory).expect("a directory");
         let ours = match invoke(flags, words, &directory) {
             Ok(()) => "runs".to_owned(),
@@ -74,7 +74,6 @@ fn exit_codes_are_those_of_java() {
         }
         count += 1;
     }
-    let _ = std::fs::remove_dir_all(&base);
     for (flags, words, ours, reason) in DIFFERENCES {
         let same = format!("{ours}\t{flags}\t{words}");
         assert!(

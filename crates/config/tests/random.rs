@@ -3,67 +3,58 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::process::Command;
 
+use fastrand::Rng;
 use oxkeeper_config::args::{Request, Source};
 use oxkeeper_config::table::rows;
 use oxkeeper_config::{self as config, environment};
 use oxkeeper_java_text::properties;
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
-    }
-
-    fn of<'a, T: ?Sized>(&mut self, choices: &[&'a T]) -> &'a T {
-        choices[self.below(choices.len())]
-    }
-
-    fn text(&mut self, choices: &[&str], most: usize) -> String {
-        (0..self.below(most + 1)).map(|_| self.of(choices)).collect()
-    }
+fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
+    choices[random.usize(..choices.len())]
 }
 
-fn directory(name: &str) -> PathBuf {
-    let path = std::env::temp_dir().join(format!("oxkeeper-random-{name}-{}", std::process::id()));
-    std::fs::create_dir_all(&path).unwrap();
-    path
+/// Joins up to `most` of the choices.
+fn mixture(random: &mut Rng, choices: &[&str], most: usize) -> String {
+    (0..random.usize(..=most)).map(|_| pick(random, choices)).collect()
 }
 
 /// A text as `Properties.store` could write it, in any of the forms that it may have.
 #[test]
 fn properties_come_back_as_they_were_written() {
-    let mut random = Random(1);
+    let mut random = Rng::with_seed(1);
     for round in 0..2000 {
         let mut expected = Vec::new();
         let mut text = String::new();
-        for _ in 0..random.below(6) {
-            text += &random.text(&["\n", "  \r\n", "# a=1 \\\n", "\t!\r", "\x0c\n"], 2);
+        for _ in 0..random.usize(..6) {
+            text += &mixture(&mut random, &["\n", "  \r\n", "# a=1 \\\n", "\t!\r", "\x0c\n"], 2);
             let (key, value) = (
-                random.text(&["a", ".", "7", " ", "=", ":", "#", "\\", "\u{e4}", "\u{20ac}"], 5),
-                random.text(&["b", " ", "=", "\\", "#", "\n", "\t", "\u{ff}", "\u{1f600}"], 6),
+                mixture(
+                    &mut random,
+                    &["a", ".", "7", " ", "=", ":", "#", "\\", "\u{e4}", "\u{20ac}"],
+                    5,
+                ),
+                mixture(
+                    &mut random,
+                    &["b", " ", "=", "\\", "#", "\n", "\t", "\u{ff}", "\u{1f600}"],
+                    6,
+                ),
             );
-            let escaped = |text: &str, random: &mut Random| {
+            let escaped = |text: &str, random: &mut Rng| {
                 text.encode_utf16().fold(String::new(), |mut out, unit| {
                     match char::from_u32(u32::from(unit)) {
-                        Some(letter) if letter.is_ascii_alphanumeric() && random.below(4) > 0 => {
+                        Some(letter) if letter.is_ascii_alphanumeric() && random.usize(..4) > 0 => {
                             out.push(letter)
                         }
-                        Some(letter @ (' ' | '=' | ':' | '#' | '\\')) if random.below(2) == 0 => {
+                        Some(letter @ (' ' | '=' | ':' | '#' | '\\')) if random.usize(..2) == 0 => {
                             out.extend(['\\', letter])
                         }
                         _ => write!(out, "\\u{unit:04x}").unwrap(),
                     }
                     // A continuation may stand anywhere between two characters.
-                    if random.below(8) == 0 {
-                        out += random.of(&["\\\n", "\\\r\n  ", "\\\r\t"]);
+                    if random.usize(..8) == 0 {
+                        out += pick(random, &["\\\n", "\\\r\n  ", "\\\r\t"]);
                     }
                     out
                 })
@@ -72,11 +63,11 @@ fn properties_come_back_as_they_were_written() {
             let (key, value, between) = (
                 escaped(&key, &mut random) + "k",
                 escaped(&value, &mut random),
-                random.of(&["=", ":", " = ", "\t:", "="]),
+                pick(&mut random, &["=", ":", " = ", "\t:", "="]),
             );
             // What is written stands for itself: unescaped again by the plain rules.
             expected.push((key.clone(), value.clone(), line));
-            text += &format!("{key}{between}{value}{}", random.of(&["\n", "\r\n", "\r"]));
+            text += &format!("{key}{between}{value}{}", pick(&mut random, &["\n", "\r\n", "\r"]));
         }
         let found = properties::parse(text.as_bytes())
             .unwrap_or_else(|error| panic!("round {round}: {error}: {text:?}"));
@@ -143,32 +134,37 @@ fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
         "gz",
         "10MB",
     ];
-    let directory = directory("zoo");
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path();
     let file = directory.join("zoo.cfg");
     std::fs::write(directory.join("myid"), "1\n").unwrap();
-    let mut random = Random(2);
+    let mut random = Rng::with_seed(2);
     let mut started = 0;
     for round in 0..800 {
         let mut text =
             format!("dataDir={}\nclientPort=2181\ninitLimit=5\nsyncLimit=2\n", directory.display());
-        for _ in 0..random.below(5) {
-            let key = match random.below(4) {
-                0 => random
-                    .of(&[
+        for _ in 0..random.usize(..5) {
+            let key = match random.usize(..4) {
+                0 => pick(
+                    &mut random,
+                    &[
                         "server.1", "server.2", "server.3", "group.1", "weight.1", "server.",
                         "server.x",
-                    ])
-                    .to_owned(),
-                _ => {
-                    rows().nth(random.below(rows().count())).expect("a row").name.replace('*', "1")
-                }
+                    ],
+                )
+                .to_owned(),
+                _ => rows()
+                    .nth(random.usize(..rows().count()))
+                    .expect("a row")
+                    .name
+                    .replace('*', "1"),
             };
             // Names that are no hosts would ask a name server.
             if !key.to_lowercase().contains("address")
                 && !key.contains("httpHost")
                 && key != "dynamicConfigFile"
             {
-                text += &format!("{key}={}\n", random.of(VALUES));
+                text += &format!("{key}={}\n", pick(&mut random, VALUES));
             }
         }
         std::fs::write(&file, &text).unwrap();
@@ -182,7 +178,6 @@ fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
             }
         }
     }
-    std::fs::remove_dir_all(directory).unwrap();
     assert!(
         (100..750).contains(&started),
         "{started} of 800 start: the generator makes too few of one kind"
@@ -216,16 +211,21 @@ fn environment_files_mean_what_bash_makes_of_them() {
         "\"#\"",
         "\u{e4}",
     ];
-    let directory = directory("environment");
-    let mut random = Random(3);
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path();
+    let mut random = Rng::with_seed(3);
     let mut expected = Vec::new();
     let mut script = String::from("set +e\n");
     for round in 0..400 {
-        let mut text =
-            random.text(&["# comment $(x)\n", "\n", "  ", "ulimit -S -n 64 2>/dev/null\n"], 2);
-        for _ in 0..=random.below(3) {
-            let name = random.of(&["A", "B", "V"]);
-            let value: String = (0..random.below(5)).map(|_| random.of(&pieces)).collect();
+        let mut text = mixture(
+            &mut random,
+            &["# comment $(x)\n", "\n", "  ", "ulimit -S -n 64 2>/dev/null\n"],
+            2,
+        );
+        for _ in 0..=random.usize(..3) {
+            let name = pick(&mut random, &["A", "B", "V"]);
+            let value: String =
+                (0..random.usize(..5)).map(|_| pick(&mut random, &pieces)).collect();
             // Blanks outside of quotes would begin a command.
             let value = if value.contains([' ', '#']) {
                 format!("\"{}\"", value.replace(['"', '\\'], ""))
@@ -234,8 +234,8 @@ fn environment_files_mean_what_bash_makes_of_them() {
             };
             text += &format!(
                 "{}{name}={value}{}",
-                random.of(&["", "export ", "  "]),
-                random.of(&["\n", ";\n", "; ", " # x\n"])
+                pick(&mut random, &["", "export ", "  "]),
+                pick(&mut random, &["\n", ";\n", "; ", " # x\n"])
             );
         }
         text.push('\n');
@@ -261,7 +261,6 @@ fn environment_files_mean_what_bash_makes_of_them() {
         .env("PATH", "/usr/bin:/bin")
         .output()
         .expect("bash runs");
-    std::fs::remove_dir_all(directory).unwrap();
     let judged = String::from_utf8(output.stdout).unwrap();
     let judged: Vec<&str> = judged.split_terminator('\0').collect();
     assert_eq!(judged.len(), expected.len(), "{}", String::from_utf8_lossy(&output.stderr));
