@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
+use super::rows;
 use super::table::{self, Status};
 use super::wishes::{self, Wish};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
@@ -18,7 +19,8 @@ Usage: oxkeeper [server] [-Dkey=value ...] [zoo.cfg]
        oxkeeper [server] [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]
        oxkeeper --version | --help
 Without any argument: a standalone server on port 2181 with its data in ./data.
--D words in the environment variables SERVER_JVMFLAGS and JVMFLAGS count too; those of the command line win.";
+-D words in the environment variables SERVER_JVMFLAGS and JVMFLAGS count too; \
+those of the command line win.";
 
 /// Files beside zoo.cfg that all scripts read.
 pub const FILES_OF_SCRIPTS: &[&str] = &["zookeeper-env.sh", "java.env"];
@@ -173,14 +175,14 @@ impl Request {
     /// Returns the value of `-Dzookeeper.root.logger`. The log starts before the rest is read.
     #[must_use]
     pub fn root_logger(&self) -> Option<&str> {
-        self.definition("zookeeper.root.logger")
+        self.definition(&format!("zookeeper.{}", rows::ROOT_LOGGER.name))
     }
 
     /// Returns the value of `-Djava.security.krb5.conf`. It becomes an environment variable, which
     /// only a process with one thread may set.
     #[must_use]
     pub fn kerberos_configuration(&self) -> Option<&str> {
-        self.definition("java.security.krb5.conf")
+        self.definition(rows::KRB5_CONF.name)
     }
 
     fn definition(&self, key: &str) -> Option<&str> {
@@ -477,8 +479,8 @@ mod tests {
 
     #[test]
     fn what_only_the_scripts_read_is_noticed() {
-        let directory = std::env::temp_dir().join(format!("oxkeeper-args-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         let script = "# -Dzookeeper.skipACL=yes\nexport \
                       SERVER_JVMFLAGS=\"-Djute.maxbuffer=8388608 -Xmx1g $SERVER_JVMFLAGS\" # not \
                       -Dzookeeper.forceSync=no\nJVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.\
@@ -495,7 +497,6 @@ mod tests {
         let (all, one) = (lost(""), lost("-Djute.maxbuffer=8388608"));
         let none =
             lost("-Djute.maxbuffer=1 -Dzookeeper.DigestAuthenticationProvider.superDigest=x");
-        fs::remove_dir_all(&directory).unwrap();
         let [all, one] = [all, one].map(|notices| {
             assert_eq!((notices.len(), notices[0].level), (1, Level::Warn), "{notices:?}");
             notices[0].message.clone()
@@ -519,9 +520,8 @@ mod tests {
 
     #[test]
     fn a_file_that_no_shell_reads_as_meant_is_noticed() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-args-saved-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         let script = "\u{feff}JVMFLAGS=-Djute.maxbuffer=5\r\n";
         let request = Request::of_file(&directory.join("zoo.cfg"), |_| None);
         let told = [
@@ -536,7 +536,6 @@ mod tests {
                 .map(|notice| notice.message)
                 .unwrap_or_default()
         });
-        fs::remove_dir_all(&directory).unwrap();
         assert!(
             told[0].contains("environment defines jute.maxbuffer")
                 && told[0].contains("byte order mark"),

@@ -6,6 +6,8 @@
 //! Files are replaced atomically and durably, so that our servers and Java's start after a crash at
 //! any time. [`super::load`] reads them.
 
+use crate::build::is_quorum_key;
+use crate::rows;
 use log::{info, warn};
 use oxkeeper_java_text::properties::{self, trim};
 use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
@@ -21,7 +23,7 @@ const UNFINISHED: &str = ".oxkeeper-new";
 #[derive(Debug)]
 pub struct DynamicFiles {
     config_file: PathBuf,
-    kept: DynamicConfigFiles,
+    files_beside: DynamicConfigFiles,
     copy_file: PathBuf,
     copy: ConfigCopy,
 }
@@ -33,13 +35,13 @@ impl DynamicFiles {
     #[must_use]
     pub fn new(config_file: PathBuf, snap_dir: PathBuf, me: Sid, known: KnownConfigs) -> Self {
         let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
-        let (kept, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
+        let (files_beside, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
         let mut files =
-            Self { config_file, kept, copy_file: snap_dir.join(ConfigCopy::NAME), copy };
+            Self { config_file, files_beside, copy_file: snap_dir.join(ConfigCopy::NAME), copy };
         if let Err(failure) = files.forget_unfinished() {
             warn!("What an earlier run did not finish beside zoo.cfg cannot be removed: {failure}");
         }
-        if let Some(Err(failure)) = at_once.map(|keep| files.keep(keep)) {
+        if let Some(Err(failure)) = at_once.map(|step| files.carry_out(step)) {
             // The file has no effect.
             warn!("An old configuration cannot be removed: {failure}");
         }
@@ -60,8 +62,8 @@ impl DynamicFiles {
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
-        let keep = self.kept.propose(config);
-        self.either(copied, self.keep(keep))
+        let step = self.files_beside.propose(config);
+        self.either(copied, self.carry_out(step))
     }
 
     /// Stores the active configuration in a file of its own, and then names that file in zoo.cfg.
@@ -71,14 +73,14 @@ impl DynamicFiles {
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
-        let kept = self.activate_beside(config);
-        self.either(copied, kept)
+        let written = self.activate_beside(config);
+        self.either(copied, written)
     }
 
     /// Succeeds if one of the two places could be written.
-    fn either(&self, copied: io::Result<()>, kept: io::Result<()>) -> io::Result<()> {
+    fn either(&self, copied: io::Result<()>, written: io::Result<()>) -> io::Result<()> {
         let (config_file, copy_file) = (self.config_file.display(), self.copy_file.display());
-        match (copied, kept) {
+        match (copied, written) {
             (Ok(()), Ok(())) => Ok(()),
             (Ok(()), Err(failure)) => {
                 warn!(
@@ -99,7 +101,7 @@ impl DynamicFiles {
         }
     }
 
-    /// Neither counts nor deletes a proposal of an earlier run.
+    /// Renames a proposal that an earlier run left behind, so that it neither counts nor is lost.
     fn set_next_aside(&self) {
         let next = beside(&self.config_file, DynamicConfigFiles::NEXT);
         if next.exists() {
@@ -118,12 +120,12 @@ impl DynamicFiles {
     }
 
     fn activate_beside(&mut self, config: &Config) -> io::Result<()> {
-        self.kept.activate(config).into_iter().try_for_each(|keep| self.keep(keep))?;
+        self.files_beside.activate(config).into_iter().try_for_each(|step| self.carry_out(step))?;
         info!("Configuration {:x} is kept beside {}", config.version, self.config_file.display());
-        self.kept.activated(config).map_or(Ok(()), |keep| self.keep(keep))
+        self.files_beside.activated(config).map_or(Ok(()), |step| self.carry_out(step))
     }
 
-    fn keep(&self, step: ConfigFileStep) -> io::Result<()> {
+    fn carry_out(&self, step: ConfigFileStep) -> io::Result<()> {
         match step {
             ConfigFileStep::Replace { suffix, text } => {
                 replace(&beside(&self.config_file, &suffix), text.as_bytes())
@@ -176,10 +178,12 @@ pub(super) fn beside(config_file: &Path, suffix: &str) -> PathBuf {
 /// in Java, comments, order and escapes stay.
 fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
     let has_moved = |key: &str| {
-        let is_member = ["server.", "group", "weight", "dynamicConfigFile", "peerType"]
-            .iter()
-            .any(|start| key.starts_with(start));
-        is_member || has_client_port && matches!(key, "clientPort" | "clientPortAddress")
+        let is_member = is_quorum_key(key)
+            || key.starts_with(rows::DYNAMIC_CONFIG_FILE.name)
+            || key.starts_with(rows::PEER_TYPE.name);
+        let is_client_port =
+            [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name].contains(&key);
+        is_member || has_client_port && is_client_port
     };
     // The file was valid at the start. If it has been damaged since, it stays as it is.
     let entries = properties::parse(text).unwrap_or_default();
@@ -188,14 +192,14 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
         .filter(|entry| has_moved(trim(&entry.key)))
         .map(|entry| entry.line)
         .collect();
-    let mut kept = Vec::with_capacity(text.len());
+    let mut edited = Vec::with_capacity(text.len());
     let (mut continues, mut is_moved) = (false, false);
     for (index, line) in physical_lines(text).into_iter().enumerate() {
         if !continues {
             is_moved = moved.contains(&(index + 1));
         }
         if !is_moved {
-            kept.extend_from_slice(line);
+            edited.extend_from_slice(line);
         }
         let content = line.trim_ascii_start();
         let is_comment = !continues && matches!(content.first(), Some(b'#' | b'!'));
@@ -209,18 +213,18 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
         // A line with a backslash alone begins no entry; the next line does.
         continues = is_joined && (continues || bare.trim_ascii_start() != b"\\");
     }
-    if kept.last().is_some_and(|byte| !matches!(byte, b'\n' | b'\r')) {
-        kept.push(b'\n');
+    if edited.last().is_some_and(|byte| !matches!(byte, b'\n' | b'\r')) {
+        edited.push(b'\n');
     }
     if continues {
         // Without the empty line, a trailing backslash would continue with our line. Its first byte
         // may complete a CR LF.
-        kept.extend_from_slice(b"\n\n");
+        edited.extend_from_slice(b"\n\n");
     }
-    kept.extend_from_slice(
+    edited.extend_from_slice(
         format!("dynamicConfigFile={}\n", escaped(&dynamic.to_string_lossy())).as_bytes(),
     );
-    kept
+    edited
 }
 
 /// Splits a text into lines with their ends: CR, LF or both.
@@ -265,13 +269,12 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Reads the copy beside the history, if there is one.
 ///
 /// # Errors
-/// The reason why it cannot be used.
-/// Why it cannot be used.
-pub(super) fn read_copy(path: &Path) -> Result<Option<ConfigCopy>, String> {
+/// The file cannot be read, or is damaged.
+pub(super) fn read_copy(path: &Path) -> io::Result<Option<ConfigCopy>> {
     match fs::read_to_string(path) {
-        Ok(text) => ConfigCopy::parse(&text).map(Some),
+        Ok(text) => ConfigCopy::parse(&text).map(Some).map_err(io::Error::other),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(failure) => Err(failure.to_string()),
+        Err(failure) => Err(failure),
     }
 }
 
@@ -290,11 +293,14 @@ mod tests {
 
     #[test]
     fn only_what_has_moved_leaves_zoo_cfg() {
-        let text = b"# members \\\nserver.1=a:1:2\\\n  ;3\ntickTime=2000\r\n  clientPort : 2181\rclientPortListenBacklog=7\nx=\\\n  server.2\ngroup.1=1";
-        for (has_client_port, expected) in [
-            (true, &b"# members \\\ntickTime=2000\r\nclientPortListenBacklog=7\nx=\\\n  server.2\ndynamicConfigFile=/d\\\\e/\\u00e4.5\n"[..]),
-            (false, b"# members \\\ntickTime=2000\r\n  clientPort : 2181\rclientPortListenBacklog=7\nx=\\\n  server.2\ndynamicConfigFile=/d\\\\e/\\u00e4.5\n"),
-        ] {
+        let text = b"# members \\\nserver.1=a:1:2\\\n  ;3\ntickTime=2000\r\n  clientPort : 2181\r\
+                     clientPortListenBacklog=7\nx=\\\n  server.2\ngroup.1=1";
+        for (has_client_port, port_line) in [(true, ""), (false, "  clientPort : 2181\r")] {
+            let expected = format!(
+                "# members \\\ntickTime=2000\r\n{port_line}clientPortListenBacklog=7\n\
+                 x=\\\n  server.2\ndynamicConfigFile=/d\\\\e/\\u00e4.5\n"
+            );
+            let expected = expected.as_bytes();
             let edited = pointing_to(text, Path::new("/d\\e/\u{e4}.5"), has_client_port);
             assert_eq!(edited.escape_ascii().to_string(), expected.escape_ascii().to_string());
             let again = properties::parse(&edited).unwrap();
@@ -328,15 +334,10 @@ mod tests {
             "\t",
             "\u{e4}",
         ];
-        let mut state = 7_u64;
-        let mut below = |bound: usize| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) as usize % bound
-        };
+        let mut random = fastrand::Rng::with_seed(7);
         for round in 0..5000 {
-            let text: String = (0..below(14)).map(|_| PIECES[below(PIECES.len())]).collect();
+            let text: String =
+                (0..random.usize(..14)).map(|_| PIECES[random.usize(..PIECES.len())]).collect();
             let read = |text: &[u8]| -> Vec<(String, String)> {
                 let entries = properties::parse(text).unwrap();
                 entries
@@ -365,9 +366,8 @@ mod tests {
 
     #[test]
     fn what_is_in_force_takes_the_place_of_what_was_proposed() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-dynamic-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path().to_owned();
         let config_file = directory.join("zoo.cfg");
         fs::write(&config_file, "server.1=a:1:2\nclientPort=5\n").unwrap();
         let parse = |text: &str| Config::parse(text).unwrap();
@@ -408,8 +408,8 @@ mod tests {
         fs::write(directory.join("zoo.cfg.dynamic.20.oxkeeper-new"), "serv").unwrap();
         let _ = begin(&second, Some(&second));
         assert_eq!(names(), ["data", "zoo.cfg", "zoo.cfg.dynamic.1f"]);
-        let kept = fs::read_to_string(directory.join("zoo.cfg.dynamic.1f")).unwrap();
-        assert_eq!(kept, proposed.rsplit_once('\n').unwrap().0);
+        let stored = fs::read_to_string(directory.join("zoo.cfg.dynamic.1f")).unwrap();
+        assert_eq!(stored, proposed.rsplit_once('\n').unwrap().0);
         let pointer = fs::canonicalize(&directory).unwrap().join("zoo.cfg.dynamic.1f");
         assert_eq!(
             fs::read_to_string(&config_file).unwrap(),
@@ -429,14 +429,12 @@ mod tests {
             names(),
             ["data", "zoo.cfg", "zoo.cfg.dynamic.1f", "zoo.cfg.dynamic.next.aside"]
         );
-        fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn one_of_two_places_is_enough() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-dynamic-copy-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path().to_owned();
         let parse = |text: &str| Config::parse(text).unwrap();
         let (first, second) = (
             parse("server.1=a:1:2\nversion=0"),
@@ -444,7 +442,7 @@ mod tests {
         );
         // Even root cannot write to a missing directory.
         let absent = directory.join("absent");
-        for (config_file, data, is_kept) in [
+        for (config_file, data, is_stored) in [
             (absent.join("zoo.cfg"), directory.clone(), true),
             (directory.join("zoo.cfg"), absent.clone(), true),
             (absent.join("zoo.cfg"), absent.clone(), false),
@@ -458,11 +456,10 @@ mod tests {
             );
             assert_eq!(
                 (files.propose(&second).is_ok(), files.activate(&second).is_ok()),
-                (is_kept, is_kept)
+                (is_stored, is_stored)
             );
         }
         let copy = read_copy(&directory.join(ConfigCopy::NAME)).unwrap();
         assert_eq!(ConfigCopy::begin(Sid(1), first, None, copy).in_force, second);
-        fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -75,7 +75,7 @@ pub struct MemberOptions {
     pub observer_election_delay_ms: u64,
     /// observer.reconnectDelayMs.
     pub observer_reconnect_delay_ms: u64,
-    /// commitLogCount, at least 500: transactions that are kept in memory for learners.
+    /// commitLogCount, at least 500: transactions that stay in memory for learners.
     pub commit_log_count: u32,
     /// snapshotSizeFactor; `None` or 0: no limit; negative: learners are never synchronised from
     /// the log.
@@ -137,8 +137,7 @@ pub struct LoginOptions {
 
 impl LoginOptions {
     /// Returns why these options exclude each other, in Java's words.
-    #[must_use]
-    pub fn contradiction(&self) -> Option<&'static str> {
+    pub(crate) fn contradiction(&self) -> Option<&'static str> {
         match self {
             Self { enabled: false, learner_requires: true, .. } => Some(
                 "quorum.auth.enableSasl is disabled, so cannot enable \

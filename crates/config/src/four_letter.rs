@@ -2,11 +2,11 @@
 //! their answers.
 
 macro_rules! words {
-    ($($variant:ident $name:literal [$($need:ident),*] $answer:literal;)*) => {
+    ($($(#[doc = $answer:literal])+ $variant:ident $name:literal [$($need:ident),*];)*) => {
         /// A four-letter word: the first four bytes of a connection. Only `stmk` has an argument.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Command {
-            $(#[doc = $answer] $variant,)*
+            $($(#[doc = $answer])+ $variant,)*
         }
 
         impl Command {
@@ -23,7 +23,7 @@ macro_rules! words {
             /// Returns what the word answers, for the manual.
             pub const fn answer(self) -> &'static str {
                 match self {
-                    $(Command::$variant => $answer,)*
+                    $(Command::$variant => concat!($($answer),+).trim_ascii_start(),)*
                 }
             }
 
@@ -37,32 +37,57 @@ macro_rules! words {
     };
 }
 
-#[rustfmt::skip]
+// What the word answers, its variant, its name, and the parts of the view that it prints.
 words! {
-    // variant  name           parts of the view                 answer
-    Busy        "busy"         [busy_paths]                      "The busiest paths: reads a second, writes a second, path. (Not of ZooKeeper.)";
-    Conf        "conf"         [configuration, directory_sizes]  "The configuration in force.";
-    Cons        "cons"         [connections]                     "Connections with their statistics.";
-    Crst        "crst"         []                                "Resets the statistics of all connections.";
-    Dirs        "dirs"         [directory_sizes]                 "Sizes of the data directories, bytes.";
-    Dump        "dump"         [sessions]                        "Sessions, ephemeral nodes, and connections by expiry.";
-    Envi        "envi"         [environment]                     "The environment of the process.";
-    Gtmk        "gtmk"         []                                "The trace mask.";
-    Hash        "hash"         [digests]                         "Digests of the tree by zxid, one for every 128th transaction.";
-    Hlth        "hlth"         [health]                          "Whether the server and its ensemble are well, and if not, what is wrong, since when and what to do, as JSON. Always allowed. (Not of ZooKeeper.)";
-    Isro        "isro"         []                                "`ro` if the server serves reads only, otherwise `rw`.";
-    Mntr        "mntr"         [metrics, health]                 "All metrics.";
-    Rqld        "rqld"         []                                "Asks the leader to hand over to this server. Only if the whitelist names it; `*` is not enough. (Of ClickHouse Keeper.)";
-    Ruok        "ruok"         []                                "`imok`, as long as the process lives.";
-    Srst        "srst"         []                                "Resets the statistics of the server.";
-    Srvr        "srvr"         [statistics]                      "Version, mode and statistics of the server.";
-    Stat        "stat"         [connections, statistics]         "What `srvr` answers, with the connections.";
-    Stmk        "stmk"         []                                "Sets the trace mask to the eight bytes that follow, big-endian.";
-    Wchc        "wchc"         [watches_by_session]              "Watches by session.";
-    Wchp        "wchp"         [watches_by_path]                 "Watches by path.";
-    Wchs        "wchs"         [watch_summary]                   "Numbers of watches.";
-    Ydld        "ydld"         []                                "Lets another server lead if this one does. Only if the whitelist names it; `*` is not enough. (Of ClickHouse Keeper.)";
-    TelnetClose "telnet close" []                                "Nothing: telnet sends it when it is closed.";
+    /// The busiest paths: reads per second, writes per second, path. (Oxkeeper only.)
+    Busy "busy" [busy_paths];
+    /// The active configuration.
+    Conf "conf" [configuration, directory_sizes];
+    /// Connections with their statistics.
+    Cons "cons" [connections];
+    /// Resets the statistics of all connections.
+    Crst "crst" [];
+    /// Sizes of the data directories, in bytes.
+    Dirs "dirs" [directory_sizes];
+    /// Sessions, ephemeral nodes, and connections by expiry.
+    Dump "dump" [sessions];
+    /// The environment of the process.
+    Envi "envi" [environment];
+    /// The trace mask.
+    Gtmk "gtmk" [];
+    /// Digests of the tree by zxid, one for every 128th transaction.
+    Hash "hash" [digests];
+    /// Whether the server and its ensemble are healthy, and if not, what is wrong, since when and
+    /// what to do, as JSON. Always allowed. (Oxkeeper only.)
+    Hlth "hlth" [health];
+    /// `ro` if the server serves reads only, otherwise `rw`.
+    Isro "isro" [];
+    /// All metrics.
+    Mntr "mntr" [metrics, health];
+    /// Asks the leader to hand the leadership over to this server. Only if the whitelist names it;
+    /// `*` is not enough. (From ClickHouse Keeper.)
+    Rqld "rqld" [];
+    /// `imok`, as long as the process runs.
+    Ruok "ruok" [];
+    /// Resets the statistics of the server.
+    Srst "srst" [];
+    /// Version, mode and statistics of the server.
+    Srvr "srvr" [statistics];
+    /// What `srvr` answers, with the connections.
+    Stat "stat" [connections, statistics];
+    /// Sets the trace mask to the eight bytes that follow, big-endian.
+    Stmk "stmk" [];
+    /// Watches by session.
+    Wchc "wchc" [watches_by_session];
+    /// Watches by path.
+    Wchp "wchp" [watches_by_path];
+    /// Numbers of watches.
+    Wchs "wchs" [watch_summary];
+    /// If this server is the leader, it hands over to another. Only if the whitelist names it; `*`
+    /// is not enough. (From ClickHouse Keeper.)
+    Ydld "ydld" [];
+    /// Nothing: telnet sends it when it is closed.
+    TelnetClose "telnet close" [];
 }
 
 impl Command {

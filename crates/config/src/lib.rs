@@ -5,6 +5,8 @@
 //! |---|---|
 //! | [`args`] | the command line |
 //! | [`table`], [`value`] | all options, and the kinds of their values |
+//! | `rows`, `key` | the definition of each option, and the constants by which code names it |
+//! | `manual` | renders `docs/configuration.md` |
 //! | `build` | reads and checks the values: [`load`] |
 //! | `components` | the options of other crates, made from the configuration |
 //! | [`ensemble`], `operator` | the options of members, and those for operators |
@@ -26,6 +28,8 @@ pub mod dynamic;
 pub mod ensemble;
 pub mod environment;
 pub mod four_letter;
+mod key;
+mod manual;
 mod operator;
 mod rows;
 mod secrets;

@@ -1,82 +1,176 @@
-//! The rows of the table of options, in a file for each subject.
+//! The definitions of all options, in a file for each subject.
+//!
+//! An option is defined once, by a row of `options!`:
+//!
+//! ```text
+//! /// What the option does. This is the text of the manual.
+//! "snapCount" as SNAP_COUNT: i64 => {
+//!     place: FileOrProperty, kind: ANY_JAVA_INT, default: "100000", unit: "transactions",
+//!     status: Supported(ByKey),
+//! }
+//! ```
+//!
+//! The fields are those of [`OptionRow`], in this order: `place`, `kind`, the optional `default`,
+//! `unit`, `guide_title` and `protects`, and `status`. Most options only fill a field of the
+//! configuration, and have a setter: `Supported(Set(|c, v| ...))`. Code that needs an option for
+//! more than that names its [`Key`], the constant after `as`.
+//!
+//! The compiler checks the link between the two. `ByKey` without a key is an error, and so is a key
+//! whose type does not fit the row. A key that no code uses is reported as dead code.
 
-mod admin;
-mod client_security;
-mod general;
-mod quorum_security;
-
-use super::table::{OptionRow, Place, Status, in_build};
-use super::value::Kind;
-use std::path::PathBuf;
-
-/// All options, in the order of the manual.
-pub(super) const ROWS: [&[OptionRow]; 4] = [
-    general::GENERAL,
-    client_security::CLIENT_SECURITY,
-    quorum_security::QUORUM_SECURITY,
-    admin::ADMIN,
-];
-
-pub(super) const fn row(
-    name: &'static str,
-    place: Place,
-    kind: Kind,
-    default: &'static str,
-    unit: &'static str,
-    effect: &'static str,
-    status: Status,
-) -> OptionRow {
-    OptionRow { name, place, kind, default, unit, effect, status }
+/// Defines the `SUBJECT` of a file, and a constant for each key.
+macro_rules! options {
+    (
+        title: $title:literal,
+        introduction: $introduction:literal,
+        $($(#[doc = $effect:literal])+ $name:literal $(as $key:ident: $type:ty)? => $fields:tt)*
+    ) => {
+        pub(super) const SUBJECT: Subject = Subject {
+            title: $title,
+            introduction: $introduction,
+            rows: &[$(
+                options!(@row $name, concat!($($effect),+).trim_ascii_start(), $fields)
+                    .checked(!stringify!($($key)?).is_empty())
+            ),*],
+        };
+        $($(pub(crate) const $key: Key<$type> = Key::of(options!(@row $name, "", $fields));)?)*
+    };
+    (@row $name:literal, $effect:expr, {
+        place: $place:expr, kind: $kind:expr,
+        $(default: $default:literal,)? $(unit: $unit:literal,)?
+        $(guide_title: $guide_title:literal,)? $(protects: $protects:ident,)?
+        status: $status:expr,
+    }) => {
+        OptionRow {
+            $(default: $default,)?
+            $(unit: $unit,)?
+            $(guide_title: Some($guide_title),)?
+            $(protects: Some(Protects::$protects),)?
+            ..OptionRow::new($name, $effect, $place, $kind, $status)
+        }
+    };
 }
 
-pub(super) use Kind::{
-    Bool, Class, Host, HoursOrDuration, Int, JavaInt, List, Path, Real, Secret, StrictBool, Text,
-    YesNo,
+mod access;
+mod admin;
+mod client_tls;
+mod clients;
+mod common;
+mod java;
+mod logging;
+mod members;
+mod metrics;
+mod nodes;
+mod quorum_security;
+mod replication;
+mod sasl;
+mod storage;
+
+pub(crate) use access::*;
+pub(crate) use admin::*;
+pub(crate) use client_tls::*;
+pub(crate) use clients::*;
+pub(crate) use common::*;
+pub(crate) use logging::*;
+pub(crate) use members::*;
+pub(crate) use metrics::*;
+pub(crate) use nodes::*;
+pub(crate) use quorum_security::*;
+pub(crate) use replication::*;
+pub(crate) use sasl::*;
+pub(crate) use storage::*;
+
+use std::path::PathBuf;
+
+use crate::SnapshotCompression;
+use crate::key::Key;
+use crate::table::Place::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
+use crate::table::Reader::{ByKey, ByTls, Set};
+use crate::table::Status::{EnsembleOnly, Ignored, KnownNotYet, Protective, Supported};
+use crate::table::{OptionRow, Protects};
+use crate::value::Kind::{
+    self, Bool, Choice, Class, Host, HoursOrDuration, Int, JavaInt, List, Path, Real, Secret,
+    StrictBool, Text, YesNo, ZeroOrInt,
 };
-pub(super) use Place::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
-pub(super) use Status::{EnsembleOnly, Ignored, KnownNotYet, Protective, Supported};
+
+/// The options of one file, which are a section of the manual.
+pub(crate) struct Subject {
+    pub title: &'static str,
+    pub introduction: &'static str,
+    pub rows: &'static [OptionRow],
+}
+
+/// All options, in the order of the manual.
+pub(crate) static SUBJECTS: &[Subject] = &[
+    common::SUBJECT,
+    clients::SUBJECT,
+    storage::SUBJECT,
+    nodes::SUBJECT,
+    members::SUBJECT,
+    replication::SUBJECT,
+    access::SUBJECT,
+    sasl::SUBJECT,
+    client_tls::SUBJECT,
+    quorum_security::SUBJECT,
+    admin::SUBJECT,
+    metrics::SUBJECT,
+    logging::SUBJECT,
+    java::SUBJECT,
+];
 
 /// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other
 /// file counts.
-pub(super) fn jaas_path(text: &str) -> PathBuf {
+fn jaas_path(text: &str) -> PathBuf {
     let text = text.strip_prefix('=').unwrap_or(text);
     text.strip_prefix("file://").or_else(|| text.strip_prefix("file:")).unwrap_or(text).into()
 }
 
 /// `Integer` of Java: zoo.cfg keys, decimal only.
-pub(super) const fn int(min: i64, max: i64) -> Kind {
+const fn int(min: i64, max: i64) -> Kind {
     Int { min, max }
 }
 
 /// A property read with `Integer.getInteger` or `Long.getLong`: also `0x10`, `#10`, `010`.
-pub(super) const fn java_int(min: i64, max: i64) -> Kind {
+const fn java_int(min: i64, max: i64) -> Kind {
     JavaInt { min, max }
 }
 
-pub(super) const PORT: Kind = int(0, 65535);
-pub(super) const ANY_INT: Kind = int(i32::MIN as i64, i32::MAX as i64);
-pub(super) const ANY_JAVA_INT: Kind = java_int(i32::MIN as i64, i32::MAX as i64);
-pub(super) const COUNT: Kind = java_int(0, i32::MAX as i64);
-pub(super) const POSITIVE: Kind = java_int(1, i32::MAX as i64);
-pub(super) const LONG: Kind = java_int(i64::MIN, i64::MAX);
+const PORT: Kind = int(0, 65535);
+const ANY_INT: Kind = int(i32::MIN as i64, i32::MAX as i64);
+const ANY_JAVA_INT: Kind = java_int(i32::MIN as i64, i32::MAX as i64);
+const COUNT: Kind = java_int(0, i32::MAX as i64);
+const POSITIVE: Kind = java_int(1, i32::MAX as i64);
+const LONG: Kind = java_int(i64::MIN, i64::MAX);
 
-pub(super) const OBSERVERS_SYNC: &str =
+// Reasons that several options share.
+const OBSERVERS_SYNC: &str =
     "Observers always write a log and snapshots: after a restart they need only what they missed.";
-pub(super) const NO_DELAY: &str = "TCP_NODELAY is always on.";
-pub(super) const OWN_THREADS: &str =
-    "Threads here are the reactors (oxkeeper.reactors) and one log thread.";
-pub(super) const NO_NETTY: &str = "There is one network layer, and it is not Netty.";
-pub(super) const JVM_ONLY: &str = "There is no JVM here.";
-pub(super) const OWN_TICKETS: &str = "Tickets are got with the keytab when they are needed.";
-pub(super) const CLIENT_ONLY: &str =
-    "A client's option; scripts share JVMFLAGS between client and server.";
-pub(super) const LOGS_TO_STDERR: &str = "There is no trace log.";
-pub(super) const OWN_ADDRESSES: &str = "All addresses of a server are tried: for elections a \
-                                        quarter of a second apart, for a leader a second.";
-pub(super) const NEVER_BLOCKS: &str = "Sockets never block here.";
-pub(super) const OWN_CHAIN: &str = "There are no chains of processors here.";
-pub(super) const OWN_LOG: &str = "The log goes where `root.logger`, `log.dir` and `log.file` say.";
-pub(super) const TEST_ONLY: &str = "Only Java's own tests use it.";
+const NO_DELAY: &str = "TCP_NODELAY is always on.";
+const OWN_THREADS: &str = "Threads here are the reactors (oxkeeper.reactors) and one log thread.";
+const NO_NETTY: &str = "There is one network layer, and it is not Netty.";
+const JVM_ONLY: &str = "There is no JVM here.";
+const OWN_TICKETS: &str = "Tickets are got with the keytab when they are needed.";
+const CLIENT_ONLY: &str = "A client's option; scripts share JVMFLAGS between client and server.";
+const LOGS_TO_STDERR: &str = "There is no trace log.";
+const OWN_ADDRESSES: &str = "All addresses of a server are tried: for elections a \
+    quarter of a second apart, for a leader a second.";
+const NEVER_BLOCKS: &str = "Sockets never block here.";
+const OWN_CHAIN: &str = "There are no chains of processors here.";
+const OWN_LOG: &str = "The log goes where `root.logger`, `log.dir` and `log.file` say.";
+const TEST_ONLY: &str = "Only Java's own tests use it.";
+const UNREAD_REQUESTS: &str =
+    "Requests that are held back lie unread in their socket and go with it.";
+const OWN_BATCHES: &str = "The log thread syncs what is waiting, and collects while it syncs.";
+const NO_DEAD_WATCHERS: &str = "Dead watchers are removed at once.";
+const NO_REPLY_CACHE: &str = "Replies are encoded faster than they would be looked up.";
+const ONE_LEVEL: &str = "The level is root.logger's.";
+const ALWAYS_RELOADS: &str = "Changed certificates are always read anew.";
+const NO_CRL: &str = "Revocation lists are not supported; remove the option, and issue \
+    certificates with a short life.";
+const NO_OCSP: &str =
+    "OCSP is not supported; remove the option, and issue certificates with a short life.";
+const OWN_PATH_STATS: &str = "The busiest paths are told by the word `busy`, `oxkeeper cli top` \
+    and the console, not in the log.";
 
 /// The largest tickTime whose default session timeouts (2 and 20 ticks) still fit Java's int.
-pub const MAX_TICK_TIME_MS: i64 = i32::MAX as i64 / 20;
+const MAX_TICK_TIME_MS: i64 = i32::MAX as i64 / 20;

@@ -1,14 +1,14 @@
 //! The table of options: a row for each zoo.cfg key and each property of ZooKeeper 3.9.
 //!
-//! The rows set the fields of the configuration, and make the manual (`docs/configuration.md`, see
-//! [`render_markdown`]). Defaults are those of Java 3.9.5 unless the row says otherwise.
+//! The rows, defined in `src/rows`, set the fields of the configuration and make the manual
+//! (`docs/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.5 unless the
+//! row says otherwise.
 
-use std::fmt::Write as _;
+use crate::rows::SUBJECTS;
+use crate::value::{Kind, Value};
+use crate::{MemberOptions, ServerConfig};
 
-use super::rows::ROWS;
-use super::value::{Kind, Value};
-use super::{MemberOptions, ServerConfig};
-use crate::four_letter::Command;
+pub use crate::manual::render_markdown;
 
 /// One option.
 #[derive(Debug, Clone, Copy)]
@@ -28,6 +28,11 @@ pub struct OptionRow {
     pub effect: &'static str,
     /// Whether this version supports it.
     pub status: Status,
+    /// The heading in ZooKeeper's administrator's guide, if it looks like a name but is another
+    /// one.
+    pub guide_title: Option<&'static str>,
+    /// The values with which it asks for protection, if there are any.
+    pub protects: Option<Protects>,
 }
 
 /// Where an option may be set. A zoo.cfg key that is no option of its own there becomes the
@@ -44,21 +49,45 @@ pub enum Place {
     BareProperty,
 }
 
+/// The values with which an option asks for protection. Such a request is reported if it is made in
+/// a place where it has no effect; see [`crate::wishes`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protects {
+    /// `true`.
+    WhenTrue,
+    /// `true`. In addition, the server refuses to start if the key is misspelled or misplaced, or
+    /// if the value is wrong, even where Java would read it as false.
+    WhenTrueStrictly,
+    /// `false`: the option enables something that widens access.
+    WhenFalse,
+    /// Any value: the option restricts something by being set.
+    WhenSet,
+    /// `need`.
+    WhenNeed,
+}
+
 /// Sets the field of an option.
 pub type Setter<T> = fn(&mut T, &Value);
 
-/// For options that [`super::load`] sets itself, since they depend on other options, files or host
-/// names.
-pub(super) fn in_build<T>(_: &mut T, _: &Value) {}
+/// What reads the value of a supported option. `S` is a [`Setter`].
+#[derive(Debug, Clone, Copy)]
+pub enum Reader<S> {
+    /// This setter, which is called with the value or the default.
+    Set(S),
+    /// Code that names the row's key, since the value depends on other options, files or hosts.
+    ByKey,
+    /// `oxkeeper_tls`, which gets all options that begin with `ssl.` or `metricsProvider.ssl.`.
+    ByTls,
+}
 
 /// Whether this version supports an option.
 #[derive(Debug, Clone, Copy)]
 pub enum Status {
     /// Yes.
-    Supported(Setter<ServerConfig>),
+    Supported(Reader<Setter<ServerConfig>>),
     /// Yes, on a member of an ensemble. A standalone server ignores it, as in Java.
-    EnsembleOnly(Setter<MemberOptions>),
-    /// No. Setting it causes a warning with this text.
+    EnsembleOnly(Reader<Setter<MemberOptions>>),
+    /// No. Setting it causes a warning with this text, and the server runs without it.
     KnownNotYet(&'static str),
     /// No, and it asks for protection. The server does not start with it.
     Protective(&'static str),
@@ -67,6 +96,36 @@ pub enum Status {
 }
 
 impl OptionRow {
+    /// Returns a row without any of the optional fields.
+    pub(crate) const fn new(
+        name: &'static str,
+        effect: &'static str,
+        place: Place,
+        kind: Kind,
+        status: Status,
+    ) -> Self {
+        Self {
+            name,
+            place,
+            kind,
+            default: "",
+            unit: "",
+            effect,
+            status,
+            guide_title: None,
+            protects: None,
+        }
+    }
+
+    /// Stops the compilation if a supported option could not be read by any code.
+    pub(crate) const fn checked(self, has_key: bool) -> Self {
+        if let Status::Supported(Reader::ByKey) | Status::EnsembleOnly(Reader::ByKey) = self.status
+        {
+            assert!(has_key, "a row that is read by its key must define one, with `as NAME: Type`");
+        }
+        self
+    }
+
     /// Whether this is the row of an option, by its name in zoo.cfg.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
@@ -79,7 +138,7 @@ impl OptionRow {
 
 /// Returns all rows, in the order of the manual.
 pub fn rows() -> impl Iterator<Item = &'static OptionRow> {
-    ROWS.iter().copied().flatten()
+    SUBJECTS.iter().flat_map(|subject| subject.rows)
 }
 
 /// Returns the row of an option, by its name in zoo.cfg. A complete name counts before a pattern.
@@ -88,36 +147,18 @@ pub fn find(name: &str) -> Option<&'static OptionRow> {
     rows().find(|row| row.name == name).or_else(|| rows().find(|row| row.matches(name)))
 }
 
-/// Titles in the administrator's guide that look like options, and the options that they describe.
-const GUIDE_TITLES: &[(&str, &str)] = &[
-    ("advancedFlowControlEnabled", "netty.advancedFlowControl.enabled"),
-    ("connectionDecreaseRatio", "connection_throttle_decrease_ratio"),
-    ("connectionDropDecrease", "connection_throttle_drop_decrease"),
-    ("connectionDropIncrease", "connection_throttle_drop_increase"),
-    ("connectionFreezeTime", "connection_throttle_freeze_time"),
-    ("connectionMaxTokens", "connection_throttle_tokens"),
-    ("connectionTokenFillCount", "connection_throttle_fill_count"),
-    ("connectionTokenFillTime", "connection_throttle_fill_time"),
-    ("maxConcurrentDiffSyncs", "leader.maxConcurrentDiffSyncs"),
-    ("maxConcurrentSnapSyncs", "leader.maxConcurrentSnapSyncs"),
-    ("maxTimeToWaitForEpoch", "leader.maxTimeToWaitForEpoch"),
-    ("outstandingHandshake.limit", "netty.server.outstandingHandshake.limit"),
-    ("requestStaleConnectionCheck", "request_stale_connection_check"),
-    ("requestStaleLatencyCheck", "request_stale_latency_check"),
-    ("requestThrottleDropStale", "request_throttle_drop_stale"),
-    ("requestThrottleLimit", "request_throttle_max_requests"),
-    ("requestThrottleStallTime", "request_throttle_stall_time"),
-    ("throttledOpWaitTime", "throttled_op_wait_time"),
-];
+/// Whether an option belongs to the family that is passed on to `oxkeeper_tls`.
+pub(crate) fn is_of_tls(name: &str) -> bool {
+    name.starts_with("ssl.") || name.starts_with("metricsProvider.ssl.")
+}
 
 /// Returns the option that a wrong name probably stands for: by a title of the guide, or by the
 /// nearest name.
 #[must_use]
 pub fn nearest(name: &str) -> Option<&'static str> {
-    if let Some((_, meant)) =
-        GUIDE_TITLES.iter().find(|(title, _)| title.eq_ignore_ascii_case(name))
-    {
-        return Some(meant);
+    let is_title = |title: &str| title.eq_ignore_ascii_case(name);
+    if let Some(row) = rows().find(|row| row.guide_title.is_some_and(is_title)) {
+        return Some(row.name);
     }
     nearest_of(name, rows().map(|row| row.name).filter(|name| !name.ends_with('*')))
 }
@@ -161,110 +202,14 @@ fn edit_distance(left: &str, right: &str) -> usize {
     row[right.len()]
 }
 
-/// Returns the text of `docs/configuration.md`.
-#[must_use]
-pub fn render_markdown() -> String {
-    let mut text = String::from(MANUAL_HEAD);
-    for (title, introduction, belongs) in SECTIONS {
-        let rows: Vec<_> = rows().filter(|row| belongs(&row.status)).collect();
-        write!(text, "\n## {title}\n\n{introduction}\n\n").expect("write to a string");
-        text.push_str(
-            "| Option | Where | Values | Default | Unit | Effect |\n|---|---|---|---|---|---|\n",
-        );
-        for row in rows {
-            let place = match row.place {
-                Place::File => "file",
-                Place::FileOrProperty => "file, -D",
-                Place::FileOrEitherProperty => "file, -D, -D bare",
-                Place::BareProperty => "-D bare",
-            };
-            let note = match row.status {
-                Status::Supported(_) | Status::EnsembleOnly(_) => String::new(),
-                Status::KnownNotYet(note) | Status::Protective(note) | Status::Ignored(note) => {
-                    format!(" *{note}*")
-                }
-            };
-            let default =
-                if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
-            writeln!(
-                text,
-                "| `{}` | {place} | {} | {default} | {} | {}{note} |",
-                row.name,
-                row.kind.allowed().replace('|', "\\|"),
-                row.unit,
-                row.effect.replace('|', "\\|"),
-            )
-            .expect("write to a string");
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_that_tls_reads_are_passed_on_to_it() {
+        for row in rows().filter(|row| matches!(row.status, Status::Supported(Reader::ByTls))) {
+            assert!(is_of_tls(row.name), "{}", row.name);
         }
     }
-    text.push_str(WORDS_HEAD);
-    for word in Command::ALL {
-        writeln!(text, "| `{}` | {} |", word.name(), word.answer()).expect("write to a string");
-    }
-    text
 }
-
-const WORDS_HEAD: &str = "
-## Four-letter words
-
-`4lw.commands.whitelist` says which are answered. Send one to the port for clients: `echo srvr | nc localhost 2181`.
-
-| Word | Answer |
-|---|---|
-";
-
-const MANUAL_HEAD: &str = "\
-# Configuration
-
-<!-- Made from crates/config/src/rows; `OXKEEPER_BLESS=1 cargo test -p oxkeeper-config --test manual` writes it anew. -->
-
-Oxkeeper reads ZooKeeper's zoo.cfg (the format of `java.util.Properties`: ISO-8859-1, `key=value`, `#` and `!`
-comments, `\\` at the end of a line continues it, the last of equal keys wins) and ZooKeeper's properties. A property is
-given with `-Dname=value` on the command line, or in the environment variables `SERVER_JVMFLAGS` and `JVMFLAGS`, of
-which only the `-D` words are used.
-
-The column *Where*:
-
-- *file*: only in zoo.cfg.
-- *file, -D*: in zoo.cfg under the name shown, or as `-Dzookeeper.<name>=value`. zoo.cfg wins, as in Java.
-- *file, -D, -D bare*: as before, or `-D<name>=value`, which loses against the others.
-- *-D bare*: only as `-D<name>=value`, without `zookeeper.` in front. In zoo.cfg it has no effect, as in Java.
-
-Defaults are those of ZooKeeper 3.9. Without any configuration the server is standalone on port 2181, keeps its data
-in `./data` and takes the tickTime of 2000 ms that ZooKeeper's sample file has; a zoo.cfg without tickTime means 3000,
-as in Java.
-
-A value that Java refuses stops the start with exit code 2 and names the file, the line and what is allowed. What Java takes
-without a word though it means something else (`skipACL=true`, where only `yes` counts) counts as it does there, and is named
-in a warning. A number or boolean followed by a blank and `# a comment` loses that tail with a warning (Java refuses it); so
-does a path if only the shorter one exists. A name that nobody knows is named in a warning, with the one that is probably meant.
-";
-
-type Section = (&'static str, &'static str, fn(&Status) -> bool);
-
-const SECTIONS: [Section; 5] = [
-    ("Supported", "These do what they say.", |status| matches!(status, Status::Supported(_))),
-    (
-        "Protection that is not there yet",
-        "Asking for one of these stops the start with exit code 2: a server that was told to \
-         protect itself never starts open.",
-        |status| matches!(status, Status::Protective(_)),
-    ),
-    (
-        "Known, not supported yet",
-        "Each one that is set is named in a warning at start; the server runs without it.",
-        |status| matches!(status, Status::KnownNotYet(_)),
-    ),
-    (
-        "For members of an ensemble",
-        "These do what they say on a member of an ensemble, and nothing on a standalone server, \
-         as in Java.",
-        |status| matches!(status, Status::EnsembleOnly(_)),
-    ),
-    (
-        "Ignored",
-        "These steer the inside of the Java program and have nothing to steer here; each states \
-         why.",
-        |status| matches!(status, Status::Ignored(_)),
-    ),
-];

@@ -2,57 +2,10 @@
 //! in force, so that none is dropped silently. Those that stop the start are judged there.
 
 use super::args::split_words;
-use super::table;
+use super::rows;
+use super::table::{self, Protects};
 use super::value::Value;
 
-/// Options that protect when they are true.
-const SWITCHES: [&str; 18] = [
-    "admin.forceHttps",
-    "admin.needClientAuth",
-    "audit.enable",
-    "client.portUnification",
-    "enforce.auth.enabled",
-    "quorum.auth.enableSasl",
-    "quorum.auth.learnerRequireSasl",
-    "quorum.auth.serverRequireSasl",
-    "sessionRequireClientSASLAuth",
-    "ssl.clientHostnameVerification",
-    "ssl.crl",
-    "ssl.hostnameVerification",
-    "ssl.ocsp",
-    "ssl.quorum.clientHostnameVerification",
-    "ssl.quorum.crl",
-    "ssl.quorum.hostnameVerification",
-    "ssl.quorum.ocsp",
-    "sslQuorum",
-];
-/// Options that protect when they are false.
-const OPENERS: [&str; 7] = [
-    "DigestAuthenticationProvider.enabled",
-    "admin.enableServer",
-    "admin.restore.enabled",
-    "admin.snapshot.enabled",
-    "oxkeeper.admin.logLevel.enabled",
-    "oxkeeper.admin.moveLeader.enabled",
-    "oxkeeper.console.enabled",
-];
-/// Options that protect by being set.
-const RESTRICTIONS: [&str; 12] = [
-    "admin.serverAddress",
-    "clientPortAddress",
-    "enforce.auth.schemes",
-    "java.security.auth.login.config",
-    "metricsProvider.httpsPort",
-    "oxkeeper.admin.hostNames",
-    "oxkeeper.session.secretFile",
-    "secureClientPort",
-    "ssl.ciphersuites",
-    "ssl.enabledProtocols",
-    "ssl.quorum.ciphersuites",
-    "ssl.quorum.enabledProtocols",
-];
-/// Options that protect with the value `need`.
-const CLIENT_AUTH: [&str; 2] = ["ssl.clientAuth", "ssl.quorum.clientAuth"];
 /// Properties by which a JVM restricts TLS. They have no effect here.
 const OF_JVM: [&str; 9] = [
     "com.sun.net.ssl.checkRevocation",
@@ -82,14 +35,14 @@ const FLAG_VARIABLES: [&str; 8] = [
 const BEGINNINGS: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
 /// Variables that do not spell their option.
 const ALIASES: [(&str, &str); 8] = [
-    ("ZOO_ADMINSERVER_ENABLED", "admin.enableServer"),
-    ("ZOO_ENABLE_ADMIN_SERVER", "admin.enableServer"),
-    ("ZOO_ENABLE_AUTH", "java.security.auth.login.config"),
-    ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth.enableSasl"),
-    ("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth"),
-    ("ZOO_TLS_CLIENT_ENABLE", "secureClientPort"),
-    ("ZOO_TLS_QUORUM_CLIENT_AUTH", "ssl.quorum.clientAuth"),
-    ("ZOO_TLS_QUORUM_ENABLE", "sslQuorum"),
+    ("ZOO_ADMINSERVER_ENABLED", rows::ADMIN_ENABLE_SERVER.name),
+    ("ZOO_ENABLE_ADMIN_SERVER", rows::ADMIN_ENABLE_SERVER.name),
+    ("ZOO_ENABLE_AUTH", rows::JAAS_FILE.name),
+    ("ZOO_ENABLE_QUORUM_AUTH", rows::QUORUM_ENABLE_SASL.name),
+    ("ZOO_TLS_CLIENT_AUTH", rows::TLS_CLIENT_AUTH.name),
+    ("ZOO_TLS_CLIENT_ENABLE", rows::SECURE_CLIENT_PORT.name),
+    ("ZOO_TLS_QUORUM_CLIENT_AUTH", rows::QUORUM_CLIENT_AUTH.name),
+    ("ZOO_TLS_QUORUM_ENABLE", rows::SSL_QUORUM.name),
 ];
 
 /// A request for protection. It has no value, which may be a secret.
@@ -108,14 +61,16 @@ impl Wish {
         let name = key.strip_prefix("zookeeper.").unwrap_or(key);
         // Many guides have this key, which no ZooKeeper reads.
         let name =
-            if name == "requireClientAuthScheme" { "sessionRequireClientSASLAuth" } else { name };
+            if name == "requireClientAuthScheme" { rows::REQUIRE_CLIENT_SASL.name } else { name };
         let option = options().find(|option| *option == name)?;
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
-        let asks = match option {
-            _ if OPENERS.contains(&option) => is_no,
-            _ if CLIENT_AUTH.contains(&option) => word.eq_ignore_ascii_case("need"),
-            _ => !is_no && (SWITCHES.contains(&option) || !["", "0.0.0.0", "::"].contains(&word)),
+        let asks = match table::find(option).and_then(|row| row.protects) {
+            Some(Protects::WhenTrue | Protects::WhenTrueStrictly) => !is_no,
+            Some(Protects::WhenFalse) => is_no,
+            Some(Protects::WhenNeed) => word.eq_ignore_ascii_case("need"),
+            // The properties of a JVM have no row.
+            Some(Protects::WhenSet) | None => !is_no && !["", "0.0.0.0", "::"].contains(&word),
         };
         asks.then(|| Self { option, place: place.to_owned() })
     }
@@ -133,7 +88,7 @@ impl Wish {
             _ if self.is_for_jvm() => {
                 "only a JVM obeys it; use the options ssl.* of zoo.cfg, and remove it".to_owned()
             }
-            "ssl.quorum.clientHostnameVerification" => {
+            option if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name => {
                 "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned()
             }
             option if option.starts_with("java.") => {
@@ -154,7 +109,7 @@ impl Wish {
         let Some(row) = table::find(self.option) else { return false };
         let default = row.kind.parse(row.default);
         match value.or(default.as_ref()) {
-            _ if RESTRICTIONS.contains(&self.option) => value.is_some(),
+            _ if row.protects == Some(Protects::WhenSet) => value.is_some(),
             // Between members the default is weaker than the same value written out.
             _ if value.is_none()
                 && self.option.starts_with("ssl.quorum.")
@@ -162,7 +117,7 @@ impl Wish {
             {
                 false
             }
-            Some(Value::Bool(is_on)) => *is_on != OPENERS.contains(&self.option),
+            Some(Value::Bool(is_on)) => *is_on != (row.protects == Some(Protects::WhenFalse)),
             Some(other) => other.written().eq_ignore_ascii_case("need"),
             None => false,
         }
@@ -171,7 +126,7 @@ impl Wish {
 
 /// Returns the names of all options and properties that can protect.
 fn options() -> impl Iterator<Item = &'static str> {
-    SWITCHES.into_iter().chain(OPENERS).chain(RESTRICTIONS).chain(CLIENT_AUTH).chain(OF_JVM)
+    table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(OF_JVM)
 }
 
 /// Returns the wishes in the variables that a JVM or an image would obey. `variable` gives their
@@ -187,7 +142,7 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
     {
-        wishes.extend(Wish::of("java.security.auth.login.config", "yes", "ALLOW_ANONYMOUS_LOGIN"));
+        wishes.extend(Wish::of(rows::JAAS_FILE.name, "yes", "ALLOW_ANONYMOUS_LOGIN"));
     }
     for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };

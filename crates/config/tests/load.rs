@@ -3,43 +3,36 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use log::Level;
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::four_letter::Command;
-use oxkeeper_config::table::{OptionRow, Place, Status, rows};
+use oxkeeper_config::table::{OptionRow, Place, Reader, Status, rows};
 use oxkeeper_config::{
     self, ConfigError, EnsembleConfig, Loaded, MemberOptions, MetricsProvider, ServerConfig,
     SnapshotCompression, value::Kind,
 };
 use oxkeeper_zab::Sid;
+use tempfile::TempDir;
 
 /// A directory of its own for each case.
-struct Sandbox(PathBuf);
+struct Sandbox(TempDir);
 
 impl Sandbox {
     fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path =
-            std::env::temp_dir().join(format!("oxkeeper-config-{}-{count}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
     }
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.0.join(name);
+        let path = self.path().join(name);
         // Properties are ISO-8859-1; the tests write ASCII.
         std::fs::write(&path, text).unwrap();
         path
-    }
-}
-
-impl Drop for Sandbox {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
@@ -436,7 +429,7 @@ fn the_cause_is_told_however_the_file_was_saved() {
         ),
     ] {
         let sandbox = Sandbox::new();
-        let file = sandbox.0.join("zoo.cfg");
+        let file = sandbox.path().join("zoo.cfg");
         std::fs::write(&file, saved).unwrap();
         let error = run(&[file.display().to_string()], "").unwrap_err();
         assert_eq!(error.exit_code, 2);
@@ -603,12 +596,12 @@ fn what_is_ordinary_is_not_warned_of() {
 #[test]
 fn a_path_loses_its_comment_only_if_the_shorter_one_exists() {
     let sandbox = Sandbox::new();
-    let exists = sandbox.0.display();
+    let exists = sandbox.path().display();
     let text = format!("clientPort=2181\ndataDir={exists} # data\n");
-    assert_eq!(load_whole(&text, "").unwrap().config.data_dir, sandbox.0);
-    let both = sandbox.0.join("a # b");
+    assert_eq!(load_whole(&text, "").unwrap().config.data_dir, sandbox.path());
+    let both = sandbox.path().join("a # b");
     std::fs::create_dir_all(&both).unwrap();
-    std::fs::create_dir_all(sandbox.0.join("a")).unwrap();
+    std::fs::create_dir_all(sandbox.path().join("a")).unwrap();
     let text = format!("clientPort=2181\ndataDir={}\n", both.display());
     assert_eq!(load_whole(&text, "").unwrap().config.data_dir, both);
 }
@@ -640,12 +633,12 @@ fn no_two_options_have_the_same_field() {
         let (mut config, mut member) = (ServerConfig::default(), MemberOptions::default());
         let value = row.kind.parse(example(row)).unwrap();
         match row.status {
-            Status::Supported(set) => set(&mut config, &value),
-            Status::EnsembleOnly(set) => set(&mut member, &value),
-            Status::KnownNotYet(_) | Status::Protective(_) | Status::Ignored(_) => continue,
+            Status::Supported(Reader::Set(set)) => set(&mut config, &value),
+            Status::EnsembleOnly(Reader::Set(set)) => set(&mut member, &value),
+            _ => continue,
         }
         let after = shown(&config, &member);
-        // Some are read elsewhere, since they depend on others.
+        // An example may equal the empty value of its field.
         if after != untouched {
             assert_eq!(seen.insert(after, row.name), None, "{}", row.name);
         }
@@ -735,7 +728,7 @@ fn the_own_line_gives_the_client_port() {
     sandbox.write("myid", "3\n");
     let dynamic = sandbox.write("zoo.cfg.dynamic", "server.3=localhost:2888:3888;127.0.0.1:2199\n");
     let text =
-        format!("dataDir={}\ndynamicConfigFile={}\n", sandbox.0.display(), dynamic.display());
+        format!("dataDir={}\ndynamicConfigFile={}\n", sandbox.path().display(), dynamic.display());
     let config = load_whole(&text, "").unwrap().config;
     assert_eq!((config.clients.client_port, config.my_id), (2199, Some(3)));
     assert_eq!(config.clients.client_port_address, Some(IpAddr::V4(Ipv4Addr::LOCALHOST)));
@@ -755,10 +748,10 @@ fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<Loaded, Co
     for (name, text) in files {
         sandbox.write(name, text);
     }
-    let lines = lines.replace("{D}", &sandbox.0.display().to_string());
+    let lines = lines.replace("{D}", &sandbox.path().display().to_string());
     let file = sandbox.write(
         "zoo.cfg",
-        &format!("dataDir={}\ninitLimit=5\nsyncLimit=2\n{lines}", sandbox.0.display()),
+        &format!("dataDir={}\ninitLimit=5\nsyncLimit=2\n{lines}", sandbox.path().display()),
     );
     run(&[file.display().to_string()], "")
 }
@@ -1123,7 +1116,7 @@ fn a_wrong_port_causes_one_message() {
         let sandbox = Sandbox::new();
         sandbox.write("myid", "1");
         let error =
-            load_whole(&format!("dataDir={}\n{lines}", sandbox.0.display()), "").unwrap_err();
+            load_whole(&format!("dataDir={}\n{lines}", sandbox.path().display()), "").unwrap_err();
         assert!(error.exit_code == 2 && error.message.lines().count() == 1, "{lines}: {error}");
     }
 }
@@ -1147,19 +1140,21 @@ fn one_port_cannot_be_plain_and_secured() {
 #[test]
 fn directories_that_cannot_be_used_give_exit_code_3() {
     let sandbox = Sandbox::new();
-    let base = sandbox.0.display().to_string();
+    let base = sandbox.path().display().to_string();
     let configured =
         |lines: &str| load_whole(&format!("clientPort=2181\n{lines}"), "").unwrap().config;
     let prepare = |lines: &str| configured(lines).prepare_directories();
     configured(&format!("dataDir={base}/a\n")).check_directories().unwrap();
-    assert!(!sandbox.0.join("a").exists(), "a check makes nothing");
+    assert!(!sandbox.path().join("a").exists(), "a check makes nothing");
     prepare(&format!("dataDir={base}/a\ndataLogDir={base}/b\n")).unwrap();
-    assert!(sandbox.0.join("a/version-2").is_dir() && sandbox.0.join("b/version-2").is_dir());
-    assert_eq!(std::fs::read_dir(sandbox.0.join("a/version-2")).unwrap().count(), 0);
+    assert!(
+        sandbox.path().join("a/version-2").is_dir() && sandbox.path().join("b/version-2").is_dir()
+    );
+    assert_eq!(std::fs::read_dir(sandbox.path().join("a/version-2")).unwrap().count(), 0);
     sandbox.write("file", "");
     sandbox.write("a/version-2/log.1", "");
     sandbox.write("b/version-2/snapshot.0", "");
-    std::fs::create_dir_all(sandbox.0.join("c/version-2")).unwrap();
+    std::fs::create_dir_all(sandbox.path().join("c/version-2")).unwrap();
     for (lines, part) in [
         (format!("dataDir={base}/file\n"), "cannot be made"),
         (format!("dataDir={base}/none\ndatadir.autocreate=false\n"), "is missing"),

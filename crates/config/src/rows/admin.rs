@@ -1,45 +1,105 @@
-//! The AdminServer, the console, logs and metrics.
+//! AdminServer and console.
 
 use super::*;
 
-#[rustfmt::skip] // One row, one line.
-pub(super) const ADMIN: &[OptionRow] = &[
-    row("admin.enableServer", FileOrProperty, Bool, "true", "", "The HTTP server for administration and the console page. (false in ZooKeeper 3.10.)", Supported(in_build)),
-    row("admin.serverAddress", FileOrProperty, Host, "0.0.0.0", "", "Its address.", Supported(in_build)),
-    row("admin.serverPort", FileOrProperty, java_int(0, 65535), "8080", "", "Its port.", Supported(|c, v| c.operator.admin().port = v.port())),
-    row("admin.idleTimeout", FileOrProperty, ANY_JAVA_INT, "30000", "ms", "Time after which it closes an idle connection.", Supported(|c, v| c.operator.admin().idle_timeout_ms = v.positive().unwrap_or(30_000))),
-    row("admin.commandURL", FileOrProperty, Text, "/commands", "", "Path of its commands.", Supported(in_build)),
-    row("admin.httpVersion", FileOrProperty, ANY_JAVA_INT, "11", "", "HTTP version of its TLS port, 10 or 11.", Ignored("Each answer speaks HTTP/1.1, which clients of 1.0 understand.")),
-    row("admin.portUnification", FileOrProperty, StrictBool, "false", "", "TLS and plain connections on its port. The stores are those of `ssl.quorum.*`.", Supported(|c, v| c.operator.admin().port_unification = v.bool())),
-    row("admin.forceHttps", FileOrProperty, StrictBool, "false", "", "TLS only on its port. The stores are those of `ssl.quorum.*`.", Supported(|c, v| c.operator.admin().force_https = v.bool())),
-    row("admin.needClientAuth", FileOrProperty, StrictBool, "false", "", "Clients that connect with TLS must show a certificate.", Supported(|c, v| c.operator.admin().need_client_auth = v.bool())),
-    row("admin.rateLimiterIntervalInMS", FileOrProperty, ANY_INT, "300000", "ms", "Shortest time between snapshots asked of it.", Supported(|c, v| c.operator.admin().rate_limiter_interval = v.u64())),
-    row("admin.snapshot.enabled", FileOrProperty, Bool, "true", "", "Its command snapshot.", Supported(|c, v| c.operator.admin().snapshot_enabled = v.bool())),
-    row("admin.restore.enabled", FileOrProperty, Bool, "true", "", "Its command restore.", Supported(|c, v| c.operator.admin().restore_enabled = v.bool())),
-    row("oxkeeper.console.enabled", FileOrProperty, Bool, "true", "", "The console page at `/` of the AdminServer. (Not of ZooKeeper.)", Supported(|c, v| c.operator.admin().console_enabled = v.bool())),
-    row("oxkeeper.console.edit", FileOrProperty, Bool, "false", "", "Whether the console may create, change and delete znodes, as the user who logs in there. (Not of ZooKeeper.)", Supported(|c, v| c.operator.admin().console_edit = v.bool())),
-    row("oxkeeper.admin.moveLeader.enabled", FileOrProperty, StrictBool, "true", "", "`POST /api/move_leader` of the AdminServer. (Not of ZooKeeper.)", Supported(|c, v| c.operator.admin().move_leader_enabled = v.bool())),
-    row("oxkeeper.admin.logLevel.enabled", FileOrProperty, StrictBool, "true", "", "`POST /api/log_level` of the AdminServer. (Not of ZooKeeper.)", Supported(|c, v| c.operator.admin().log_level_enabled = v.bool())),
-    row("oxkeeper.admin.hostNames", FileOrProperty, List, "", "", "Names under which the AdminServer is asked, besides addresses, `localhost` and the machine's name; `*` for all. If not set, others are refused only on a loopback address. (Not of ZooKeeper.)", Supported(in_build)),
-    row("oxkeeper.busyPaths.enabled", FileOrProperty, Bool, "true", "", "The busiest paths are found, for the word `busy`, `oxkeeper cli top` and the console. (Not of ZooKeeper.)", Supported(|c, v| c.operator.busy_paths = v.bool())),
-    row("oxkeeper.slowRequestMs", FileOrProperty, int(0, i32::MAX as i64), "0", "ms", "A request that takes longer is named in the log with what held it up; 0: off. (Not of ZooKeeper.)", Supported(|c, v| c.operator.slow_request_ms = v.positive())),
-    row("oxkeeper.log.format", FileOrProperty, Kind::Choice(&["text", "json"]), "text", "", "Layout of the log: lines as ZooKeeper's, or a JSON object a line. (Not of ZooKeeper.)", Supported(|c, v| c.operator.log_json = v.text() == "json")),
-    row("metricsProvider.httpsPort", File, PORT, "", "", "TLS port of `/metrics`, since ZooKeeper 3.10; 0 for any free one. Without httpPort, there is no plain one; if both are the same, it takes both.", Supported(in_build)),
-    row("metricsProvider.ssl.keyStore.location", File, Path, "", "", "TLS, metrics: key store.", Supported(in_build)),
-    row("metricsProvider.ssl.keyStore.password", File, Secret, "", "", "TLS, metrics: its password.", Supported(in_build)),
-    row("metricsProvider.ssl.keyStore.type", File, Text, "", "", "TLS, metrics: its type, `JKS`, `PKCS12` or `PEM`; by the name of the file if not set.", Supported(in_build)),
-    row("metricsProvider.ssl.trustStore.location", File, Path, "", "", "TLS, metrics: trust store.", Supported(in_build)),
-    row("metricsProvider.ssl.trustStore.password", File, Secret, "", "", "TLS, metrics: its password.", Supported(in_build)),
-    row("metricsProvider.ssl.trustStore.type", File, Text, "", "", "TLS, metrics: its type.", Supported(in_build)),
-    row("metricsProvider.ssl.need.client.auth", File, StrictBool, "true", "", "TLS, metrics: clients must show a certificate.", Supported(in_build)),
-    row("metricsProvider.ssl.want.client.auth", File, StrictBool, "true", "", "TLS, metrics: clients are asked for a certificate.", Supported(in_build)),
-    row("metricsProvider.ssl.enabledProtocols", File, List, "", "", "TLS, metrics: protocols; TLSv1.3 and TLSv1.2 if not set.", Supported(in_build)),
-    row("metricsProvider.ssl.ciphersuites", File, List, "", "", "TLS, metrics: cipher suites.", Supported(in_build)),
-    row("audit.enable", FileOrProperty, Bool, "false", "", "The audit log: a line for each change, its author and its outcome.", Supported(|c, v| c.operator.audit = v.bool())),
-    row("audit.impl.class", FileOrProperty, Class, "org.apache.zookeeper.audit.Slf4jAuditLogger", "", "Where it goes.", KnownNotYet("There is one audit log, that of Slf4jAuditLogger.")),
-    row("auditlog.file", FileOrProperty, Path, "", "", "File of the audit log in log.dir, ten old ones of 10 MB kept; the log itself if not set.", Supported(in_build)),
-    row("pathStats.enabled", FileOrProperty, Bool, "false", "", "Statistics of the busiest paths in the log.", KnownNotYet("The busiest paths are told by the word `busy`, `oxkeeper cli top` and the console, not in the log.")),
-    row("pathStats.*", FileOrProperty, Text, "", "", "Options of these statistics.", KnownNotYet("The busiest paths are told by the word `busy`, `oxkeeper cli top` and the console, not in the log.")),
-    row("messageTracker.Enabled", FileOrProperty, Bool, "false", "", "The last packets of each link between a learner and a leader are named in the log when it ends.", EnsembleOnly(in_build)),
-    row("messageTracker.BufferSize", FileOrProperty, POSITIVE, "10", "packets", "How many of them each way.", EnsembleOnly(in_build)),
-];
+options! {
+    title: "AdminServer and console",
+    introduction: "`admin.enableServer` and `admin.serverPort` are among the [common \
+        options](#common-options).",
+
+    /// The address on which the AdminServer listens.
+    "admin.serverAddress" as ADMIN_ADDRESS: String => {
+        place: FileOrProperty, kind: Host, default: "0.0.0.0", protects: WhenSet,
+        status: Supported(ByKey),
+    }
+
+    /// The URL path of the AdminServer's commands.
+    "admin.commandURL" as ADMIN_COMMAND_URL: String => {
+        place: FileOrProperty, kind: Text, default: "/commands",
+        status: Supported(ByKey),
+    }
+
+    /// The AdminServer closes a connection that is idle for this long.
+    "admin.idleTimeout" => {
+        place: FileOrProperty, kind: ANY_JAVA_INT, default: "30000", unit: "ms",
+        status: Supported(Set(|c, v| {
+            c.operator.admin().idle_timeout_ms = v.positive().unwrap_or(30_000);
+        })),
+    }
+
+    /// The AdminServer accepts both TLS and plaintext connections. It uses the stores of
+    /// `ssl.quorum.*`.
+    "admin.portUnification" => {
+        place: FileOrProperty, kind: StrictBool, default: "false",
+        status: Supported(Set(|c, v| c.operator.admin().port_unification = v.bool())),
+    }
+
+    /// The AdminServer accepts only TLS. It uses the stores of `ssl.quorum.*`.
+    "admin.forceHttps" => {
+        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
+        status: Supported(Set(|c, v| c.operator.admin().force_https = v.bool())),
+    }
+
+    /// Clients that connect to the AdminServer with TLS must present a certificate.
+    "admin.needClientAuth" => {
+        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
+        status: Supported(Set(|c, v| c.operator.admin().need_client_auth = v.bool())),
+    }
+
+    /// Enables the command `snapshot`.
+    "admin.snapshot.enabled" => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().snapshot_enabled = v.bool())),
+    }
+
+    /// Enables the command `restore`.
+    "admin.restore.enabled" => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().restore_enabled = v.bool())),
+    }
+
+    /// The shortest time between snapshots requested through the AdminServer.
+    "admin.rateLimiterIntervalInMS" => {
+        place: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",
+        status: Supported(Set(|c, v| c.operator.admin().rate_limiter_interval = v.u64())),
+    }
+
+    /// The HTTP version of the AdminServer's TLS port, 10 or 11.
+    "admin.httpVersion" => {
+        place: FileOrProperty, kind: ANY_JAVA_INT, default: "11",
+        status: Ignored("Each answer speaks HTTP/1.1, which clients of 1.0 understand."),
+    }
+
+    /// The host names by which the AdminServer may be addressed, besides IP addresses, `localhost`
+    /// and the machine's name; `*` allows all. If unset, other names are refused only on a loopback
+    /// address. (Oxkeeper only.)
+    "oxkeeper.admin.hostNames" as ADMIN_HOST_NAMES: Option<Vec<String>> => {
+        place: FileOrProperty, kind: List, protects: WhenSet,
+        status: Supported(ByKey),
+    }
+
+    /// Enables `POST /api/move_leader`. (Oxkeeper only.)
+    "oxkeeper.admin.moveLeader.enabled" => {
+        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().move_leader_enabled = v.bool())),
+    }
+
+    /// Enables `POST /api/log_level`. (Oxkeeper only.)
+    "oxkeeper.admin.logLevel.enabled" => {
+        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().log_level_enabled = v.bool())),
+    }
+
+    /// Serves the console at `/` of the AdminServer. (Oxkeeper only.)
+    "oxkeeper.console.enabled" => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().console_enabled = v.bool())),
+    }
+
+    /// Lets the console create, change and delete znodes, with the permissions of the user who logs
+    /// in there. (Oxkeeper only.)
+    "oxkeeper.console.edit" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.operator.admin().console_edit = v.bool())),
+    }
+}

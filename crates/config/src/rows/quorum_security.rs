@@ -2,34 +2,194 @@
 
 use super::*;
 
-#[rustfmt::skip] // One row, one line.
-pub(super) const QUORUM_SECURITY: &[OptionRow] = &[
-    row("sslQuorum", File, StrictBool, "false", "", "TLS between servers, on the ports for elections, learners and observers. `ssl.quorum.keyStore.location` and `ssl.quorum.trustStore.location` have the certificates.", EnsembleOnly(|m, v| m.tls.dials = v.bool())),
-    row("portUnification", File, StrictBool, "false", "", "The ports between servers take TLS and plain connections. `sslQuorum` says what this server uses where it connects.", EnsembleOnly(|m, v| m.tls.accepts_both = v.bool())),
-    row("sslQuorumReloadCertFiles", File, StrictBool, "false", "", "Read changed certificates anew.", Ignored("Changed certificates are always read anew.")),
-    row("quorum.auth.enableSasl", File, StrictBool, "false", "", "Servers that connect may log in by SASL, as the JAAS file says (`-Djava.security.auth.login.config`).", EnsembleOnly(|m, v| m.logins.enabled = v.bool())),
-    row("quorum.auth.learnerRequireSasl", File, StrictBool, "false", "", "This server logs in to the servers that it connects to.", EnsembleOnly(|m, v| m.logins.learner_requires = v.bool())),
-    row("quorum.auth.serverRequireSasl", File, StrictBool, "false", "", "Servers that connect must log in.", EnsembleOnly(|m, v| m.logins.server_requires = v.bool())),
-    row("quorum.auth.learner.saslLoginContext", File, Text, "QuorumLearner", "", "JAAS section with which this server logs in.", EnsembleOnly(|m, v| v.text().clone_into(&mut m.logins.learner_section))),
-    row("quorum.auth.server.saslLoginContext", File, Text, "QuorumServer", "", "JAAS section by which others log in.", EnsembleOnly(|m, v| v.text().clone_into(&mut m.logins.server_section))),
-    row("quorum.auth.kerberos.servicePrincipal", File, Text, "zkquorum/localhost", "", "Kerberos principal of the other servers; `_HOST` stands for the host of each.", EnsembleOnly(|m, v| v.text().clone_into(&mut m.logins.service_principal))),
-    row("ssl.quorum.keyStore.location", FileOrProperty, Path, "", "", "TLS, between servers: key store.", Supported(in_build)),
-    row("ssl.quorum.keyStore.password", FileOrProperty, Secret, "", "", "TLS, between servers: its password.", Supported(in_build)),
-    row("ssl.quorum.keyStore.passwordPath", FileOrProperty, Path, "", "", "TLS, between servers: file with its password.", Supported(in_build)),
-    row("ssl.quorum.keyStore.type", FileOrProperty, Text, "", "", "TLS, between servers: its type.", Supported(in_build)),
-    row("ssl.quorum.trustStore.location", FileOrProperty, Path, "", "", "TLS, between servers: trust store.", Supported(in_build)),
-    row("ssl.quorum.trustStore.password", FileOrProperty, Secret, "", "", "TLS, between servers: its password.", Supported(in_build)),
-    row("ssl.quorum.trustStore.passwordPath", FileOrProperty, Path, "", "", "TLS, between servers: file with its password.", Supported(in_build)),
-    row("ssl.quorum.trustStore.type", FileOrProperty, Text, "", "", "TLS, between servers: its type.", Supported(in_build)),
-    row("ssl.quorum.protocol", FileOrProperty, Text, "", "", "TLS, between servers: `TLSv1.2` allows only that version; otherwise both are allowed.", Supported(in_build)),
-    row("ssl.quorum.enabledProtocols", FileOrProperty, List, "", "", "TLS, between servers: protocols; TLSv1.3 and TLSv1.2 if not set.", Supported(in_build)),
-    row("ssl.quorum.ciphersuites", FileOrProperty, List, "", "", "TLS, between servers: cipher suites.", Supported(in_build)),
-    row("ssl.quorum.clientAuth", FileOrProperty, Kind::Choice(&["none", "want", "need"]), "need", "", "TLS, between servers: whether the other side must show a certificate.", Supported(in_build)),
-    row("ssl.quorum.hostnameVerification", FileOrProperty, Bool, "true", "", "TLS, between servers: certificates must name the host or the address. If it is not set and `fips-mode` is true, others are accepted and reported.", Supported(in_build)),
-    row("ssl.quorum.clientHostnameVerification", FileOrProperty, Bool, "true", "", "TLS, between servers: the same for servers that connect.", Supported(in_build)),
-    row("ssl.quorum.allowReverseDnsLookup", FileOrProperty, Bool, "", "", "TLS, between servers: host names may come from reverse DNS.", Ignored("Reverse DNS proves no host name: a certificate must name the host of the server line, or the address.")),
-    row("ssl.quorum.crl", FileOrProperty, Bool, "false", "", "TLS, between servers: revocation lists.", Protective("Revocation lists are not supported; remove the option, and issue certificates with a short life.")),
-    row("ssl.quorum.ocsp", FileOrProperty, Bool, "false", "", "TLS, between servers: revocation by OCSP.", Protective("OCSP is not supported; remove the option, and issue certificates with a short life.")),
-    row("ssl.quorum.handshakeDetectionTimeoutMillis", FileOrProperty, ANY_INT, "5000", "ms", "TLS, between servers: time to tell TLS from plain.", Supported(in_build)),
-    row("ssl.quorum.context.supplier.class", FileOrProperty, Class, "", "", "TLS, between servers: class that supplies the TLS context.", Protective("Java classes cannot be loaded; remove the option, and name the stores with ssl.quorum.keyStore.location and ssl.quorum.trustStore.location.")),
-];
+options! {
+    title: "TLS and SASL between servers",
+    introduction: "These protect the connections between members. [security.md](security.md) \
+        shows how to enable them in a rolling restart.",
+
+    /// Uses TLS between servers, on the election, quorum and observer master ports. The
+    /// certificates come from `ssl.quorum.keyStore.location` and `ssl.quorum.trustStore.location`.
+    "sslQuorum" as SSL_QUORUM: bool => {
+        place: File, kind: StrictBool, default: "false", protects: WhenTrueStrictly,
+        status: EnsembleOnly(Set(|m, v| m.tls.dials = v.bool())),
+    }
+
+    /// The ports between servers accept both TLS and plaintext connections. `sslQuorum` decides
+    /// which this server uses for outgoing connections.
+    "portUnification" => {
+        place: File, kind: StrictBool, default: "false",
+        status: EnsembleOnly(Set(|m, v| m.tls.accepts_both = v.bool())),
+    }
+
+    /// The key store, with this server's key and certificate.
+    "ssl.quorum.keyStore.location" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the key store.
+    "ssl.quorum.keyStore.password" => {
+        place: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the key store.
+    "ssl.quorum.keyStore.passwordPath" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the key store.
+    "ssl.quorum.keyStore.type" => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// The trust store, with the trusted certificates.
+    "ssl.quorum.trustStore.location" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the trust store.
+    "ssl.quorum.trustStore.password" => {
+        place: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the trust store.
+    "ssl.quorum.trustStore.passwordPath" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the trust store.
+    "ssl.quorum.trustStore.type" => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// `TLSv1.2` allows only that version. Any other value allows TLSv1.3 and TLSv1.2.
+    "ssl.quorum.protocol" => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// The allowed protocol versions. Defaults to TLSv1.3 and TLSv1.2.
+    "ssl.quorum.enabledProtocols" => {
+        place: FileOrProperty, kind: List, protects: WhenSet,
+        status: Supported(ByTls),
+    }
+
+    /// The allowed cipher suites.
+    "ssl.quorum.ciphersuites" => {
+        place: FileOrProperty, kind: List, protects: WhenSet,
+        status: Supported(ByTls),
+    }
+
+    /// Whether a server that connects must present a certificate.
+    "ssl.quorum.clientAuth" as QUORUM_CLIENT_AUTH: String => {
+        place: FileOrProperty, kind: Choice(&["none", "want", "need"]), default: "need",
+        protects: WhenNeed,
+        status: Supported(ByTls),
+    }
+
+    /// A server's certificate must contain its host name or address. If this option is unset and
+    /// `fips-mode` is true, a certificate that does not is accepted and reported.
+    "ssl.quorum.hostnameVerification" as QUORUM_HOSTNAME_VERIFICATION: bool => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenTrue,
+        status: Supported(ByTls),
+    }
+
+    /// Applies host name verification to servers that connect, too.
+    "ssl.quorum.clientHostnameVerification" as QUORUM_CLIENT_HOSTNAME_VERIFICATION: bool => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenTrue,
+        status: Supported(ByTls),
+    }
+
+    /// With `false`, host names are verified between servers even if
+    /// `ssl.quorum.hostnameVerification` is unset.
+    "fips-mode" => {
+        place: FileOrProperty, kind: Bool, default: "true",
+        status: Supported(Set(|c, v| c.security.fips_mode = v.bool())),
+    }
+
+    /// How long a port between servers waits to tell TLS from plaintext.
+    "ssl.quorum.handshakeDetectionTimeoutMillis" => {
+        place: FileOrProperty, kind: ANY_INT, default: "5000", unit: "ms",
+        status: Supported(ByTls),
+    }
+
+    /// Servers that connect may authenticate with SASL, as configured in the JAAS file
+    /// (`-Djava.security.auth.login.config`).
+    "quorum.auth.enableSasl" as QUORUM_ENABLE_SASL: bool => {
+        place: File, kind: StrictBool, default: "false", protects: WhenTrueStrictly,
+        status: EnsembleOnly(Set(|m, v| m.logins.enabled = v.bool())),
+    }
+
+    /// This server authenticates to the servers that it connects to.
+    "quorum.auth.learnerRequireSasl" => {
+        place: File, kind: StrictBool, default: "false", protects: WhenTrueStrictly,
+        status: EnsembleOnly(Set(|m, v| m.logins.learner_requires = v.bool())),
+    }
+
+    /// Servers that connect must authenticate.
+    "quorum.auth.serverRequireSasl" => {
+        place: File, kind: StrictBool, default: "false", protects: WhenTrueStrictly,
+        status: EnsembleOnly(Set(|m, v| m.logins.server_requires = v.bool())),
+    }
+
+    /// The JAAS section with which this server authenticates to others.
+    "quorum.auth.learner.saslLoginContext" => {
+        place: File, kind: Text, default: "QuorumLearner",
+        status: EnsembleOnly(Set(|m, v| v.text().clone_into(&mut m.logins.learner_section))),
+    }
+
+    /// The JAAS section against which other servers authenticate.
+    "quorum.auth.server.saslLoginContext" => {
+        place: File, kind: Text, default: "QuorumServer",
+        status: EnsembleOnly(Set(|m, v| v.text().clone_into(&mut m.logins.server_section))),
+    }
+
+    /// The Kerberos principal of the other servers. `_HOST` stands for each server's host.
+    "quorum.auth.kerberos.servicePrincipal" => {
+        place: File, kind: Text, default: "zkquorum/localhost",
+        status: EnsembleOnly(Set(|m, v| v.text().clone_into(&mut m.logins.service_principal))),
+    }
+
+    /// Reloads changed certificates for the ports between servers.
+    "sslQuorumReloadCertFiles" => {
+        place: File, kind: StrictBool, default: "false",
+        status: Ignored(ALWAYS_RELOADS),
+    }
+
+    /// Host name verification between servers may use reverse DNS.
+    "ssl.quorum.allowReverseDnsLookup" => {
+        place: FileOrProperty, kind: Bool,
+        status: Ignored(
+            "Reverse DNS proves no host name: a certificate must name the host of the server \
+             line, or the address.",
+        ),
+    }
+
+    /// Checks the certificates of servers against revocation lists.
+    "ssl.quorum.crl" => {
+        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
+        status: Protective(NO_CRL),
+    }
+
+    /// Checks the certificates of servers with OCSP.
+    "ssl.quorum.ocsp" => {
+        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
+        status: Protective(NO_OCSP),
+    }
+
+    /// A Java class that supplies the TLS context between servers.
+    "ssl.quorum.context.supplier.class" => {
+        place: FileOrProperty, kind: Class,
+        status: Protective(
+            "Java classes cannot be loaded; remove the option, and name the stores with \
+             ssl.quorum.keyStore.location and ssl.quorum.trustStore.location.",
+        ),
+    }
+}

@@ -1,0 +1,130 @@
+//! The addresses and ports on which the server listens.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
+
+use oxkeeper_zab::{HostPort, Member};
+
+use super::{Loader, Origin};
+use crate::key::Key;
+use crate::rows;
+
+impl Loader {
+    /// Returns the port and address for clients, from zoo.cfg or from this server's own line.
+    /// Without a port there are no clients.
+    pub(super) fn client_address(
+        &mut self,
+        own: Option<&Member>,
+        my_id: Option<i64>,
+    ) -> (Option<u16>, Option<SocketAddr>) {
+        let port = self.get(rows::CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
+        let set = self.is_written(rows::CLIENT_PORT);
+        let host = self.get(rows::CLIENT_PORT_ADDRESS);
+        let address = host.and_then(|host| {
+            let origin = self.origin(rows::CLIENT_PORT_ADDRESS);
+            if !set {
+                self.problems
+                    .push(format!("{origin}: clientPortAddress is set but clientPort is not"));
+                return None;
+            }
+            self.resolve(&origin, rows::CLIENT_PORT_ADDRESS.name, &host)
+        });
+        let Some(HostPort { host: own_host, port: own_port }) =
+            own.and_then(|own| own.client.as_ref())
+        else {
+            return (port, address);
+        };
+        let key = format!("server.{}", my_id.unwrap_or_default());
+        let line = self.quorum_lines.iter().find(|(line, _)| **line == key);
+        let origin = line.map_or(Origin::Default, |(_, (_, origin))| origin.clone());
+        let own_address = self.resolve(&origin, &key, own_host);
+        // The remaining part of Java's check: an address in the file must be that of the line.
+        if port.is_some_and(|port| port != *own_port)
+            || (address.is_some() && address != own_address)
+        {
+            let origin = self.origin(rows::CLIENT_PORT);
+            self.problems.push(format!(
+                "{origin}: clientPort and clientPortAddress differ from those of this server's \
+                 server.N line"
+            ));
+        }
+        (Some(*own_port), own_address)
+    }
+
+    /// Returns the address of the port for clients that takes TLS alone.
+    pub(super) fn secure_client_address(&mut self) -> Option<SocketAddr> {
+        let port = self.get(rows::SECURE_CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
+        let origin = self.origin(rows::SECURE_CLIENT_PORT_ADDRESS);
+        let address = match self.get(rows::SECURE_CLIENT_PORT_ADDRESS) {
+            Some(_) if !self.is_written(rows::SECURE_CLIENT_PORT) => {
+                self.problems.push(format!(
+                    "{origin}: secureClientPortAddress is set but secureClientPort is not set"
+                ));
+                None
+            }
+            Some(host) => self.resolve(&origin, rows::SECURE_CLIENT_PORT_ADDRESS.name, &host),
+            None => None,
+        };
+        let mut address =
+            address.unwrap_or_else(|| SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0));
+        address.set_port(port?);
+        Some(address)
+    }
+
+    /// Refuses a port for clients that is to be plain and secured. In Java the second one cannot be
+    /// bound.
+    pub(super) fn compare_ports(
+        &mut self,
+        port: Option<u16>,
+        address: Option<SocketAddr>,
+        secured: Option<SocketAddr>,
+    ) {
+        let Some(secured) =
+            secured.filter(|secured| port == Some(secured.port()) && secured.port() > 0)
+        else {
+            return;
+        };
+        if address
+            .is_none_or(|address| secured.ip().is_unspecified() || address.ip() == secured.ip())
+        {
+            let (origin, port) = (self.origin(rows::SECURE_CLIENT_PORT), secured.port());
+            self.unexpected = Some(format!(
+                "{origin}: secureClientPort={port} is the port of clientPort, too: change one of \
+                 them, or let clientPort take both with client.portUnification=true and without \
+                 secureClientPort"
+            ));
+        }
+    }
+
+    /// Resolves an option that names a host. A wildcard becomes `None`.
+    pub(super) fn host(&mut self, key: Key<String>) -> Option<IpAddr> {
+        let (origin, host) = (self.origin(key), self.get(key));
+        self.resolve(&origin, key.name, &host).map(|address| address.ip())
+    }
+
+    /// Resolves a host name to its first IPv4 address, as Java does, or else to its first address.
+    /// A wildcard becomes `None`.
+    fn resolve(&mut self, origin: &Origin, name: &str, host: &str) -> Option<SocketAddr> {
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let found: Vec<SocketAddr> = match (bare, 0).to_socket_addrs() {
+            Ok(addresses) => addresses.collect(),
+            Err(_) => zoned(bare).into_iter().collect(),
+        };
+        let chosen = found.iter().find(|address| address.is_ipv4()).or(found.first()).copied();
+        if chosen.is_none() {
+            self.problems.push(format!("{origin}: {name}: the host {host} has no address"));
+        }
+        chosen.filter(|address| !address.ip().is_unspecified())
+    }
+}
+
+/// Reads an IPv6 address with the name of a zone, such as `::1%lo`. Java accepts zones behind any
+/// address, the system only behind link-local ones; so the number of the zone is read from such an
+/// address.
+fn zoned(host: &str) -> Option<SocketAddr> {
+    let (address, zone) = host.split_once('%')?;
+    let address: Ipv6Addr = address.parse().ok()?;
+    match (format!("fe80::1%{zone}"), 0).to_socket_addrs().ok()?.next()? {
+        SocketAddr::V6(there) => Some(SocketAddrV6::new(address, 0, 0, there.scope_id()).into()),
+        SocketAddr::V4(_) => None,
+    }
+}

@@ -1,0 +1,73 @@
+//! Timeouts, sizes and counts that need more than their row checks.
+
+use super::Loader;
+use crate::key::Key;
+use crate::value::clamp;
+use crate::{ServerConfig, rows};
+
+impl Loader {
+    /// Sets the limits that depend on each other or have a minimum.
+    pub(super) fn limits(&mut self, config: &mut ServerConfig) {
+        (config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms) =
+            self.session_timeouts();
+        config.storage.snap_count = self.at_least(rows::SNAP_COUNT, 2);
+        config.storage.autopurge_snap_retain_count = self.at_least(rows::SNAP_RETAIN_COUNT, 3);
+        config.jute_max_buffer_extra_bytes = match self.get(rows::JUTE_MAX_BUFFER_EXTRA) {
+            Some(bytes) => self.raised(rows::JUTE_MAX_BUFFER_EXTRA, bytes, 1024),
+            None => config.jute_max_buffer_bytes.max(1024),
+        };
+        self.check_limits();
+    }
+
+    /// Reports limits that Java cannot use, and warns of those that it takes for none.
+    fn check_limits(&mut self) {
+        if self.get(rows::SNAP_SIZE_LIMIT) == 0 {
+            let origin = self.origin(rows::SNAP_SIZE_LIMIT);
+            self.problems.push(format!(
+                "{origin}: snapSizeLimitInKb=0 is wrong (it stops Java with a division by zero); \
+                 allowed: a positive number, or a negative one for no limit"
+            ));
+        }
+        if self.get(rows::MAX_CNXNS) < 0 {
+            self.warn(format!(
+                "{}: maxCnxns is negative; taken as 0, no limit",
+                self.origin(rows::MAX_CNXNS)
+            ));
+        }
+        let threshold = self.get(rows::LARGE_REQUEST_THRESHOLD);
+        if threshold == 0 || threshold < -1 {
+            let origin = self.origin(rows::LARGE_REQUEST_THRESHOLD);
+            self.warn(format!(
+                "{origin}: largeRequestThreshold={threshold} is not positive; taken as -1, off"
+            ));
+        }
+    }
+
+    /// Returns both limits; the defaults are 2 and 20 ticks.
+    fn session_timeouts(&mut self) -> (u32, u32) {
+        let tick = self.get(rows::TICK_TIME);
+        let min =
+            Some(self.get(rows::MIN_SESSION_TIMEOUT)).filter(|&ms| ms != -1).unwrap_or(tick * 2);
+        let max =
+            Some(self.get(rows::MAX_SESSION_TIMEOUT)).filter(|&ms| ms != -1).unwrap_or(tick * 20);
+        if min > max {
+            self.problems.push(format!(
+                "minSessionTimeout ({min} ms) must not be larger than maxSessionTimeout ({max} ms)"
+            ));
+        }
+        (clamp(min), clamp(max))
+    }
+
+    /// Returns a value, raised to the smallest allowed one with a warning, as Java does.
+    pub(super) fn at_least(&mut self, key: Key<i64>, smallest: u32) -> u32 {
+        self.raised(key, self.get(key), smallest)
+    }
+
+    fn raised<T>(&mut self, key: Key<T>, value: i64, smallest: u32) -> u32 {
+        if value < i64::from(smallest) {
+            let (origin, name) = (self.origin(key), key.name);
+            self.warn(format!("{origin}: {name}={value} is too small; raised to {smallest}"));
+        }
+        clamp(value).max(smallest)
+    }
+}

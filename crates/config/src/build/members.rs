@@ -1,0 +1,297 @@
+//! The members of an ensemble, and this server among them.
+
+use std::path::Path;
+
+use oxkeeper_java_text::properties;
+use oxkeeper_zab::{Config, ConfigCopy, Member, Sid};
+
+use super::Loader;
+use super::values::likely_cause;
+use crate::key::Key;
+use crate::value::clamp;
+use crate::{EnsembleConfig, MemberOptions, dynamic, ensemble, rows};
+
+/// Session ids begin with the server's number. 255 marks the owners of TTL nodes.
+const LARGEST_EXTENDED_ID: i64 = 254;
+
+impl Loader {
+    /// Reads members, groups and weights. Returns `None` after adding to `problems` if a line is
+    /// wrong.
+    pub(super) fn read_members(&mut self) -> Option<Config> {
+        let several = self.get(rows::MULTI_ADDRESS_ENABLED);
+        let mut problems = Vec::new();
+        for (key, (text, origin)) in &self.quorum_lines {
+            let Some(number) = key.strip_prefix(rows::SERVERS.prefix()) else {
+                continue;
+            };
+            match number.parse().map(|sid| Member::parse(Sid(sid), text)) {
+                Ok(Ok(member)) if several || member.addresses.len() == 1 => {}
+                Ok(Ok(_)) => problems.push(format!(
+                    "{origin}: {key}={text}: several addresses need multiAddress.enabled=true"
+                )),
+                Ok(Err(error)) => problems.push(format!("{origin}: {error}{}", likely_cause(text))),
+                Err(_) => problems.push(format!(
+                    "{origin}: {key}={text} is wrong; allowed: server.N, with a number"
+                )),
+            }
+        }
+        if problems.is_empty() {
+            match Config::from_entries(
+                self.quorum_lines.iter().map(|(key, (text, _))| (key.as_str(), text.as_str())),
+            ) {
+                Ok(config) => {
+                    let version = self.dynamic_file.as_deref().map_or(0, ensemble::version_of);
+                    return Some(Config { version, ..config });
+                }
+                // Groups and weights are checked together, so the last of their lines is named.
+                Err(error) => {
+                    let origin = self
+                        .quorum_lines
+                        .iter()
+                        .rfind(|(key, _)| !rows::SERVERS.covers(key))
+                        .map(|(_, (_, origin))| origin);
+                    problems.push(
+                        origin.map_or_else(
+                            || error.to_string(),
+                            |origin| format!("{origin}: {error}"),
+                        ),
+                    );
+                }
+            }
+        }
+        self.problems.append(&mut problems);
+        None
+    }
+
+    /// Returns the members in the files beside zoo.cfg, or in the copy beside the history if that
+    /// is later.
+    pub(super) fn later_members(
+        &mut self,
+        files: Config,
+        me: Sid,
+        config_file: &Path,
+        data_dir: &Path,
+    ) -> Config {
+        let (version, files_directory) =
+            (files.version, dynamic::directory_of(config_file).to_owned());
+        let path = data_dir.join("version-2").join(ConfigCopy::NAME);
+        let copy = dynamic::read_copy(&path).unwrap_or_else(|reason| {
+            self.warn(format!(
+                "{}: {reason}; the files beside {} count",
+                path.display(),
+                config_file.display()
+            ));
+            None
+        });
+        let known = ConfigCopy::begin(me, files, self.last_seen.take(), copy);
+        if known.is_from_copy {
+            self.warn(format!(
+                "{} names the servers of version {version:x}, and a reconfiguration has made a \
+                 later one: {} counts. To go back to {} all the same, stop all members and move \
+                 that copy aside on each",
+                config_file.display(),
+                path.display(),
+                config_file.display()
+            ));
+        }
+        if !dynamic::is_writable(&files_directory) {
+            self.warn(format!(
+                "{} cannot be written to: a reconfiguration is kept in {} only, and a server of \
+                 Apache ZooKeeper would begin with the old members. Let this user write there",
+                files_directory.display(),
+                path.display()
+            ));
+        }
+        let in_force = known.in_force.clone();
+        if known.is_from_copy && in_force.members.get(&me).is_some_and(|own| own.client.is_some()) {
+            // A reconfiguration has moved them to the server's own line, as in a zoo.cfg that could
+            // be written.
+            for name in [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name] {
+                self.settings.remove(name);
+                self.values.remove(name);
+            }
+        }
+        self.known = Some(known);
+        in_force
+    }
+
+    /// Returns whether the members form an ensemble, with Java's checks of their list.
+    pub(super) fn is_distributed(&mut self, members: &Config) -> bool {
+        let (voters, observers) = (members.voters().count(), members.observers().count());
+        let standalone_enabled = self.get(rows::STANDALONE_ENABLED);
+        if voters == 0 && !standalone_enabled {
+            self.problems
+                .push("standaloneEnabled=false without any server.N that votes".to_owned());
+        } else if voters <= 1 && standalone_enabled && observers > 0 {
+            self.problems
+                .push(format!("{observers} observers without an ensemble that they could observe"));
+        } else if voters == 1 && standalone_enabled {
+            self.warn("only one server.N: it runs standalone, and the line is ignored".to_owned());
+        } else if voters == 1 || voters == 2 {
+            self.warn(format!(
+                "{voters} servers that vote: none of them may fail. At least 3 are needed"
+            ));
+        } else if voters > 0 && voters % 2 == 0 {
+            self.warn(format!(
+                "{voters} servers that vote tolerate no more failures than {}; an odd number is \
+                 better",
+                voters - 1
+            ));
+        }
+        voters > 1 || (voters == 1 && !standalone_enabled)
+    }
+
+    /// Builds a member's configuration. Returns `None` after adding to `problems` if something is
+    /// missing.
+    pub(super) fn ensemble(
+        &mut self,
+        config: Config,
+        my_id: Option<i64>,
+        options: MemberOptions,
+    ) -> Option<EnsembleConfig> {
+        let init_limit = self.limit(rows::INIT_LIMIT);
+        let sync_limit = self.limit(rows::SYNC_LIMIT);
+        let Some(my_id) = my_id else {
+            // A wrong file has been reported already.
+            if !self.problems.iter().any(|problem| problem.contains("myid")) {
+                let path = self.get(rows::DATA_DIR).unwrap_or_default().join("myid");
+                let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
+                self.problems.push(format!(
+                    "myid file is missing: write this server's number, that of its server.N line \
+                     ({}), into {}",
+                    numbers.join(", "),
+                    path.display()
+                ));
+            }
+            return None;
+        };
+        let my_id = Sid(my_id);
+        if !config.members.contains_key(&my_id) {
+            self.unexpected = Some(format!(
+                "My id {my_id} not in the peer list: {}",
+                config.to_text().replace('\n', ", ")
+            ));
+        }
+        if my_id.0 > LARGEST_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
+            self.problems.push(format!(
+                "extendedTypesEnabled is true but Server ID is too large: myid is {my_id}. Cannot \
+                 be larger than {LARGEST_EXTENDED_ID}: ephemeral nodes of its sessions would read \
+                 as TTL nodes. Give this server another number, in myid and in server.N"
+            ));
+        } else if !(0..=255).contains(&my_id.0) {
+            self.warn(format!(
+                "myid {my_id} is not from 0 to 255: sessions of several servers may get the same \
+                 number"
+            ));
+        }
+        let wildcard = config
+            .members
+            .get(&my_id)
+            .and_then(|own| own.addresses.iter().find(|address| address.is_wildcard()));
+        if let Some(wildcard) = wildcard.filter(|_| self.get(rows::RECONFIG_ENABLED)) {
+            self.warn(format!(
+                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can become \
+                 everybody's, and then neither servers of ZooKeeper nor members that never knew \
+                 its real address can follow this one. Write the real address, and set \
+                 quorumListenOnAllIPs=true if it cannot be bound",
+                wildcard.host
+            ));
+        }
+        let is_observer = config.observers().any(|sid| sid == my_id);
+        let named = self.get(rows::PEER_TYPE);
+        if (named == "observer") != is_observer {
+            let role = if is_observer { "observer" } else { "participant" };
+            self.warn(format!(
+                "peerType={named} does not fit the list of servers, by which this is a {role}; \
+                 the list counts"
+            ));
+        }
+        let tick_time_ms = clamp(self.get(rows::TICK_TIME));
+        let election_port_bind_retry = u32::try_from(self.get(rows::ELECTION_PORT_BIND_RETRY))
+            .unwrap_or_else(|_| {
+                let origin = self.origin(rows::ELECTION_PORT_BIND_RETRY);
+                self.warn(format!("{origin}: electionPortBindRetry is negative; taken as 3"));
+                3
+            });
+        if options.oracle_path.is_some() && config.is_hierarchical() {
+            let origin = self.origin(rows::ORACLE_PATH);
+            self.warn(format!(
+                "{origin}: oraclePath is for two servers that vote; with groups it has no effect"
+            ));
+        }
+        let known = self.known.take().unwrap_or_else(|| {
+            ConfigCopy::begin(my_id, config.clone(), self.last_seen.take(), None)
+        });
+        Some(EnsembleConfig {
+            my_id,
+            config,
+            last_seen: known.last_seen,
+            copy: known.copy,
+            is_from_copy: known.is_from_copy,
+            dynamic_config_file: self.dynamic_file.clone(),
+            is_observer,
+            takes_clients: true,
+            options: MemberOptions {
+                init_limit,
+                sync_limit,
+                standalone_enabled: self.get(rows::STANDALONE_ENABLED),
+                election_port_bind_retry,
+                quorum_cnxn_timeout_ms: self
+                    .positive(rows::QUORUM_CNXN_TIMEOUT)
+                    .unwrap_or_else(|| tick_time_ms.saturating_mul(sync_limit)),
+                commit_log_count: self.at_least(rows::COMMIT_LOG_COUNT, 500),
+                tracked_packets: if self.get(rows::MESSAGE_TRACKER_ENABLED) {
+                    self.positive(rows::MESSAGE_TRACKER_SIZE)
+                } else {
+                    None
+                },
+                ..options
+            },
+        })
+    }
+
+    /// Returns initLimit or syncLimit, which a member must set.
+    fn limit(&mut self, key: Key<i64>) -> u32 {
+        let (name, ticks) = (key.name, self.positive(key));
+        // A wrong value has been reported already.
+        if ticks.is_none() && self.has_value(key) == self.is_written(key) {
+            self.miss(&format!("{name} is not set"), &format!("add a line such as {name}=10"));
+        }
+        ticks.unwrap_or(1)
+    }
+
+    /// Reads `<dataDir>/myid`. Returns `None` if it is missing or wrong.
+    pub(super) fn read_my_id(&mut self, data_dir: &Path) -> Option<i64> {
+        let path = data_dir.join("myid");
+        if !path.is_file() {
+            return None;
+        }
+        let bytes = match std::fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                self.problems.push(format!("{} cannot be read: {error}", path.display()));
+                return None;
+            }
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let first_line = text.split(['\n', '\r']).next().unwrap_or_default();
+        let my_id = first_line.parse().ok();
+        if my_id.is_none() {
+            let saved = match () {
+                () if properties::is_utf16(&bytes) => {
+                    "; the file is saved as UTF-16: save it as ASCII"
+                }
+                () if text.starts_with('\u{feff}') => {
+                    "; the file begins with a byte order mark: save it without one"
+                }
+                () => "",
+            };
+            self.problems.push(format!(
+                "{}:1: {first_line:?} is wrong; allowed: a number, and nothing else on the \
+                 line{saved}",
+                path.display()
+            ));
+        }
+        my_id
+    }
+}

@@ -1,0 +1,170 @@
+//! TLS, SASL and the other ways in which clients authenticate.
+
+use super::Loader;
+use crate::{
+    AuthProviders, EffectiveProperties, Secret, SecurityOptions, ServerConfig, rows, table,
+};
+
+impl Loader {
+    /// Sets the options of TLS and SASL that depend on each other.
+    pub(super) fn security(&mut self, config: &mut SecurityOptions) {
+        config.tls = self.tls_texts();
+        config.sasl.super_users = self
+            .values
+            .iter()
+            .filter(|(name, _)| {
+                *name == rows::SUPER_USER.name || rows::MORE_SUPER_USERS.covers(name)
+            })
+            .filter_map(|(_, value)| value.some_text())
+            .collect();
+        config.ensemble_names = self.get(rows::ENSEMBLE_AUTH_NAME).map(|names| names.join(","));
+        config.providers = self.auth_providers();
+        if config.takes_tls_clients() {
+            let name = self.get(rows::TLS_AUTH_PROVIDER);
+            let provider = format!("{}{name}", rows::AUTH_PROVIDERS.prefix());
+            let is_known = name == "x509" || self.values.contains_key(&provider);
+            if !is_known {
+                let origin = self.origin(rows::TLS_AUTH_PROVIDER);
+                self.problems.push(format!(
+                    "{origin}: ssl.authProvider={name}: No auth provider configured for the SSL \
+                     authentication scheme '{name}'."
+                ));
+            }
+            config.providers.x509 = true;
+        } else if self.has_value(rows::KEY_STORE) && !self.is_written(rows::SECURE_CLIENT_PORT) {
+            let origin = self.origin(rows::KEY_STORE);
+            self.warn(format!(
+                "{origin}: ssl.keyStore.location has no effect without secureClientPort or \
+                 client.portUnification=true"
+            ));
+        }
+        if config.ensemble_names.is_some() && !config.providers.ensemble {
+            let origin = self.origin(rows::ENSEMBLE_AUTH_NAME);
+            self.warn(format!(
+                "{origin}: ensembleAuthName has no effect without \
+                 authProvider.ensemble=org.apache.zookeeper.server.auth.\
+                 EnsembleAuthenticationProvider"
+            ));
+        }
+        config.enforced_schemes = self.enforced_schemes(config.providers);
+    }
+
+    /// Returns which authentication providers are configured, and reports those that do not exist
+    /// here.
+    fn auth_providers(&mut self) -> AuthProviders {
+        let mut providers = AuthProviders::default();
+        let mut problems = Vec::new();
+        for (name, value) in
+            self.values.iter().filter(|(name, _)| rows::AUTH_PROVIDERS.covers(name))
+        {
+            let class = value.text();
+            match class.strip_prefix("org.apache.zookeeper.server.auth.") {
+                Some("DigestAuthenticationProvider" | "IPAuthenticationProvider") => {}
+                Some("SASLAuthenticationProvider") => providers.sasl = true,
+                Some("X509AuthenticationProvider") => providers.x509 = true,
+                Some("EnsembleAuthenticationProvider") => providers.ensemble = true,
+                _ => problems.push(format!(
+                    "{}: {name}={class} asks for protection that this version cannot give: Java \
+                     classes cannot be loaded. Use SASLAuthenticationProvider, \
+                     X509AuthenticationProvider or EnsembleAuthenticationProvider of \
+                     org.apache.zookeeper.server.auth",
+                    self.origin_of(name)
+                )),
+            }
+        }
+        self.problems.append(&mut problems);
+        providers
+    }
+
+    /// Returns the schemes of which a client must have an identity, after Java's checks.
+    fn enforced_schemes(&mut self, providers: AuthProviders) -> Option<Vec<String>> {
+        let (schemes, option) = if self.get(rows::REQUIRE_CLIENT_SASL) {
+            (vec!["sasl".to_owned()], rows::REQUIRE_CLIENT_SASL.name)
+        } else if self.get(rows::ENFORCE_AUTH_ENABLED) {
+            match self.get(rows::ENFORCE_AUTH_SCHEMES) {
+                Some(schemes) if !schemes.is_empty() => (schemes, rows::ENFORCE_AUTH_SCHEMES.name),
+                _ => {
+                    let origin = self.origin(rows::ENFORCE_AUTH_ENABLED);
+                    self.problems.push(format!(
+                        "{origin}: zookeeper.enforce.auth.enabled is true \
+                         zookeeper.enforce.auth.schemes must be  configured."
+                    ));
+                    return None;
+                }
+            }
+        } else {
+            if self.has_value(rows::ENFORCE_AUTH_SCHEMES) {
+                let origin = self.origin(rows::ENFORCE_AUTH_SCHEMES);
+                self.warn(format!(
+                    "{origin}: enforce.auth.schemes has no effect without \
+                     enforce.auth.enabled=true"
+                ));
+            }
+            return None;
+        };
+        for scheme in &schemes {
+            let (is_known, class) = match scheme.as_str() {
+                "ip" => (true, "IP"),
+                "digest" => (self.get(rows::DIGEST_AUTH_ENABLED), "Digest"),
+                "sasl" => (providers.sasl, "SASL"),
+                "x509" => (providers.x509, "X509"),
+                _ => (false, ""),
+            };
+            if !is_known {
+                let origin = self.origin_of(option);
+                let remedy = match class {
+                    "" => String::new(),
+                    _ => format!(
+                        " Add authProvider.{scheme}=org.apache.zookeeper.server.auth.\
+                         {class}AuthenticationProvider"
+                    ),
+                };
+                self.problems.push(format!(
+                    "{origin}: {option}: Authentication scheme {scheme} is not available.{remedy}"
+                ));
+            }
+        }
+        Some(schemes)
+    }
+
+    /// Returns the options of TLS for all ports as texts, which the crate for TLS reads.
+    fn tls_texts(&self) -> EffectiveProperties {
+        let texts = self
+            .values
+            .iter()
+            .filter(|(name, _)| table::is_of_tls(name))
+            .map(|(name, value)| (name.clone(), value.written()));
+        EffectiveProperties(texts.collect())
+    }
+
+    pub(super) fn super_digest(&mut self) -> Option<Secret> {
+        let digest = self.get(rows::SUPER_DIGEST)?;
+        if !digest.contains(':') {
+            let (origin, name) = (self.origin(rows::SUPER_DIGEST), rows::SUPER_DIGEST.name);
+            self.warn(format!("{origin}: {name} is not user:hash, so nobody can be super"));
+        }
+        Some(Secret(digest)).filter(|digest| !digest.0.is_empty())
+    }
+
+    /// Warns if `snapshot` and `restore`, which keep ZooKeeper's guard, ask for less than the port
+    /// for clients does.
+    pub(super) fn compare_guards(&mut self, config: &ServerConfig) {
+        let Some(admin) = &config.operator.admin else { return };
+        let needs_login = config.security.enforced_schemes.is_some();
+        let needs_certificate = config.security.is_secure_only
+            && self.get(rows::TLS_CLIENT_AUTH).eq_ignore_ascii_case("need");
+        let is_open =
+            needs_login || needs_certificate && !(admin.force_https && admin.need_client_auth);
+        for (name, is_enabled) in
+            [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
+        {
+            if is_open && is_enabled {
+                self.warn(format!(
+                    "the AdminServer's command {name} goes around the login or certificate that \
+                     clients need: it takes any name and password unless / has an ACL. Set one, \
+                     or admin.{name}.enabled=false"
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Collects the settings, as text, from `-D` words, zoo.cfg, the dynamic files and the command
+//! line.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_zab::{Config, DynamicConfigFiles};
+
+use super::{Loader, Origin, Setting};
+use crate::args::{self, Request};
+use crate::table::{self, OptionRow, Place};
+use crate::{ConfigError, EXIT_INVALID_INVOCATION, dynamic, rows, secrets, shown_key};
+
+impl Loader {
+    /// Sets up the standalone server that runs when there is no configuration at all.
+    pub(super) fn add_defaults(&mut self) {
+        self.info(
+            "no configuration given: standalone on port 2181, data in ./data, tickTime 2000"
+                .to_owned(),
+        );
+        self.set(rows::DATA_DIR.name, "./data", Origin::Default);
+        self.set(rows::CLIENT_PORT.name, "2181", Origin::Default);
+        self.set(rows::TICK_TIME.name, "2000", Origin::Default);
+    }
+
+    /// Sets an option that does not come from a file or a property.
+    fn set(&mut self, name: &'static str, text: &str, origin: Origin) {
+        let row = table::find(name).expect("the name of a key");
+        self.settings.insert(
+            name.to_owned(),
+            Setting { row, text: text.to_owned(), origin, property: None },
+        );
+    }
+
+    /// Adds `-D` words. The last of equal keys counts, and `zookeeper.x` counts before `x`.
+    pub(super) fn add_definitions(&mut self, request: &Request) {
+        let mut last: BTreeMap<&str, (&str, &'static str)> = BTreeMap::new();
+        for definition in &request.definitions {
+            last.insert(&definition.key, (&definition.value, definition.origin));
+        }
+        for (&key, &(text, origin)) in &last {
+            let text = trim(text);
+            let place = Origin::Definition(origin);
+            self.raw.insert(key.to_owned(), text.to_owned());
+            self.note_wish(key, text, &place, key.starts_with("zookeeper."));
+            let (name, prefixed) = match key.strip_prefix("zookeeper.") {
+                Some(name) => (name, true),
+                None => (key, false),
+            };
+            match table::find(name) {
+                Some(row) if prefixed => match row.place {
+                    Place::FileOrProperty | Place::FileOrEitherProperty => {
+                        self.insert(name, row, text, place, key);
+                    }
+                    Place::File => {
+                        self.warn_in_vain(
+                            Some(name),
+                            text,
+                            format!(
+                                "{place}: {key} has no effect: {name} is read from zoo.cfg only"
+                            ),
+                        );
+                    }
+                    Place::BareProperty => self.warn(format!(
+                        "{place}: {key} has no effect: its name is {name}, as -D{name}"
+                    )),
+                },
+                None if prefixed => self.warn_unknown(&place, key, name, text),
+                Some(row) if row.place == Place::BareProperty => {
+                    self.insert(name, row, text, place, key);
+                }
+                Some(row) if row.place == Place::FileOrEitherProperty => {
+                    if !last.contains_key(format!("zookeeper.{name}").as_str()) {
+                        self.insert(name, row, text, place, key);
+                    }
+                }
+                Some(row) if row.place == Place::FileOrProperty && !row.name.ends_with('*') => {
+                    self.warn_in_vain(
+                        Some(name),
+                        text,
+                        format!("{place}: {key} has no effect: its name is zookeeper.{name}"),
+                    );
+                }
+                Some(row) if row.place == Place::File && !row.name.ends_with('*') => {
+                    self.warn_in_vain(
+                        Some(name),
+                        text,
+                        format!("{place}: {key} has no effect: it is read from zoo.cfg only"),
+                    );
+                }
+                // Properties of the JVM or of other programs.
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    fn insert(
+        &mut self,
+        name: &str,
+        row: &'static OptionRow,
+        text: &str,
+        origin: Origin,
+        key: &str,
+    ) {
+        self.settings.insert(
+            name.to_owned(),
+            Setting { row, text: text.to_owned(), origin, property: Some(key.to_owned()) },
+        );
+    }
+
+    fn warn_unknown(&mut self, place: &Origin, key: &str, name: &str, text: &str) {
+        let readable = shown_key(key, text);
+        if readable != key {
+            let option = table::find(readable.strip_prefix("zookeeper.").unwrap_or(readable));
+            let remedy = option.map_or_else(String::new, |option| {
+                format!("; is = missing behind {}?", option.name)
+            });
+            self.warn(format!(
+                "{place}: {readable}... is not an option that ZooKeeper knows{remedy}"
+            ));
+            return;
+        }
+        let nearest = table::nearest(name);
+        let question = nearest.map_or_else(String::new, |nearest| format!("; is {nearest} meant?"));
+        self.warn_in_vain(
+            nearest,
+            text,
+            format!("{place}: {key} is not an option that ZooKeeper knows{question}"),
+        );
+    }
+
+    /// Reads a zoo.cfg. Returns its text with masked secrets.
+    pub(super) fn add_file(&mut self, path: &Path) -> Result<String, ConfigError> {
+        if path.is_relative() && !path.starts_with(".") {
+            self.info(format!(
+                "{} is a relative path; ./ in front says that it is meant",
+                path.display()
+            ));
+        }
+        let (bytes, entries) = read_properties(path)?;
+        self.warn_of_mark(path, &entries);
+        let mut last: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
+        for entry in &entries {
+            let (key, text) = (trim(&entry.key), trim(&entry.value));
+            if let Some((earlier, line)) = last.insert(key, (text, entry.line))
+                && earlier != text
+            {
+                let key = shown_key(key, text);
+                self.warn(format!(
+                    "{}:{}: {key} was set before on line {line}; the last one wins",
+                    path.display(),
+                    entry.line
+                ));
+            }
+        }
+        let dynamic =
+            last.get(rows::DYNAMIC_CONFIG_FILE.name).map(|&(text, _)| PathBuf::from(text));
+        for (&key, &(text, line)) in &last {
+            self.add_file_entry(
+                key,
+                text,
+                Origin::File { path: path.to_owned(), line },
+                dynamic.is_some(),
+            );
+        }
+        if let Some(dynamic) = dynamic {
+            self.add_dynamic_file(&dynamic)?;
+            self.dynamic_file = Some(dynamic);
+            self.read_last_seen(path);
+        }
+        Ok(secrets::masked(&String::from_utf8_lossy(&bytes)))
+    }
+
+    /// Warns of a byte order mark. As in Java, it counts as a part of the first key, whose line
+    /// then has no effect.
+    fn warn_of_mark(&mut self, path: &Path, entries: &[properties::Entry]) {
+        let Some(first) = entries.first() else { return };
+        let Some(key) = first.key.strip_prefix(properties::BYTE_ORDER_MARK).map(trim) else {
+            return;
+        };
+        // Before a comment or an empty line it is harmless.
+        if table::find(key).is_some() || is_quorum_key(key) {
+            self.warn(format!(
+                "{}:{}: this line does not set {key}: the file begins with a byte order mark, \
+                 which counts as a part of the first key; save the file as UTF-8 without one",
+                path.display(),
+                first.line
+            ));
+        }
+    }
+
+    fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
+        self.note_wish(key, text, &origin, true);
+        if is_quorum_key(key) {
+            if has_dynamic_file {
+                self.problems.push(format!("{origin}: {key} must stand in the dynamicConfigFile"));
+            } else {
+                self.quorum_lines.insert(key.to_owned(), (text.to_owned(), origin));
+            }
+            return;
+        }
+        match table::find(key) {
+            Some(row) if row.place == Place::File => {
+                self.settings.insert(
+                    key.to_owned(),
+                    Setting { row, text: text.to_owned(), origin, property: None },
+                );
+            }
+            Some(row) if row.place != Place::BareProperty => {
+                let property = format!("zookeeper.{key}");
+                if let Some(earlier) = self.settings.get(key).filter(|earlier| earlier.text != text)
+                {
+                    let message =
+                        format!("{origin}: {key} overrides the one of {}", earlier.origin);
+                    self.info(message);
+                }
+                self.raw.insert(property.clone(), text.to_owned());
+                self.insert(key, row, text, origin, &property);
+            }
+            bare_or_unknown => {
+                // As in Java, the options of metrics providers are no properties.
+                if !key.starts_with("metricsProvider.") {
+                    self.raw.insert(format!("zookeeper.{key}"), text.to_owned());
+                }
+                let short =
+                    key.strip_prefix("zookeeper.").filter(|name| table::find(name).is_some());
+                if bare_or_unknown.is_some() {
+                    self.warn(format!(
+                        "{origin}: {key} has no effect in zoo.cfg; give it as -D{key}=..."
+                    ));
+                } else if let Some(name) = short {
+                    self.warn_in_vain(
+                        Some(name),
+                        text,
+                        format!(
+                            "{origin}: {key} has no effect in zoo.cfg; its name there is {name}"
+                        ),
+                    );
+                } else if !key.starts_with(properties::BYTE_ORDER_MARK) {
+                    self.warn_unknown(&origin, key, key, text);
+                }
+            }
+        }
+    }
+
+    /// Reads the dynamic configuration, which may contain `server.N`, `group.N` and `weight.N`
+    /// only.
+    fn add_dynamic_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+        let (_, entries) = read_properties(path)?;
+        self.warn_of_mark(path, &entries);
+        if entries.is_empty() {
+            self.warn(format!(
+                "{} is empty: this server would belong to no ensemble",
+                path.display()
+            ));
+        }
+        for entry in entries {
+            let (key, text) = (trim(&entry.key), trim(&entry.value));
+            let origin = Origin::File { path: path.to_owned(), line: entry.line };
+            if is_quorum_key(key) {
+                self.quorum_lines.insert(key.to_owned(), (text.to_owned(), origin));
+            } else {
+                let key = shown_key(key, text);
+                self.problems.push(format!(
+                    "{origin}: {key} is not allowed in a dynamic configuration: only server.N, \
+                     group.N, weight.N"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the configuration that was proposed before the last stop. As in Java, an unreadable
+    /// file is ignored, and a wrong one is an error.
+    fn read_last_seen(&mut self, config_file: &Path) {
+        let path = dynamic::beside(config_file, DynamicConfigFiles::NEXT);
+        if !path.exists() {
+            return;
+        }
+        match read_properties(&path) {
+            Ok((_, entries)) => {
+                let pairs = entries.iter().map(|entry| (trim(&entry.key), trim(&entry.value)));
+                match Config::from_entries(pairs) {
+                    Ok(config) => self.last_seen = Some(config),
+                    Err(error) => self.problems.push(format!("{}: {error}", path.display())),
+                }
+            }
+            Err(error) => self.warn(format!("{error}; going on without it")),
+        }
+    }
+
+    /// Reads `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java, connections of one address
+    /// are not limited by default.
+    pub(super) fn add_words(&mut self, words: &[String]) -> Result<(), ConfigError> {
+        self.set(rows::MAX_CLIENT_CNXNS.name, "0", Origin::Default);
+        let options = [
+            (rows::CLIENT_PORT.name, rows::CLIENT_PORT.kind),
+            (rows::DATA_DIR.name, rows::DATA_DIR.kind),
+            (rows::TICK_TIME.name, rows::TICK_TIME.kind),
+            (rows::MAX_CLIENT_CNXNS.name, rows::MAX_CLIENT_CNXNS.kind),
+        ];
+        for ((name, kind), text) in options.into_iter().zip(words) {
+            if kind.parse(text).is_none() {
+                return Err(args::usage(&format!(
+                    "{name}={text} is wrong; allowed: {}",
+                    kind.allowed()
+                )));
+            }
+            self.set(name, text, Origin::Word);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a key belongs to the list of members.
+pub(crate) fn is_quorum_key(key: &str) -> bool {
+    [rows::SERVERS, rows::GROUPS, rows::WEIGHTS].iter().any(|family| family.covers(key))
+}
+
+/// Returns the bytes and the entries of a file.
+fn read_properties(path: &Path) -> Result<(Vec<u8>, Vec<properties::Entry>), ConfigError> {
+    let refuse = |message: String| ConfigError { exit_code: EXIT_INVALID_INVOCATION, message };
+    let bytes = std::fs::read(path)
+        .map_err(|error| refuse(format!("{} cannot be read: {error}", path.display())))?;
+    if properties::is_utf16(&bytes) {
+        return Err(refuse(format!(
+            "{} is saved as UTF-16 and cannot be read: save it as UTF-8 without a byte order mark",
+            path.display()
+        )));
+    }
+    let entries = properties::parse(&bytes)
+        .map_err(|error| refuse(format!("{}:{}: {error}", path.display(), error.line)))?;
+    Ok((bytes, entries))
+}

@@ -1,0 +1,177 @@
+//! Renders `docs/configuration.md` from the table of options.
+
+use std::fmt::{self, Write as _};
+
+use crate::four_letter::Command;
+use crate::rows::SUBJECTS;
+use crate::table::{self, OptionRow, Place, Status};
+use crate::value::Kind;
+
+const HEAD: &str = "\
+# Configuration
+
+<!-- Generated from crates/config/src/rows. To regenerate it:
+     OXKEEPER_BLESS=1 cargo test -p oxkeeper-config --test manual -->
+
+Oxkeeper reads ZooKeeper's `zoo.cfg` and system properties, with the defaults of ZooKeeper 3.9.
+A standalone server needs two lines:
+
+    dataDir=/var/lib/zookeeper
+    clientPort=2181
+
+A member of an ensemble also needs its number in the file `myid` in `dataDir`, and these:
+
+    initLimit=10
+    syncLimit=5
+    server.1=zk1.example.org:2888:3888
+    server.2=zk2.example.org:2888:3888
+    server.3=zk3.example.org:2888:3888
+";
+
+const SYNTAX_TITLE: &str = "How to set an option";
+const SYNTAX: &str = "\
+`zoo.cfg` has the format of `java.util.Properties`: ISO-8859-1, `key=value`, and comments that
+begin with `#` or `!`. A `\\` at the end of a line continues it. If a key is repeated, the last
+value wins.
+
+A property is given as `-Dname=value`, on the command line or in the environment variables
+`SERVER_JVMFLAGS` and `JVMFLAGS`. Other JVM flags in those variables are ignored.
+
+| Column *Where* | The option is set |
+|---|---|
+| file | only in `zoo.cfg` |
+| file, -D | in `zoo.cfg`, or as `-Dzookeeper.<name>=value`. `zoo.cfg` wins, as in Java |
+| file, -D, -D bare | in either of those ways, or as `-D<name>=value`, which both override |
+| -D bare | only as `-D<name>=value`, without `zookeeper.`. As in Java, not in `zoo.cfg` |
+
+A standalone server ignores the options marked *Ensemble only*, as in Java.
+
+Without any configuration, the server runs standalone on port 2181 with its data in `./data`. Its
+`tickTime` is then 2000 ms, as in ZooKeeper's sample file. In a `zoo.cfg` the default is 3000 ms.
+
+Mistakes are handled as follows:
+
+- A value that Java refuses stops the server with exit code 2. The message names the file, the line
+  and the allowed values.
+- A value that Java silently reads as something else is read the same way, with a warning. For
+  example, `skipACL=true` means `no`, because only `yes` enables it.
+- A space and `# a comment` after a number or a boolean is dropped with a warning; Java refuses it.
+  After a path it is dropped if only the path without it exists.
+- An unknown name causes a warning that suggests the option that was probably meant.
+";
+
+const WORDS_TITLE: &str = "Four-letter words";
+const WORDS: &str = "\
+`4lw.commands.whitelist` says which words are answered. Send one to the client port:
+`echo srvr | nc localhost 2181`.
+
+| Word | Answer |
+|---|---|";
+
+/// A section at the end of the page, with the options of all subjects that have one status.
+struct Appendix {
+    title: &'static str,
+    introduction: &'static str,
+    has: fn(Status) -> bool,
+}
+
+const APPENDICES: [Appendix; 3] = [
+    Appendix {
+        title: "Unsupported security options",
+        introduction: "If one of these is enabled, the server exits with code 2 rather than run \
+                       without the protection that was asked for. Those for the client port count \
+                       only if a client port accepts TLS.",
+        has: |status| matches!(status, Status::Protective(_)),
+    },
+    Appendix {
+        title: "Other unsupported options",
+        introduction: "Each one that is set causes a warning at startup, and the server runs \
+                       without it. Oxkeeper cannot load Java classes.",
+        has: |status| matches!(status, Status::KnownNotYet(_)),
+    },
+    Appendix {
+        title: "Options without effect",
+        introduction: "These are accepted, but control parts of the Java implementation that \
+                       Oxkeeper does not have. Each row says what the option does in ZooKeeper \
+                       and, in italics, why it has no effect here.",
+        has: |status| matches!(status, Status::Ignored(_)),
+    },
+];
+
+/// Returns the text of `docs/configuration.md`.
+#[must_use]
+pub fn render_markdown() -> String {
+    let mut page = String::new();
+    write_page(&mut page).expect("writing to a string cannot fail");
+    page
+}
+
+fn write_page(page: &mut String) -> fmt::Result {
+    let is_supported = |row: &&OptionRow| reason(row.status).is_none();
+    let subjects =
+        || SUBJECTS.iter().filter(|subject| subject.rows.iter().any(|row| is_supported(&row)));
+
+    writeln!(page, "{HEAD}")?;
+    let mut titles: Vec<&str> = subjects().map(|subject| subject.title).collect();
+    titles.insert(1, SYNTAX_TITLE);
+    titles.push(WORDS_TITLE);
+    titles.extend(APPENDICES.iter().map(|appendix| appendix.title));
+    for title in titles {
+        writeln!(page, "- [{title}](#{})", title.to_lowercase().replace(' ', "-"))?;
+    }
+
+    for (index, subject) in subjects().enumerate() {
+        write_section(page, subject.title, subject.introduction)?;
+        write_table(page, subject.rows.iter().filter(is_supported))?;
+        // The common options come before the details of the syntax.
+        if index == 0 {
+            write_section(page, SYNTAX_TITLE, SYNTAX.trim_end())?;
+        }
+    }
+    write_section(page, WORDS_TITLE, WORDS)?;
+    for word in Command::ALL {
+        writeln!(page, "| `{}` | {} |", word.name(), word.answer())?;
+    }
+    for Appendix { title, introduction, has } in APPENDICES {
+        write_section(page, title, introduction)?;
+        write_table(page, table::rows().filter(|row| has(row.status)))?;
+    }
+    Ok(())
+}
+
+fn write_section(page: &mut String, title: &str, text: &str) -> fmt::Result {
+    writeln!(page, "\n## {title}\n\n{text}")
+}
+
+fn write_table<'a>(page: &mut String, rows: impl Iterator<Item = &'a OptionRow>) -> fmt::Result {
+    writeln!(page, "\n| Option | Default | Effect | Values | Where |\n|---|---|---|---|---|")?;
+    for row in rows {
+        let default =
+            if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
+        let note = match row.status {
+            Status::EnsembleOnly(_) => Some("Ensemble only."),
+            status => reason(status),
+        };
+        let note = note.map_or_else(String::new, |note| format!(" *{note}*"));
+        // The description of a duration names its units already.
+        let shows_unit = !row.unit.is_empty() && row.kind != Kind::HoursOrDuration;
+        let unit = if shows_unit { format!(" ({})", row.unit) } else { String::new() };
+        let place = match row.place {
+            Place::File => "file",
+            Place::FileOrProperty => "file, -D",
+            Place::FileOrEitherProperty => "file, -D, -D bare",
+            Place::BareProperty => "-D bare",
+        };
+        let (name, effect, values) = (row.name, row.effect.replace('|', "\\|"), row.kind.allowed());
+        writeln!(page, "| `{name}` | {default} | {effect}{note} | {values}{unit} | {place} |")?;
+    }
+    Ok(())
+}
+
+/// Returns why an option is not supported; `None` if it is.
+fn reason(status: Status) -> Option<&'static str> {
+    match status {
+        Status::Supported(_) | Status::EnsembleOnly(_) => None,
+        Status::KnownNotYet(why) | Status::Protective(why) | Status::Ignored(why) => Some(why),
+    }
+}

@@ -1,0 +1,93 @@
+//! Authentication and ACLs.
+
+use super::*;
+
+options! {
+    title: "Authentication and ACLs",
+    introduction: "Who a client is and what it may do. [security.md](security.md) has examples.",
+
+    /// With `yes`, ACLs are not checked. Dangerous.
+    "skipACL" => {
+        place: FileOrProperty, kind: YesNo, default: "no",
+        status: Supported(Set(|c, v| c.access.skip_acl = v.bool())),
+    }
+
+    /// A member checks a write against the ACLs of its committed tree before the write is ordered,
+    /// so a refused write uses no zxid.
+    "enableEagerACLCheck" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: EnsembleOnly(Set(|m, v| m.eager_acl_check = v.bool())),
+    }
+
+    /// Adds an authentication scheme for ACLs: SASLAuthenticationProvider,
+    /// X509AuthenticationProvider or EnsembleAuthenticationProvider of
+    /// `org.apache.zookeeper.server.auth`. With any other class the server refuses to start. A TLS
+    /// port for clients adds `x509` automatically.
+    "authProvider.*" as AUTH_PROVIDERS: Option<String> => {
+        place: FileOrProperty, kind: Class,
+        status: Supported(ByKey),
+    }
+
+    /// Serves only clients that have authenticated with one of `enforce.auth.schemes`.
+    "enforce.auth.enabled" as ENFORCE_AUTH_ENABLED: bool => {
+        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrueStrictly,
+        status: Supported(ByKey),
+    }
+
+    /// The schemes that satisfy `enforce.auth.enabled`.
+    "enforce.auth.schemes" as ENFORCE_AUTH_SCHEMES: Option<Vec<String>> => {
+        place: FileOrProperty, kind: List, protects: WhenSet,
+        status: Supported(ByKey),
+    }
+
+    /// Enables the scheme `digest`.
+    "DigestAuthenticationProvider.enabled" as DIGEST_AUTH_ENABLED: bool => {
+        place: FileOrProperty, kind: Bool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.access.digest_auth_enabled = v.bool())),
+    }
+
+    /// The hash function of the scheme `digest`.
+    "DigestAuthenticationProvider.digestAlg" => {
+        place: FileOrProperty,
+        kind: Choice(&[
+            "SHA1", "SHA-1", "SHA-224", "SHA-256", "SHA-384", "SHA-512", "SHA-512/224",
+            "SHA-512/256", "SHA3-224", "SHA3-256", "SHA3-384", "SHA3-512", "MD5", "SHA", "SHA224",
+            "SHA256", "SHA384", "SHA512", "SHA512/224", "SHA512/256",
+        ]),
+        default: "SHA1",
+        status: Supported(Set(|c, v| c.access.digest_algorithm = v.text().to_owned())),
+    }
+
+    /// `super:<hash>`. A client that authenticates with this user and password may do everything.
+    "DigestAuthenticationProvider.superDigest" as SUPER_DIGEST: Option<String> => {
+        place: FileOrProperty, kind: Secret,
+        status: Supported(ByKey),
+    }
+
+    /// The subject of a certificate whose holder may do everything.
+    "X509AuthenticationProvider.superUser" => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(Set(|c, v| c.security.x509_super_user = v.some_text())),
+    }
+
+    /// The AdminServer takes the client's address from X-Forwarded-For.
+    "IPAuthenticationProvider.usexforwardedfor" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: KnownNotYet("That field is never trusted: whoever sends a request writes it."),
+    }
+
+    /// With EnsembleAuthenticationProvider, the names by which clients may ask for this ensemble.
+    /// If unset, any name is accepted.
+    "ensembleAuthName" as ENSEMBLE_AUTH_NAME: Option<Vec<String>> => {
+        place: FileOrProperty, kind: List,
+        status: Supported(ByKey),
+    }
+
+    /// A file with a secret from which session passwords are derived. Without it, anyone who knows
+    /// a session's id can compute its password. All members must have the same file, and none may
+    /// run Apache ZooKeeper. (Oxkeeper only.)
+    "oxkeeper.session.secretFile" => {
+        place: FileOrProperty, kind: Path, protects: WhenSet,
+        status: Supported(Set(|c, v| c.security.session_secret_file = Some(v.text().into()))),
+    }
+}

@@ -1,0 +1,134 @@
+//! Logging.
+
+use super::*;
+
+options! {
+    title: "Logging",
+    introduction: "The server's log and the audit log.",
+
+    /// `LEVEL[,APPENDER]` sets the log level; RUST_LOG takes precedence. It works only with `-D`,
+    /// since logging starts before zoo.cfg is read.
+    "root.logger" as ROOT_LOGGER: String => {
+        place: FileOrProperty, kind: Text, default: "INFO",
+        status: Supported(ByKey),
+    }
+
+    /// The directory of the log file.
+    "log.dir" as LOG_DIR: PathBuf => {
+        place: FileOrProperty, kind: Path, default: ".",
+        status: Supported(ByKey),
+    }
+
+    /// The name of the log file, which is written if `zookeeper.root.logger` names ROLLINGFILE.
+    "log.file" as LOG_FILE: PathBuf => {
+        place: FileOrProperty, kind: Path, default: "zookeeper.log",
+        status: Supported(ByKey),
+    }
+
+    /// The size at which the log file is rotated.
+    "log.maxfilesize" as LOG_MAX_FILE_SIZE: String => {
+        place: FileOrProperty, kind: Text, default: "256MB", unit: "bytes, or with KB, MB, GB",
+        status: Supported(ByKey),
+    }
+
+    /// How many rotated log files are retained.
+    "log.maxbackupindex" => {
+        place: FileOrProperty, kind: int(0, 1000), default: "20", unit: "files",
+        status: Supported(Set(|c, v| c.operator.log_files_kept = v.u32())),
+    }
+
+    /// The format of the log: ZooKeeper's lines, or one JSON object per line. (Oxkeeper only.)
+    "oxkeeper.log.format" => {
+        place: FileOrProperty, kind: Choice(&["text", "json"]), default: "text",
+        status: Supported(Set(|c, v| c.operator.log_json = v.text() == "json")),
+    }
+
+    /// The time zone of the log and of all dates, such as `Europe/Berlin` or `GMT+2`. Defaults to
+    /// the machine's.
+    "user.timezone" => {
+        place: BareProperty, kind: Text,
+        status: Supported(Set(|c, v| {
+            c.time_zone = Some(v.text().to_owned()).filter(|name| !name.is_empty());
+        })),
+    }
+
+    /// A request that takes longer is logged with the cause of the delay; 0 disables this.
+    /// (Oxkeeper only.)
+    "oxkeeper.slowRequestMs" => {
+        place: FileOrProperty, kind: int(0, i32::MAX as i64), default: "0", unit: "ms",
+        status: Supported(Set(|c, v| c.operator.slow_request_ms = v.positive())),
+    }
+
+    /// Enables the audit log: a line for each change, with its author and outcome.
+    "audit.enable" => {
+        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
+        status: Supported(Set(|c, v| c.operator.audit = v.bool())),
+    }
+
+    /// The file of the audit log, in `log.dir`. Ten rotated files of 10 MB are retained. If unset,
+    /// audit lines go to the server's log.
+    "auditlog.file" as AUDIT_LOG_FILE: Option<PathBuf> => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByKey),
+    }
+
+    /// When a connection between a learner and the leader ends, its last packets are logged.
+    "messageTracker.Enabled" as MESSAGE_TRACKER_ENABLED: bool => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: EnsembleOnly(ByKey),
+    }
+
+    /// How many packets are logged for each direction.
+    "messageTracker.BufferSize" as MESSAGE_TRACKER_SIZE: i64 => {
+        place: FileOrProperty, kind: POSITIVE, default: "10", unit: "packets",
+        status: EnsembleOnly(ByKey),
+    }
+
+    /// The Java class that writes the audit log.
+    "audit.impl.class" => {
+        place: FileOrProperty, kind: Class, default: "org.apache.zookeeper.audit.Slf4jAuditLogger",
+        status: KnownNotYet("There is one audit log, that of Slf4jAuditLogger."),
+    }
+
+    /// The logback configuration of the Java server.
+    "logback.configurationFile" => {
+        place: BareProperty, kind: Path,
+        status: KnownNotYet(OWN_LOG),
+    }
+
+    /// The log4j configuration of the Java server, up to ZooKeeper 3.7.
+    "log4j.configuration" => {
+        place: BareProperty, kind: Path,
+        status: KnownNotYet(OWN_LOG),
+    }
+
+    /// Level of the log file.
+    "log.threshold" => {
+        place: FileOrProperty, kind: Text,
+        status: Ignored(ONE_LEVEL),
+    }
+
+    /// Level on the console.
+    "console.threshold" => {
+        place: FileOrProperty, kind: Text,
+        status: Ignored(ONE_LEVEL),
+    }
+
+    /// Level of the audit log.
+    "auditlog.threshold" => {
+        place: FileOrProperty, kind: Text, default: "INFO",
+        status: Ignored("All of it is written."),
+    }
+
+    /// Directory of the trace log.
+    "tracelog.dir" => {
+        place: FileOrProperty, kind: Path,
+        status: Ignored(LOGS_TO_STDERR),
+    }
+
+    /// Name of the trace log.
+    "tracelog.file" => {
+        place: FileOrProperty, kind: Path,
+        status: Ignored(LOGS_TO_STDERR),
+    }
+}

@@ -1,0 +1,107 @@
+//! SASL and Kerberos.
+
+use super::*;
+
+options! {
+    title: "SASL and Kerberos",
+    introduction: "SASL for clients. The JAAS file and `krb5.conf` also apply between servers.",
+
+    /// The JAAS file: users and passwords for DIGEST-MD5, or the keytab for Kerberos.
+    "java.security.auth.login.config" as JAAS_FILE: Option<PathBuf> => {
+        place: BareProperty, kind: Path, protects: WhenSet,
+        status: Supported(Set(|c, v| c.security.sasl.jaas_file = Some(jaas_path(v.text())))),
+    }
+
+    /// The section of the JAAS file against which clients authenticate.
+    "sasl.serverconfig" => {
+        place: FileOrProperty, kind: Text, default: "Server",
+        status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.section))),
+    }
+
+    /// Serves only clients that have authenticated with SASL. Overrides `enforce.auth.*`.
+    "sessionRequireClientSASLAuth" as REQUIRE_CLIENT_SASL: bool => {
+        place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrueStrictly,
+        status: Supported(ByKey),
+    }
+
+    /// A client whose SASL authentication fails is served without an identity, unless SASL is
+    /// required.
+    "allowSaslFailedClients" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.security.sasl.keeps_failed = v.bool())),
+    }
+
+    /// The password of the DIGEST-MD5 user `super`. It replaces the one in the JAAS file.
+    "SASLAuthenticationProvider.superPassword" => {
+        place: FileOrProperty, kind: Secret,
+        status: Supported(Set(|c, v| c.security.sasl.super_password = v.secret())),
+    }
+
+    /// A SASL identity that may do everything.
+    "superUser" as SUPER_USER: Option<String> => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(ByKey),
+    }
+
+    /// Further SASL identities that may do everything.
+    "superUser.*" as MORE_SUPER_USERS: Option<String> => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(ByKey),
+    }
+
+    /// An id that, in an ACL, matches every client with a SASL identity.
+    "letAnySaslUserDoX" => {
+        place: FileOrProperty, kind: Text,
+        status: Supported(Set(|c, v| c.security.sasl.anybody = v.some_text())),
+    }
+
+    /// The Kerberos configuration file. Defaults to the file in the environment variable
+    /// KRB5_CONFIG, and then to the system's.
+    "java.security.krb5.conf" as KRB5_CONF: Option<PathBuf> => {
+        place: BareProperty, kind: Path,
+        status: Supported(ByKey),
+    }
+
+    /// The server refuses to start if `krb5.conf` has no default realm.
+    "requireKerberosConfig" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.security.sasl.requires_realm = v.bool())),
+    }
+
+    /// Rules that map Kerberos principals to short names. A principal that matches no rule is
+    /// refused, unless this option is empty.
+    "security.auth_to_local" => {
+        place: FileOrProperty, kind: Text, default: "DEFAULT",
+        status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.rules))),
+    }
+
+    /// Removes the principal's host from the SASL identity.
+    "kerberos.removeHostFromPrincipal" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.security.sasl.removes_host = v.bool())),
+    }
+
+    /// Removes the principal's realm from the SASL identity.
+    "kerberos.removeRealmFromPrincipal" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.security.sasl.removes_realm = v.bool())),
+    }
+
+    /// Canonicalizes host names for Kerberos by a lookup.
+    "kerberos.canonicalizeHostNames" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: KnownNotYet("Host names count as they are configured."),
+    }
+
+    /// The shortest time between Kerberos logins.
+    "kerberos.minReLoginTimeMs" => {
+        place: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
+        status: Ignored(OWN_TICKETS),
+    }
+
+    /// The program that renews Kerberos tickets.
+    "kinit" => {
+        place: FileOrProperty, kind: Path, default: "/usr/bin/kinit",
+        status: Ignored(OWN_TICKETS),
+    }
+}
