@@ -88,10 +88,9 @@ fn open(
 
 fn open_admin(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
-    let client_auth = admin.tls().map_err(|message| Failure {
-        exit_code: EXIT_INVALID_INVOCATION,
-        message: message.to_owned(),
-    })?;
+    let client_auth = admin
+        .tls()
+        .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
     client_auth.map(|client_auth| open(config, Family::Quorum, Some(client_auth))).transpose()
 }
 

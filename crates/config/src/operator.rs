@@ -1,5 +1,6 @@
 //! The options for operators: AdminServer, metrics provider, log and audit log.
 
+use crate::{ConfigError, EXIT_INVALID_INVOCATION};
 use oxkeeper_tls::ClientAuth;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ pub struct OperatorConfig {
     /// log.maxfilesize.
     pub log_file_bytes: u64,
     /// log.maxbackupindex.
-    pub log_files_kept: u32,
+    pub log_file_backups: u32,
     /// oxkeeper.log.format is json.
     pub log_json: bool,
     /// oxkeeper.slowRequestMs; `None`: off.
@@ -78,13 +79,17 @@ impl AdminConfig {
     /// Returns whether clients must show a certificate; `None` if the port has no TLS.
     ///
     /// # Errors
-    /// They must, on a port without TLS.
-    pub fn tls(&self) -> Result<Option<ClientAuth>, &'static str> {
+    /// Exit code 2: certificates are required on a port without TLS.
+    pub fn tls(&self) -> Result<Option<ClientAuth>, ConfigError> {
         match (self.force_https || self.port_unification, self.need_client_auth) {
             (true, true) => Ok(Some(ClientAuth::Need)),
             (true, false) => Ok(Some(ClientAuth::None)),
-            (false, true) => Err("admin.needClientAuth=true: the port has no TLS, so that \
-                                  clients cannot show a certificate; add admin.forceHttps=true"),
+            (false, true) => Err(ConfigError {
+                exit_code: EXIT_INVALID_INVOCATION,
+                message: "admin.needClientAuth=true: the port has no TLS, so that clients cannot \
+                          show a certificate; add admin.forceHttps=true"
+                    .to_owned(),
+            }),
             (false, false) => Ok(None),
         }
     }

@@ -17,10 +17,9 @@ pub fn of_admin_server(
     config: &ServerConfig,
     admin: &AdminConfig,
 ) -> Result<Option<TlsPort>, Failure> {
-    let client_auth = admin.tls().map_err(|message| Failure {
-        exit_code: EXIT_INVALID_INVOCATION,
-        message: message.to_owned(),
-    })?;
+    let client_auth = admin
+        .tls()
+        .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
     let mode = if admin.force_https { PortMode::Tls } else { PortMode::Either };
     client_auth.map(|client_auth| open(config, Family::Quorum, client_auth, mode)).transpose()
 }

@@ -34,7 +34,7 @@ options! {
     /// How many rotated log files are retained.
     "log.maxbackupindex" => {
         place: FileOrProperty, kind: int(0, 1000), default: "20", unit: "files",
-        status: Supported(Set(|c, v| c.operator.log_files_kept = v.u32())),
+        status: Supported(Set(|c, v| c.operator.log_file_backups = v.u32())),
     }
 
     /// The format of the log: ZooKeeper's lines, or one JSON object per line. (Oxkeeper only.)
