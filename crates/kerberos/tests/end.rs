@@ -1,4 +1,7 @@
 //! The end of a process whose threads still use the library.
+//!
+//! Not every system has the library, so these tests are ignored. `cargo xtask test` installs it and
+//! runs the ignored tests with `kerberos` in their names.
 
 use oxkeeper_kerberos::{Initiator, Kerberos};
 use oxkeeper_sasl::KerberosLogin;
@@ -78,7 +81,8 @@ fn initiator(kerberos: Kerberos) -> Initiator {
 
 /// The library's own exit handlers destroy its locks, after which a call aborts the process.
 #[test]
-fn threads_do_not_disturb_the_end() {
+#[ignore = "needs libgssapi_krb5"]
+fn threads_that_use_kerberos_do_not_disturb_the_end() {
     for _ in 0..30 {
         assert_eq!(
             run("busy", "[libdefaults]\n default_realm=TEST.LOCAL\n"),
@@ -88,7 +92,8 @@ fn threads_do_not_disturb_the_end() {
 }
 
 #[test]
-fn a_silent_kdc_does_not_delay_the_end() {
+#[ignore = "needs libgssapi_krb5"]
+fn a_silent_kerberos_server_does_not_delay_the_end() {
     let configuration = "[libdefaults]\n default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n \
                          rdns=false\n dns_canonicalize_hostname=false\n \
                          udp_preference_limit=1\n[realms]\n TEST.LOCAL = {\n  \

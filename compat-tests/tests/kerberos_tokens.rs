@@ -37,7 +37,7 @@ fn start_java(kdc: &Kdc, listener: &TcpListener) -> Child {
         .arg(format!("-Djava.security.krb5.conf={}", kdc.file("krb5.conf").display()))
         .arg(format!("-Djava.security.auth.login.config={}", kdc.file("jaas.conf").display()))
         .arg("-Djavax.security.auth.useSubjectCredsOnly=false")
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/JavaPeer.java"))
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kerberos_tokens/JavaPeer.java"))
         .arg(listener.local_addr().unwrap().port().to_string())
         .spawn()
         .unwrap()
@@ -266,7 +266,7 @@ fn a_silent_kdc_is_named(kdc: &mut Kdc, kerberos: Kerberos) {
 /// The token in `tickets` was made when the clock showed another year, and its ticket is still
 /// good.
 fn a_wrong_clock_is_named(kerberos: Kerberos) {
-    const TICKETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tickets");
+    const TICKETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets");
     let principal = Some("zookeeper/localhost@TEST.LOCAL".to_owned());
     let keys = KerberosLogin {
         principal,
