@@ -1,0 +1,113 @@
+//! Runs the real program as a user does: start, write, watch, ask a four-letter word, `kill -9`,
+//! start again. It needs nothing but Rust; `compat-tests` has the thorough tests of the program.
+
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use oxkeeper_driver::client::{CreateMode, State};
+use oxkeeper_driver::{Acl, Builder, Event, Security, ZooKeeper, ask};
+use oxkeeper_proto::EventType;
+use oxkeeper_testkit::ports::free_port;
+
+/// Time limit of each wait. It is generous, since the machine may be busy.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+const SESSION_TIMEOUT_MS: i32 = 30_000;
+
+/// A running server. Dropping the value ends it with `SIGKILL`.
+struct Server {
+    process: Child,
+    address: SocketAddr,
+    log: PathBuf,
+}
+
+impl Server {
+    /// Starts a server on the data in this directory, and waits until it serves.
+    fn start(directory: &Path) -> Self {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().expect("a free port")));
+        let configuration = directory.join("zoo.cfg");
+        let text = format!(
+            "dataDir={}\nclientPortAddress={}\nclientPort={}\nadmin.enableServer=false\n",
+            directory.join("data").display(),
+            address.ip(),
+            address.port()
+        );
+        fs::write(&configuration, text).expect("zoo.cfg");
+        let log = directory.join("server.log");
+        let output = File::create(&log).expect("the server's log");
+        let process = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+            .arg(&configuration)
+            .current_dir(directory)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().expect("a second descriptor"))
+            .stderr(output)
+            .spawn()
+            .expect("the program starts");
+
+        let mut server = Self { process, address, log };
+        let deadline = Instant::now() + PATIENCE;
+        while !server.srvr().is_ok_and(|answer| answer.contains("Mode: standalone")) {
+            assert_eq!(server.process.try_wait().expect("our child"), None, "the server has ended");
+            assert!(Instant::now() < deadline, "the server does not serve");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        server
+    }
+
+    fn srvr(&self) -> std::io::Result<String> {
+        ask(&Security::default(), "localhost", self.address, "srvr", PATIENCE)
+    }
+
+    /// Opens a session. Returns it with the events of its watches.
+    fn connect(&self) -> (ZooKeeper, mpsc::Receiver<Event>) {
+        let (sender, events) = mpsc::channel();
+        let client = Builder::new(&self.address.to_string(), SESSION_TIMEOUT_MS)
+            .expect("a valid address")
+            .on_event(move |event| {
+                if !event.path.is_empty() {
+                    drop(sender.send(event));
+                }
+            })
+            .start()
+            .expect("a client");
+        assert_eq!(client.wait_connected(PATIENCE), State::Connected);
+        (client, events)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        if std::thread::panicking() {
+            eprintln!("the server's log:\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+        }
+    }
+}
+
+#[test]
+fn acknowledged_writes_are_watched_and_survive_kill_9() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Server::start(directory.path());
+    let (writer, _) = server.connect();
+    let (watcher, events) = server.connect();
+
+    writer.create("/smoke", Some(b"first"), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    assert_eq!(watcher.get("/smoke", true).unwrap().0, Some(b"first".to_vec()));
+    let written = writer.set("/smoke", Some(b"second"), 0).unwrap();
+    let event = events.recv_timeout(PATIENCE).expect("the watch fires");
+    assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
+
+    let answer = server.srvr().unwrap();
+    assert!(answer.contains(&format!("Zxid: {:#x}\n", written.mzxid)), "{answer}");
+
+    // The sessions are still open, so the write is the last thing that the server has done.
+    drop(server);
+    let server = Server::start(directory.path());
+    let (reader, _) = server.connect();
+    assert_eq!(reader.get("/smoke", false).unwrap(), (Some(b"second".to_vec()), written));
+}
