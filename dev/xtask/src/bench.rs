@@ -79,14 +79,22 @@ fn generator(root: &Path, target: &Path, command: &str) -> Result<Command, Strin
 /// Counts the instructions of the server, and compares them with those of [`COUNTS`].
 fn counts(root: &Path, target: &Path, arguments: &[String]) -> Result<(), String> {
     build(root, &["--release", "-p", "oxkeeper"])?;
-    // The generator need not be fast here, and the tests have built it already.
+    // The generator need not be fast here.
     build(root, &["-p", "oxkeeper-bench"])?;
-    let mut command = Command::new(target.join("debug/oxkeeper-bench"));
-    command.current_dir(root).args(["counts", "--oxkeeper"]).arg(target.join("release/oxkeeper"));
-    let is_blessed = std::env::var_os("OXKEEPER_BLESS").is_some();
-    execute(
-        command.arg(if is_blessed { "--write" } else { "--against" }).arg(COUNTS).args(arguments),
-    )
+    let words = count_command(target, std::env::var_os("OXKEEPER_BLESS").is_some());
+    execute(Command::new(&words[0]).args(&words[1..]).args(arguments).current_dir(root))
+}
+
+/// The command that counts, for the workspace's root. If it is blessed it writes [`COUNTS`].
+pub fn count_command(target: &Path, is_blessed: bool) -> [OsString; 6] {
+    [
+        target.join("debug/oxkeeper-bench").into(),
+        "counts".into(),
+        "--oxkeeper".into(),
+        target.join("release/oxkeeper").into(),
+        if is_blessed { "--write" } else { "--against" }.into(),
+        COUNTS.into(),
+    ]
 }
 
 /// Builds etcd and its load generator in this directory, unless they are there.

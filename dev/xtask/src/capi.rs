@@ -1,6 +1,6 @@
 //! `cargo xtask install-capi --prefix DIR`: installs the C library in the layout of a distribution,
-//! and the prerequisites of its tests: Debian's original with headers, compilers and valgrind.
-//! `cargo xtask bench capi` measures both libraries.
+//! and downloads what its tests need: Debian's original with headers, and other languages'
+//! bindings. `cargo xtask bench capi` measures both libraries.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients;
+use crate::prerequisites::{self, C_CLIENT, install_packages};
 use crate::process::execute;
 
 /// Name of each library, the packages of its shared and static form, and the flags that its
@@ -148,19 +149,6 @@ fn pkg_config(prefix: &Path, name: &str, flags: &str) -> String {
     )
 }
 
-/// Debian packages that the C library's tests need.
-const PACKAGES: &[&str] = &[
-    "gcc",
-    "g++",
-    "binutils",
-    "valgrind",
-    "libzookeeper-mt2",
-    "zookeeper-bin",
-    "libc6-dbg",
-    "libssl-dev",
-    "libsasl2-modules",
-];
-
 /// Packages that are only unpacked, because two of the -dev packages conflict.
 const UNPACKED: &[&str] =
     &["libzookeeper-st2", "libzookeeper-mt-dev", "libzookeeper-st-dev", "libsasl2-dev"];
@@ -185,7 +173,7 @@ const BINDING_HEADERS: &[(&str, &str, &str)] = &[
 
 /// Downloads the sources of third-party bindings, which `compat-tests/tests/capi_bindings.rs`
 /// compiles.
-fn bindings() -> Result<(), String> {
+pub fn fetch_bindings() -> Result<(), String> {
     for (program, script, package) in BINDING_HEADERS {
         let flag = if *program == "node" { "-e" } else { "-c" };
         let found = Command::new(program)
@@ -233,33 +221,11 @@ fn bindings() -> Result<(), String> {
     })
 }
 
-fn install_packages(packages: &[&str]) -> Result<(), String> {
-    execute(Command::new("apt-get").args(["-qq", "update"]))?;
-    let mut install = Command::new("apt-get");
-    install.env("DEBIAN_FRONTEND", "noninteractive").args([
-        "-qq",
-        "-y",
-        "--no-install-recommends",
-        "install",
-    ]);
-    execute(install.args(packages))
-}
-
-/// Installs everything that is missing.
+/// Unpacks those packages of Debian's library that cannot be installed.
 ///
 /// # Errors
 /// The command that failed.
-pub fn prerequisites() -> Result<(), String> {
-    bindings()?;
-    let installed = |package: &&&str| {
-        let query = Command::new("dpkg-query").args(["-W", "-f", "${Status}", package]).output();
-        query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
-    };
-    let missing: Vec<&str> =
-        PACKAGES.iter().filter(|package| !installed(package)).copied().collect();
-    if !missing.is_empty() {
-        install_packages(&missing)?;
-    }
+pub fn unpack_original() -> Result<(), String> {
     let directory = clients::target().join(DEBIAN);
     if directory.join("complete").exists()
         && UNPACKED.iter().all(|package| directory.join(package).exists())
@@ -313,7 +279,7 @@ const BENCH_ROUNDS: usize = 5;
 /// If a build or a run fails.
 pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     let seconds = arguments.first().map_or("3", String::as_str);
-    prerequisites()?;
+    prerequisites::install(&[&C_CLIENT])?;
     let directory = clients::target().join("capi-bench");
     install(root, &["--prefix".to_owned(), directory.display().to_string()])?;
     execute(cargo(root).args(["build", "--release", "--quiet", "-p", "oxkeeper"]))?;

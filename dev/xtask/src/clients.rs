@@ -1,104 +1,48 @@
-//! Installs and runs the real clients of `compat-tests/tests/clients.rs`. Each comes from its own
+//! Installs the real clients of `compat-tests/tests/clients.rs`. Each comes from its own
 //! package manager and is stored below the target directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::prerequisites::{self, JAVA, KDC, KILL, TLS_TOOLS};
 use crate::process::execute;
 
-/// Debian packages: zkCli.sh, the C client's `cli_mt`, and the tools that build and run the other
-/// clients.
-const PACKAGES: &[&str] = &[
-    "zookeeper",
-    "zookeeper-bin",
-    "openjdk-17-jdk-headless",
-    "maven",
-    "python3-venv",
-    "nodejs",
-    "npm",
-    "golang-go",
-];
-
-/// Programs that replace a package if they are already installed.
-const ALTERNATIVES: &[(&str, &str)] = &[
-    ("mvn", "maven"),
-    ("node", "nodejs"),
-    ("npm", "npm"),
-    ("go", "golang-go"),
-    ("javac", "openjdk-17-jdk-headless"),
-];
-
-/// Installs everything that is missing.
-///
-/// # Errors
-/// The command that failed. No client is skipped.
-pub fn prerequisites() -> Result<(), String> {
-    let found = |program: &str| {
-        Command::new("which").arg(program).output().is_ok_and(|output| output.status.success())
-    };
-    let served: Vec<&str> = ALTERNATIVES
-        .iter()
-        .filter(|(program, _)| found(program))
-        .map(|(_, package)| *package)
-        .collect();
-    let missing: Vec<&str> = PACKAGES
-        .iter()
-        .copied()
-        .filter(|package| !served.contains(package) && !installed(package))
-        .collect();
-    if !missing.is_empty() {
-        execute(Command::new("apt-get").args(["-qq", "update"]))?;
-        let mut install = Command::new("apt-get");
-        install.env("DEBIAN_FRONTEND", "noninteractive").args([
-            "-qq",
-            "-y",
-            "--no-install-recommends",
-            "install",
-        ]);
-        execute(install.args(&missing))?;
-    }
+/// Downloads the Java clients of 3.9 and 3.8, and Curator.
+pub(crate) fn fetch_java_clients() -> Result<(), String> {
     fetch_jars("java", "java-3.9", &["-Dzookeeper.version=3.9.5"])?;
     fetch_jars("java", "java-3.8", &["-Dzookeeper.version=3.8.4"])?;
-    fetch_jars("curator", "curator", &[])?;
+    fetch_jars("curator", "curator", &[])
+}
 
+pub(crate) fn fetch_kazoo() -> Result<(), String> {
     let venv = directory("venv");
     let requirements = sources().join("kazoo/requirements.txt");
     refresh(&venv, &requirements, || {
         execute(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
         execute(Command::new(venv.join("bin/pip")).args(["-q", "install", "-r"]).arg(&requirements))
-    })?;
-
-    // A client, and the library that controls the browser in the console's test.
-    for name in ["node", "console"] {
-        let modules = directory(name);
-        let lock = sources().join(name).join("package-lock.json");
-        refresh(&modules, &lock, || {
-            for file in ["package.json", "package-lock.json"] {
-                fs::copy(sources().join(name).join(file), modules.join(file))
-                    .map_err(|e| format!("{file}: {e}"))?;
-            }
-            execute(Command::new("npm").arg("ci").current_dir(&modules))
-        })?;
-    }
-
-    execute(Command::new("go").args(["mod", "download"]).current_dir(sources().join("go")))?;
-    let mut fetch = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    execute(fetch.args(["fetch", "--quiet", "--locked"]).current_dir(sources().join("rust")))
+    })
 }
 
-/// Runs every client against Java and our release build.
-///
-/// # Errors
-/// If something is missing, or a client observes a difference.
-pub fn run() -> Result<(), String> {
-    prerequisites()?;
-    oxkeeper()?;
-    let mut test = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    execute(
-        test.args(["test", "-p", "oxkeeper-compat-tests", "--test", "clients"])
-            .current_dir(workspace()),
-    )
+/// Installs the Node modules that `clients/<name>` lists.
+pub(crate) fn fetch_modules(name: &str) -> Result<(), String> {
+    let modules = directory(name);
+    refresh(&modules, &sources().join(name).join("package-lock.json"), || {
+        for file in ["package.json", "package-lock.json"] {
+            fs::copy(sources().join(name).join(file), modules.join(file))
+                .map_err(|e| format!("{file}: {e}"))?;
+        }
+        execute(Command::new("npm").arg("ci").current_dir(&modules))
+    })
+}
+
+pub(crate) fn fetch_go() -> Result<(), String> {
+    execute(Command::new("go").args(["mod", "download"]).current_dir(sources().join("go")))
+}
+
+pub(crate) fn fetch_rust() -> Result<(), String> {
+    let mut fetch = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    execute(fetch.args(["fetch", "--quiet", "--locked"]).current_dir(sources().join("rust")))
 }
 
 /// Systems that store their state in ZooKeeper: name, test file, and the beginning of the test's
@@ -118,7 +62,7 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
     let Some((name, file, test)) = REAL.iter().find(named) else {
         return crate::real::run(arguments.first().map_or("", String::as_str));
     };
-    crate::prerequisites::install()?;
+    prerequisites::install(&[&JAVA, &KDC, &KILL, &TLS_TOOLS])?;
     fetch_jars(name, name, &[])?;
     oxkeeper()?;
     let mut run = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -134,10 +78,6 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
         test,
     ];
     execute(run.args(words).current_dir(workspace()))
-}
-
-pub(crate) fn fetch_kafka() -> Result<(), String> {
-    fetch_jars("kafka", "kafka", &[])
 }
 
 /// Copies the jars listed in `clients/<source>/pom.xml` to the directory `name`, once.
@@ -168,11 +108,6 @@ pub(crate) fn refresh(
     fs::write(&stamp, wanted).map_err(|e| format!("{}: {e}", stamp.display()))
 }
 
-fn installed(package: &str) -> bool {
-    let query = Command::new("dpkg-query").args(["-W", "-f", "${Status}", package]).output();
-    query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
-}
-
 pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
@@ -181,8 +116,10 @@ pub(crate) fn workspace() -> PathBuf {
         .to_path_buf()
 }
 
+/// Cargo's target directory, as an absolute path.
 pub(crate) fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
+    let chosen = std::env::var_os("CARGO_TARGET_DIR").and_then(|it| std::path::absolute(it).ok());
+    chosen.unwrap_or_else(|| workspace().join("target"))
 }
 
 /// The directory of an installed client, where the tests expect it.

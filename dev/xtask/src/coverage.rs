@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients;
+use crate::prerequisites::{install_packages, is_in_path};
 use crate::process::{execute, output};
 
 /// Environment variable that makes this program act as cargo's compiler wrapper.
@@ -39,8 +40,8 @@ const MEASURED: &[&str] = &[
     "crates/replica/src/frame.rs",
 ];
 
-/// The simulator's disk and the broken rules are test tools.
-const NOT_MEASURED: &[&str] = &["/sim_disk.rs", "/mutants.rs"];
+/// The simulator's disk is a test tool.
+const NOT_MEASURED: &[&str] = &["/sim_disk.rs"];
 
 /// Stands for all lines of a function or file that is never entered.
 const ALL: &str = "*";
@@ -70,6 +71,10 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     if !arguments.is_empty() {
         return Err("usage: cargo xtask coverage".to_owned());
     }
+    let llvm = llvm_version()?;
+    if !is_in_path(&format!("llvm-cov-{llvm}")) {
+        install_packages(&[&format!("llvm-{llvm}")])?;
+    }
     let place = clients::target().join("coverage");
     let place =
         std::path::absolute(&place).map_err(|error| format!("{}: {error}", place.display()))?;
@@ -92,15 +97,23 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             .env("LLVM_PROFILE_FILE", place.join(profile));
         command
     };
-    let chosen =
-        ["-p", "oxkeeper-sim", "-p", "oxkeeper-zab", "--test", "cluster", "--test", "standalone"];
-    execute(&mut cargo(&chosen, "%p-%m.profraw"))?;
+    let chosen = ["-p", "oxkeeper-sim", "--test", "cluster", "--test", "standalone"];
+    execute(cargo(&chosen, "%p-%m.profraw").args(["--", "--include-ignored"]))?;
     let messages = cargo(&[&chosen[..], &["--no-run"]].concat(), "none.other")
         .output()
         .map_err(|error| format!("cargo: {error}"))?;
     let objects = executables(root, &String::from_utf8_lossy(&messages.stderr));
-    print!("{}", as_list(&measure(root, &place, &objects)?));
+    print!("{}", as_list(&measure(root, &place, &objects, &llvm)?));
     Ok(())
+}
+
+/// Returns the major version of rustc's LLVM. Only the tools of that version can read its counts.
+fn llvm_version() -> Result<String, String> {
+    let text = output(Command::new("rustc").arg("-vV"))?;
+    String::from_utf8_lossy(&text)
+        .lines()
+        .find_map(|line| Some(line.strip_prefix("LLVM version: ")?.split('.').next()?.to_owned()))
+        .ok_or_else(|| "rustc -vV does not name the version of LLVM".to_owned())
 }
 
 /// Counts the executions of each measured line.
@@ -108,9 +121,10 @@ fn measure(
     root: &Path,
     place: &Path,
     objects: &[PathBuf],
+    llvm: &str,
 ) -> Result<BTreeMap<String, Functions>, String> {
     let mut measured = BTreeMap::new();
-    for (path, counts) in &lines(place, objects)? {
+    for (path, counts) in &lines(place, objects, llvm)? {
         let Ok(path) = Path::new(path).strip_prefix(root) else { continue };
         let path = path.display().to_string();
         if MEASURED.iter().any(|begin| path.starts_with(begin))
@@ -133,7 +147,7 @@ fn executables(root: &Path, messages: &str) -> Vec<PathBuf> {
 /// Executions of each line with code, by file.
 type Lines = BTreeMap<String, BTreeMap<usize, u64>>;
 
-fn lines(place: &Path, objects: &[PathBuf]) -> Result<Lines, String> {
+fn lines(place: &Path, objects: &[PathBuf], llvm: &str) -> Result<Lines, String> {
     let files = std::fs::read_dir(place)
         .map_err(|error| format!("{}: {error}", place.display()))?
         .flatten()
@@ -142,12 +156,12 @@ fn lines(place: &Path, objects: &[PathBuf]) -> Result<Lines, String> {
         files.filter(|path| path.extension().is_some_and(|end| end == "profraw")).collect();
     let merged = place.join("merged.profdata");
     output(
-        Command::new("llvm-profdata-22")
+        Command::new(format!("llvm-profdata-{llvm}"))
             .args(["merge", "--sparse", "--output"])
             .arg(&merged)
             .args(&profiles),
     )?;
-    let mut export = Command::new("llvm-cov-22");
+    let mut export = Command::new(format!("llvm-cov-{llvm}"));
     export.args(["export", "--format=lcov", "--instr-profile"]).arg(&merged);
     for (nth, object) in objects.iter().enumerate() {
         if nth > 0 {

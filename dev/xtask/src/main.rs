@@ -9,8 +9,8 @@ mod bench;
 mod capi;
 mod clients;
 mod coverage;
+mod dependencies;
 mod dist;
-mod failures;
 mod fuzz;
 mod jute;
 mod prerequisites;
@@ -25,30 +25,43 @@ type Command = fn(&Path, &[String]) -> Result<(), String>;
 const COMMANDS: &[(&str, &str, Command)] = &[
     (
         "test",
-        "[--list | --only STEP...]: runs all checks of CI, or some of them; needs Debian 12 and \
-         root",
+        "[--list | --only STEP...]: runs all checks of CI, or some of them; those that install \
+         packages need Debian 12 and root",
         test::run,
     ),
     (
         "script",
         "NAME: compares the conversations whose names contain this text on Java and on Oxkeeper",
-        |_, arguments| test::script(arguments),
+        test::script,
     ),
     (
         "sim",
         "SEED [option...]: repeats one run of the simulator, with options of oxkeeper-sim",
         |_, arguments| test::seed(arguments),
     ),
-    ("prerequisites", "installs the packages and libraries that the tests need", |_, _| {
-        prerequisites::install()
-            .and_then(|()| clients::prerequisites())
-            .and_then(|()| capi::prerequisites())
-            .and_then(|()| secure_c::build())
-    }),
-    ("clients", "compares real clients on Java and on Oxkeeper", |_, _| {
-        clients::prerequisites().and_then(|()| clients::run())
-    }),
-    ("soak", "runs the long forms of the tests, for hours", |_, _| test::soak()),
+    (
+        "prerequisites",
+        "[NAME...]: installs the packages and libraries that the tests need",
+        |_, arguments| prerequisites::run(arguments),
+    ),
+    ("clients", "compares real clients on Java and on Oxkeeper", |root, _| test::clients(root)),
+    (
+        "soak",
+        "[--only STEP...]: runs the long forms of the tests with a new seed, for hours",
+        test::soak::run,
+    ),
+    ("licences", "checks the licences of all dependencies", |root, _| dependencies::licences(root)),
+    (
+        "advisories",
+        "[option...]: looks for known vulnerabilities of dependencies, with options of \
+         cargo-audit; needs the network",
+        dependencies::advisories,
+    ),
+    (
+        "oldest-rust",
+        "[option...]: runs cargo check of the oldest supported Rust",
+        dependencies::oldest_rust,
+    ),
     ("dist", "[tarball|static|deb|rpm|image]...: builds packages in target/dist", dist::run),
     (
         "bench",

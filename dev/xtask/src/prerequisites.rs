@@ -1,43 +1,194 @@
-//! Installs what the tests need besides Rust: Debian packages and the jars of the reference release
-//! of ZooKeeper. A new Debian 12 is enough; the run fails if something cannot be installed.
+//! What tests need besides Rust, and how it is installed: Debian 12's packages, which takes root,
+//! and downloads below the target directory. Only what is missing is installed.
 
 use std::process::Command;
 
-use crate::clients;
 use crate::process::{execute, output};
+use crate::{capi, clients, secure_c};
 
-/// Debian packages and their purpose.
-const PACKAGES: &[(&str, &str)] = &[
-    ("libzookeeper-java", "the server and client of 3.8.0"),
-    ("zookeeper", "its scripts"),
-    ("zookeeper-bin", "the C client's command line"),
-    ("openjdk-17-jre-headless", "runs the reference server"),
-    ("openjdk-17-jdk-headless", "compiles the Java clients of the tests"),
-    ("maven", "downloads Java libraries"),
-    ("python3-venv", "the Python client"),
-    ("g++", "compiles the engine of the fuzzers"),
-    (
-        "llvm-22",
-        "reports the lines that the simulator has executed; must have the version of rustc's LLVM",
-    ),
-    ("prometheus", "promtool checks our metrics and alerts"),
-    ("chromium", "runs the console's test"),
-    ("busybox-static", "the shell of the image for debugging"),
-    ("skopeo", "reads the images as container engines do"),
-    ("iproute2", "creates the network of the chaos tests"),
-    ("iptables", "drops packets in it"),
-    ("strace", "shows that no reply comes before its sync"),
-    ("valgrind", "counts the instructions of the server"),
-    ("lintian", "checks the Debian packages"),
-    ("shellcheck", "checks the scripts"),
-    ("rpm", "builds and installs the RPM"),
-    ("systemd", "checks the unit"),
-    ("debootstrap", "creates the system that packages are installed on"),
-    ("krb5-kdc", "the Kerberos server of the tests"),
-    ("krb5-admin-server", "creates its principals"),
-    ("libkrb5-dev", "compiles the Python client's part for Kerberos"),
-    ("libsasl2-modules-gssapi-mit", "Kerberos in the C client"),
+/// A prerequisite of tests.
+pub struct Need {
+    /// Its name in `cargo xtask prerequisites NAME`.
+    pub name: &'static str,
+    /// What must be installed before it.
+    builds_on: &'static [&'static Need],
+    /// Debian's packages.
+    packages: &'static [&'static str],
+    /// Downloads or builds the rest, unless it is there.
+    fetch: fn() -> Result<(), String>,
+    /// Set if not every machine can get it, and a run passes without it.
+    optional: Option<Optional>,
+}
+
+struct Optional {
+    is_there: fn() -> bool,
+    /// What is not tested without it.
+    lack: &'static str,
+}
+
+impl Need {
+    const fn packages(name: &'static str, packages: &'static [&'static str]) -> Self {
+        Self { name, builds_on: &[], packages, fetch: || Ok(()), optional: None }
+    }
+
+    /// If it is optional and missing, says what is therefore not tested.
+    pub fn lack(&self) -> Option<&'static str> {
+        self.optional.as_ref().filter(|optional| !(optional.is_there)()).map(|it| it.lack)
+    }
+}
+
+/// `kill` and `ps`.
+pub static KILL: Need = Need::packages("kill", &["procps"]);
+/// For the C programs of the tests, and the engine of the fuzzers.
+pub static COMPILERS: Need = Need::packages("compilers", &["gcc", "g++", "binutils"]);
+/// Namespaces with links that can be cut; Python delays packets on them.
+pub static NETWORK: Need = Need::packages("network", &["iproute2", "iptables", "python3"]);
+/// Makes certificates, and speaks HTTPS.
+pub static TLS_TOOLS: Need = Need::packages("tls-tools", &["openssl", "curl"]);
+/// Shows that no reply comes before its fsync, and lets system calls fail.
+pub static STRACE: Need = Need::packages("strace", &["strace"]);
+/// Counts instructions, and checks the C library's use of memory.
+pub static VALGRIND: Need = Need::packages("valgrind", &["valgrind", "libc6-dbg"]);
+/// Checks our metrics and alerts.
+pub static PROMETHEUS: Need = Need::packages("prometheus", &["prometheus"]);
+/// The library that the product loads for Kerberos.
+pub static GSSAPI: Need = Need::packages("gssapi", &["libgssapi-krb5-2"]);
+/// A Kerberos server with its tools, and Kerberos for the C client.
+pub static KDC: Need = Need::packages(
+    "kdc",
+    &["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"],
+);
+/// Builds, checks and installs our packages and images.
+pub static PACKAGING: Need = Need::packages(
+    "packaging",
+    &["busybox-static", "debootstrap", "lintian", "rpm", "shellcheck", "skopeo", "systemd"],
+);
+/// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.5.
+pub static JAVA: Need = Need {
+    fetch: fetch_reference,
+    ..Need::packages(
+        "java",
+        &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless", "maven"],
+    )
+};
+/// The Java clients of 3.8 and 3.9, and Curator.
+pub static JAVA_CLIENTS: Need = Need {
+    builds_on: &[&JAVA],
+    fetch: clients::fetch_java_clients,
+    ..Need::packages("java-clients", &[])
+};
+/// The Python client. Its part for Kerberos is compiled.
+pub static KAZOO: Need = Need {
+    builds_on: &[&COMPILERS],
+    fetch: clients::fetch_kazoo,
+    ..Need::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
+};
+pub static NODE: Need =
+    Need { fetch: || clients::fetch_modules("node"), ..Need::packages("node", &["nodejs", "npm"]) };
+/// For the console's test, with the library that controls it.
+pub static BROWSER: Need = Need {
+    fetch: || clients::fetch_modules("console"),
+    ..Need::packages("browser", &["chromium", "nodejs", "npm"])
+};
+pub static GO: Need = Need { fetch: clients::fetch_go, ..Need::packages("go", &["golang-go"]) };
+pub static RUST_CLIENT: Need =
+    Need { fetch: clients::fetch_rust, ..Need::packages("rust-client", &[]) };
+/// Debian's C client, with its headers and programs.
+pub static C_CLIENT: Need = Need {
+    builds_on: &[&COMPILERS],
+    fetch: capi::unpack_original,
+    ..Need::packages(
+        "c-client",
+        &["libzookeeper-mt2", "zookeeper-bin", "libssl-dev", "libsasl2-modules"],
+    )
+};
+/// The same with TLS and SASL.
+pub static SECURE_C_CLIENT: Need = Need {
+    builds_on: &[&JAVA, &C_CLIENT],
+    fetch: secure_c::build,
+    ..Need::packages("secure-c-client", &[])
+};
+/// The sources of other languages' bindings to the C library.
+pub static BINDINGS: Need = Need {
+    builds_on: &[&C_CLIENT, &KAZOO, &NODE],
+    fetch: capi::fetch_bindings,
+    ..Need::packages("bindings", &[])
+};
+pub static HELM: Need = Need {
+    fetch: fetch_helm,
+    optional: Some(Optional {
+        is_there: has_helm,
+        lack: "helm is missing, so the tests of the chart are ignored",
+    }),
+    ..Need::packages("helm", &[])
+};
+/// The scripts of ZooKeeper 3.9.
+pub static LATER_SCRIPTS: Need =
+    Need { fetch: unpack_later_scripts, ..Need::packages("later-scripts", &[]) };
+pub static EXT4: Need = Need::packages("ext4", &["e2fsprogs"]);
+pub static XFS: Need = Need {
+    optional: Some(Optional {
+        is_there: || {
+            std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("xfs"))
+        },
+        lack: "the kernel has not loaded XFS, so the test of a full XFS is ignored",
+    }),
+    ..Need::packages("xfs", &["xfsprogs"])
+};
+/// The test that needs the API server of Kubernetes installs it with micromamba.
+pub static MICROMAMBA: Need = Need {
+    optional: Some(Optional {
+        is_there: || is_in_path("micromamba"),
+        lack: "micromamba is missing, so the test with Kubernetes is ignored",
+    }),
+    ..Need::packages("micromamba", &[])
+};
+pub static KAFKA: Need = Need {
+    builds_on: &[&JAVA],
+    fetch: || clients::fetch_jars("kafka", "kafka", &[]),
+    ..Need::packages("kafka", &[])
+};
+pub static HBASE: Need = Need {
+    builds_on: &[&JAVA],
+    fetch: || {
+        clients::fetch_jars("hbase", "hbase", &[])?;
+        clients::fetch_jars("hbase-kerberos", "hbase-kerberos", &[])
+    },
+    ..Need::packages("hbase", &[])
+};
+
+/// All that `cargo xtask test` needs.
+pub static FOR_CI: &[&Need] = &[
+    &KILL,
+    &COMPILERS,
+    &NETWORK,
+    &TLS_TOOLS,
+    &STRACE,
+    &VALGRIND,
+    &PROMETHEUS,
+    &GSSAPI,
+    &KDC,
+    &PACKAGING,
+    &JAVA,
+    &JAVA_CLIENTS,
+    &KAZOO,
+    &NODE,
+    &BROWSER,
+    &GO,
+    &RUST_CLIENT,
+    &C_CLIENT,
+    &SECURE_C_CLIENT,
+    &BINDINGS,
+    &HELM,
+    &LATER_SCRIPTS,
+    &EXT4,
 ];
+
+/// What only the soak needs besides.
+static FOR_SOAK: &[&Need] = &[&KAFKA, &HBASE, &XFS, &MICROMAMBA];
+
+/// Packages that are not needed if their program has been installed in another way.
+const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];
 
 /// Directory of the reference server's jars below the target directory, where `compat-tests`
 /// expects them.
@@ -48,34 +199,83 @@ const REFERENCE: &str = "compat-java/3.9.5";
 const SCRIPTS: &str = "compat-scripts/3.9";
 const LATER_DEBIAN: &str = "trixie";
 
-/// Installs everything that is missing.
+/// Runs `cargo xtask prerequisites [NAME...]`; without a name, installs all that CI needs.
 ///
 /// # Errors
-/// The command that failed, or the package that is missing.
-pub fn install() -> Result<(), String> {
-    let missing: Vec<&str> = PACKAGES
-        .iter()
-        .map(|(package, _)| *package)
-        .filter(|package| !is_installed(package))
-        .collect();
-    if !missing.is_empty() {
-        println!("installing {}", missing.join(" "));
-        execute(Command::new("apt-get").args(["-qq", "update"]))?;
-        let mut install = Command::new("apt-get");
-        install.env("DEBIAN_FRONTEND", "noninteractive").args([
-            "-qq",
-            "-y",
-            "--no-install-recommends",
-            "install",
-        ]);
-        execute(install.args(&missing))?;
+/// An unknown name, or the command that failed.
+pub fn run(names: &[String]) -> Result<(), String> {
+    if names.is_empty() {
+        return install(FOR_CI);
     }
-    if let Some((package, purpose)) = PACKAGES.iter().find(|(package, _)| !is_installed(package)) {
-        return Err(format!("the package {package} is missing: {purpose}"));
+    let all = || FOR_CI.iter().chain(FOR_SOAK).copied();
+    let find = |name: &String| {
+        all().find(|need| need.name == name).ok_or_else(|| {
+            let known: Vec<&str> = all().map(|need| need.name).collect();
+            format!("unknown prerequisite {name:?}; there are: {}", known.join(", "))
+        })
+    };
+    install(&names.iter().map(find).collect::<Result<Vec<_>, _>>()?)
+}
+
+/// Installs what is missing of these, with one call of apt for all packages.
+///
+/// # Errors
+/// The command that failed, unless the prerequisite is optional.
+pub fn install(needs: &[&'static Need]) -> Result<(), String> {
+    let needs = in_order(needs.iter().copied());
+    install_packages(&needs.iter().flat_map(|need| need.packages).copied().collect::<Vec<_>>())?;
+    for need in needs {
+        match (need.fetch)() {
+            Ok(()) => {}
+            Err(reason) if need.optional.is_some() => {
+                println!("cannot install {}, which is optional: {reason}", need.name);
+            }
+            Err(reason) => return Err(format!("cannot install {}: {reason}", need.name)),
+        }
     }
-    if let Err(reason) = fetch_helm() {
-        println!("cannot install helm, so the chart is not compared with the manifests: {reason}");
+    Ok(())
+}
+
+/// Returns each of these once, behind all that it builds on.
+pub fn in_order(needs: impl Iterator<Item = &'static Need>) -> Vec<&'static Need> {
+    fn add(need: &'static Need, ordered: &mut Vec<&'static Need>) {
+        if ordered.iter().all(|known| known.name != need.name) {
+            need.builds_on.iter().for_each(|base| add(base, ordered));
+            ordered.push(need);
+        }
     }
+    let mut ordered = Vec::new();
+    needs.for_each(|need| add(need, &mut ordered));
+    ordered
+}
+
+/// Installs those of Debian's packages that are missing.
+///
+/// # Errors
+/// If apt is missing or fails.
+pub fn install_packages(packages: &[&str]) -> Result<(), String> {
+    let is_replaced = |package: &str| {
+        ALTERNATIVES.iter().any(|(replaced, program)| *replaced == package && is_in_path(program))
+    };
+    let mut missing = packages.to_vec();
+    missing.sort_unstable();
+    missing.dedup();
+    missing.retain(|package| !is_replaced(package) && !is_installed(package));
+    if missing.is_empty() {
+        return Ok(());
+    }
+    println!("installing {}", missing.join(" "));
+    let mut install = Command::new("apt-get");
+    install.args(["-qq", "-y", "--no-install-recommends", "install"]).args(&missing);
+    execute(Command::new("apt-get").args(["-qq", "update"]))
+        .and_then(|()| execute(install.env("DEBIAN_FRONTEND", "noninteractive")))
+        .map_err(|reason| {
+            format!("{reason}; it takes Debian 12 and root to install {}", missing.join(" "))
+        })
+}
+
+/// Downloads the jars of the reference release.
+fn fetch_reference() -> Result<(), String> {
     let reference = clients::target().join(REFERENCE);
     let wanted = [
         "zookeeper-3.9.5.jar",
@@ -97,12 +297,6 @@ pub fn install() -> Result<(), String> {
             &directory,
         ]))?;
     }
-    if let Err(reason) = unpack_later_scripts() {
-        println!(
-            "cannot download the scripts of ZooKeeper 3.9, so the tests compare only with those \
-             of 3.8: {reason}"
-        );
-    }
     if !reference.join("zookeeper-3.9.5.jar").exists() {
         return Err(format!(
             "maven did not copy the reference server's jars to {}",
@@ -112,12 +306,16 @@ pub fn install() -> Result<(), String> {
     Ok(())
 }
 
+fn has_helm() -> bool {
+    clients::directory("helm/bin/helm").exists() || is_in_path("helm")
+}
+
 /// Installs helm, which Debian does not have, from conda-forge.
 fn fetch_helm() -> Result<(), String> {
-    let directory = clients::target().join("clients/helm");
-    if directory.join("bin/helm").exists() {
+    if has_helm() {
         return Ok(());
     }
+    let directory = clients::directory("helm");
     let mut install = Command::new("micromamba");
     execute(
         install
@@ -182,4 +380,27 @@ fn unpack_later_scripts() -> Result<(), String> {
 fn is_installed(package: &str) -> bool {
     let query = Command::new("dpkg-query").args(["-W", "-f", "${Status}", package]).output();
     query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
+}
+
+pub fn is_in_path(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_need_comes_once_and_behind_its_base() {
+        let ordered = in_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
+        let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
+        assert_eq!(names, ["java", "compilers", "c-client", "secure-c-client", "kazoo"]);
+    }
+
+    #[test]
+    fn names_are_unique() {
+        let all = FOR_CI.iter().chain(FOR_SOAK).copied();
+        assert_eq!(in_order(all.clone()).len(), all.count());
+    }
 }

@@ -1,39 +1,23 @@
 //! What the failed tests of a step have printed, for the end of a long run's output.
 
-use std::io::{self, Read, Write};
-use std::process::{Command, ExitStatus, Stdio};
-use std::thread;
-
 /// Lines that are kept of a test, and characters of a line.
 const MOST_LINES: usize = 40;
 const MOST_CHARACTERS: usize = 400;
 
-/// Runs a command. Its output stays visible, and is returned, too.
-///
-/// # Errors
-/// It cannot be started.
-pub fn run_and_keep(command: &mut Command) -> io::Result<(ExitStatus, String)> {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let errors = child.stderr.take().map(|errors| thread::spawn(|| pass_on(errors, io::stderr())));
-    let output =
-        child.stdout.take().map(|output| pass_on(output, io::stdout())).unwrap_or_default();
-    // The thread panics only when our own output is closed.
-    errors.map(thread::JoinHandle::join);
-    Ok((child.wait()?, output))
+/// Returns what the failed tests of a step have printed. If it names none, because the step is no
+/// test or was killed, returns its last lines.
+pub fn in_output(output: &str) -> String {
+    let found = of_tests(output);
+    if found.is_empty() { last_of(&output.lines().collect::<Vec<_>>()) } else { found }
 }
 
-/// Copies until the end, and returns everything.
-fn pass_on(mut from: impl Read, mut to: impl Write) -> String {
-    let (mut whole, mut piece) = (Vec::new(), [0; 8192]);
-    while let Ok(count @ 1..) = from.read(&mut piece) {
-        let _ = to.write_all(&piece[..count]).and_then(|()| to.flush());
-        whole.extend_from_slice(&piece[..count]);
-    }
-    String::from_utf8_lossy(&whole).into_owned()
+fn last_of(lines: &[&str]) -> String {
+    let last = lines[lines.len().saturating_sub(MOST_LINES)..].iter();
+    last.flat_map(|line| line.chars().take(MOST_CHARACTERS).chain(['\n'])).collect()
 }
 
 /// Returns the last lines that each failed test has printed.
-pub fn of_tests(output: &str) -> String {
+fn of_tests(output: &str) -> String {
     let mut found = String::new();
     let mut lines = output.lines().peekable();
     while let Some(title) = lines.next() {
@@ -48,10 +32,7 @@ pub fn of_tests(output: &str) -> String {
         }
         found += title;
         found.push('\n');
-        for line in &printed[printed.len().saturating_sub(MOST_LINES)..] {
-            found.extend(line.chars().take(MOST_CHARACTERS));
-            found.push('\n');
-        }
+        found += &last_of(&printed);
     }
     found
 }
@@ -79,9 +60,8 @@ mod tests {
     }
 
     #[test]
-    fn output_and_status_of_a_command_are_returned() {
-        let (status, output) =
-            run_and_keep(Command::new("sh").args(["-c", "echo shown; exit 3"])).expect("a shell");
-        assert_eq!((status.code(), output.as_str()), (Some(3), "shown\n"));
+    fn without_a_failed_test_the_last_lines_are_found() {
+        let found = in_output(&format!("{}test hangs ... ", "line\n".repeat(100)));
+        assert!(found.lines().count() == MOST_LINES && found.ends_with("hangs ... \n"), "{found}");
     }
 }

@@ -1,0 +1,150 @@
+//! Checks of what the project builds on: the licences and advisories of its dependencies, and the
+//! oldest Rust that it supports.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use spdx::{Expression, ParseMode};
+
+use crate::clients::target;
+use crate::process::{execute, output};
+
+/// Licences under which code may become a part of a program under Apache-2.0.
+const PERMISSIVE: &[&str] = &[
+    "0BSD",
+    "Apache-2.0",
+    "BSD-2-Clause",
+    "BSD-3-Clause",
+    "BSL-1.0",
+    "ISC",
+    "MIT",
+    "Unicode-3.0",
+    "Unlicense",
+    "Zlib",
+];
+
+/// Further licences for what only tests use, such as cbindgen.
+const FOR_TESTS: &[&str] = &["MPL-2.0"];
+
+/// `rust-version` of the workspace.
+const OLDEST_RUST: &str = env!("CARGO_PKG_RUST_VERSION");
+
+/// Checks that every dependency can be used under an allowed licence.
+///
+/// # Errors
+/// The dependencies that cannot.
+pub fn licences(root: &Path) -> Result<(), String> {
+    let mut refused = BTreeSet::new();
+    for (edges, allowed) in [
+        ("normal,build", PERMISSIVE.to_vec()),
+        ("normal,build,dev", [PERMISSIVE, FOR_TESTS].concat()),
+    ] {
+        let mut tree = Command::new("cargo");
+        tree.args(["tree", "--workspace", "--target=all", "--prefix=none", "--edges", edges]);
+        let listed = output(tree.arg("--format={p}|{l}|").current_dir(root))?;
+        let listed = String::from_utf8_lossy(&listed);
+        let packages: BTreeSet<(&str, &str)> =
+            listed.lines().filter_map(|line| line.rsplit_once('|')?.0.rsplit_once('|')).collect();
+        if packages.is_empty() {
+            return Err(format!("{tree:?} has listed no package"));
+        }
+        println!("{} packages with the dependencies of kind {edges}", packages.len());
+        for (package, licence) in packages {
+            if !is_allowed(licence, &allowed) {
+                refused.insert(format!("{package} has {licence:?}"));
+            }
+        }
+    }
+    if refused.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{}; take another crate, or allow the licence in {}",
+        Vec::from_iter(refused).join(", "),
+        file!()
+    ))
+}
+
+fn is_allowed(expression: &str, allowed: &[&str]) -> bool {
+    // Older crates write "MIT/Apache-2.0".
+    Expression::parse_mode(expression, ParseMode::LAX).is_ok_and(|expression| {
+        expression.evaluate(|term| term.license.id().is_some_and(|id| allowed.contains(&id.name)))
+    })
+}
+
+/// Looks the dependencies up in the RustSec database. This needs the network, and its result
+/// changes while the code does not, so it belongs to a release and not to CI.
+///
+/// # Errors
+/// If a dependency has a known vulnerability, or cargo-audit cannot be installed.
+pub fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let mut program = PathBuf::from("cargo-audit");
+    if output(Command::new(&program).arg("--version")).is_err() {
+        let tools = target().join("tools");
+        execute(
+            Command::new("cargo")
+                .args(["install", "--locked", "cargo-audit", "--root"])
+                .arg(&tools),
+        )?;
+        program = tools.join("bin/cargo-audit");
+    }
+    execute(Command::new(&program).arg("audit").args(arguments).current_dir(root))
+}
+
+/// Runs `cargo check` of the oldest supported Rust: on the workspace, or with these arguments.
+///
+/// # Errors
+/// If that Rust cannot be installed, or refuses the code.
+pub fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let oldest = |program: &str| {
+        let mut command = Command::new("rustup");
+        command.args(["run", OLDEST_RUST, program]).current_dir(root);
+        command
+    };
+    if output(oldest("rustc").arg("--version")).is_err() {
+        let mut install = Command::new("rustup");
+        install.args([
+            "toolchain",
+            "install",
+            "--profile=minimal",
+            "--no-self-update",
+            OLDEST_RUST,
+        ]);
+        execute(&mut install).map_err(|reason| {
+            format!(
+                "cannot install Rust {OLDEST_RUST}, which takes rustup and its server: {reason}"
+            )
+        })?;
+    }
+    execute(oldest("rustc").arg("--version"))?;
+    let mut check = oldest("cargo");
+    check.args(["check", "--keep-going", "--target-dir"]).arg(target().join("oldest"));
+    // Nothing is run, so it is a waste to optimise macros and the C code of dependencies.
+    check.args(["--config", "profile.dev.package.'*'.opt-level = 0"]);
+    if arguments.is_empty() {
+        check.arg("--workspace");
+    }
+    execute(check.args(arguments))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_choice_of_an_expression_must_be_allowed_as_a_whole() {
+        for (expression, expected) in [
+            ("MIT/Apache-2.0", true),
+            ("MIT OR LGPL-2.1-or-later", true),
+            ("(MIT OR Apache-2.0) AND Unicode-3.0", true),
+            ("Apache-2.0 WITH LLVM-exception", true),
+            ("MIT AND GPL-3.0-only", false),
+            ("MPL-2.0", false),
+            ("LicenseRef-our-own", false),
+            ("", false),
+        ] {
+            assert_eq!(is_allowed(expression, PERMISSIVE), expected, "{expression}");
+        }
+    }
+}

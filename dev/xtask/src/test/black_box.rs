@@ -1,0 +1,192 @@
+//! The steps of the black box: one for each file of `compat-tests/tests`, so that none is
+//! forgotten. A file without a row in [`FILES`] gets every prerequisite and every build.
+
+use std::path::Path;
+
+use super::checks::{BUILDS, C_LIBRARY, DEBUG_BUILD, RELEASE_BUILD};
+use super::step::{Lane, Programs, Scope, Step};
+use crate::clients::target;
+use crate::prerequisites::{
+    BINDINGS, BROWSER, C_CLIENT, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_CLIENTS, KAZOO, KDC,
+    KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PROMETHEUS, RUST_CLIENT, SECURE_C_CLIENT,
+    STRACE, TLS_TOOLS, VALGRIND,
+};
+
+pub const PACKAGE: &str = "oxkeeper-compat-tests";
+
+/// Prefix of the names of these steps.
+pub const PREFIX: &str = "black box: ";
+
+/// The longest files take a few minutes.
+const LIMIT_MINUTES: u64 = 20;
+
+/// What is special about a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trait {
+    /// It starts whole ensembles or depends on the machine's speed: its tests run one at a time.
+    Sequential,
+    /// It mostly waits for servers or disks, so it runs beside the other files.
+    Patient,
+    /// It exercises most of the server's threads and locks, so CI gives it a server with debug
+    /// assertions.
+    DebugServer,
+    /// It runs `oxkeeper bench`, which hands over to `oxkeeper-bench`.
+    LoadGenerator,
+    /// It uses our C library.
+    CLibrary,
+}
+
+use Trait::{CLibrary, DebugServer, LoadGenerator, Patient, Sequential};
+
+/// Each file with its prerequisites. All files of ensembles have [`JAVA`], since
+/// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on Java's servers.
+static FILES: &[(&str, &[&Need], &[Trait])] = &[
+    ("admin", &[&JAVA], &[]),
+    ("alerts", &[&PROMETHEUS], &[]),
+    ("audit", &[&JAVA], &[]),
+    ("backup", &[&JAVA], &[]),
+    ("batches", &[], &[]),
+    ("capi", &[&JAVA, &C_CLIENT, &VALGRIND, &GO, &KAZOO], &[CLibrary]),
+    ("capi_bindings", &[&JAVA, &BINDINGS], &[CLibrary]),
+    ("capi_cases", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
+    ("capi_fire", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
+    ("chaos", &[&JAVA, &NETWORK], &[Sequential]),
+    ("cli", &[&JAVA], &[]),
+    ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
+    ("collectors", &[&JAVA, &GO], &[]),
+    ("console", &[&JAVA, &BROWSER], &[]),
+    ("containers", &[&NETWORK, &TLS_TOOLS], &[]),
+    ("cves", &[&JAVA], &[]),
+    ("damage", &[], &[]),
+    ("dashboard", &[], &[LoadGenerator]),
+    ("directories", &[&JAVA], &[Patient]),
+    ("driver", &[&JAVA], &[]),
+    ("elections", &[&JAVA], &[]),
+    ("four_letter_words", &[&JAVA], &[]),
+    ("full_disk", &[], &[]),
+    ("guards", &[&JAVA, &TLS_TOOLS], &[]),
+    ("hazards", &[&JAVA], &[]),
+    ("hbase", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential]),
+    ("health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
+    ("healthy_leader", &[&JAVA, &NETWORK], &[Sequential]),
+    ("histories", &[&JAVA], &[]),
+    ("kafka", &[&JAVA], &[]),
+    ("kerberos_tokens", &[&JAVA, &KDC], &[]),
+    ("kill", &[&JAVA], &[]),
+    ("links", &[&JAVA, &COMPILERS], &[Sequential]),
+    ("local_sessions", &[&JAVA], &[Sequential]),
+    ("locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential]),
+    ("long_acls", &[&JAVA], &[]),
+    ("members", &[&JAVA], &[Sequential, DebugServer]),
+    ("memory", &[&JAVA], &[]),
+    ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
+    ("mixed", &[&JAVA], &[Sequential]),
+    ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
+    ("process", &[&JAVA], &[]),
+    ("random", &[&JAVA], &[]),
+    ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
+    ("reconfig", &[&JAVA, &C_CLIENT], &[Sequential, DebugServer, CLibrary]),
+    ("resources", &[&COMPILERS, &EXT4], &[]),
+    ("scripts", &[&JAVA], &[]),
+    (
+        "secure_clients",
+        &[&JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &KDC, &TLS_TOOLS],
+        &[CLibrary],
+    ),
+    ("secure_http", &[&JAVA, &TLS_TOOLS], &[]),
+    ("secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential, Patient]),
+    ("secure_tools", &[&JAVA, &C_CLIENT, &KDC, &TLS_TOOLS], &[Patient, CLibrary]),
+    ("sessions", &[&JAVA, &NETWORK], &[Sequential]),
+    ("silence", &[&JAVA, &NETWORK], &[]),
+    ("storm", &[], &[Sequential]),
+    ("successions", &[&JAVA], &[]),
+    ("swap", &[&JAVA_CLIENTS, &KAZOO], &[Sequential]),
+    ("syncs", &[&STRACE], &[]),
+    ("threads", &[&JAVA], &[]),
+    ("tools", &[&JAVA], &[LoadGenerator]),
+    ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary]),
+    ("wildcards", &[&JAVA, &NETWORK], &[]),
+    ("zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
+];
+
+/// Returns the steps that CI runs.
+pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
+    let helpers = Step::tests(&format!("{PREFIX}helpers"), scope, PACKAGE, Programs::Library);
+    let mut steps = vec![helpers.needs(&[&JAVA, &KILL]).after(&[RELEASE_BUILD])];
+    for file in files(root)? {
+        let mut step = step(&file, scope);
+        if has(&file, DebugServer) {
+            step = step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD]);
+        }
+        steps.push(if has(&file, Patient) { step.lane(Lane::Waiting) } else { step });
+    }
+    steps.push(optional("containers", "helm", &HELM, scope));
+    Ok(steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
+}
+
+/// Returns the names of the files, without `.rs`.
+pub fn files(root: &Path) -> Result<Vec<String>, String> {
+    let directory = root.join("compat-tests/tests");
+    let entries = std::fs::read_dir(&directory)
+        .map_err(|error| format!("{}: {error}", directory.display()))?;
+    let mut names: Vec<String> = entries
+        .flatten()
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".rs")?.to_owned()))
+        .collect();
+    names.sort();
+    Ok(names)
+}
+
+/// Returns the step of a file, with the release build as its server.
+pub fn step(file: &str, scope: Scope) -> Step {
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let mut path = target().join("debug:").into_os_string();
+    path.push(inherited);
+    let mut step = Step::tests(&format!("{PREFIX}{file}"), scope, PACKAGE, Programs::File(file))
+        .env("PATH", path);
+    let Some((_, needs, _)) = FILES.iter().find(|(name, ..)| *name == file) else {
+        return step.needs(FOR_CI).after(BUILDS);
+    };
+    step = step.needs(needs).needs(&[&KILL]).after(&[RELEASE_BUILD]);
+    if has(file, LoadGenerator) {
+        step = step.after(&[DEBUG_BUILD]);
+    }
+    if has(file, CLibrary) {
+        step = step.after(&[C_LIBRARY]);
+    }
+    if has(file, Sequential) {
+        step = step.args(&["--test-threads=1"]);
+    }
+    step
+}
+
+/// Returns the step for the ignored tests of a file that have a word in their names, because they
+/// need something that not every machine can get.
+pub fn optional(file: &str, word: &str, need: &'static Need, scope: Scope) -> Step {
+    let step = step(file, scope).args(&["--ignored", word]).only_with(need);
+    Step { name: format!("{PREFIX}{word}"), ..step }
+}
+
+fn has(file: &str, wanted: Trait) -> bool {
+    FILES.iter().any(|(name, _, traits)| *name == file && traits.contains(&wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::workspace;
+
+    #[test]
+    fn every_file_is_a_step() {
+        let steps = checks(&workspace(), Scope::Package).unwrap();
+        for file in ["scripts", "random", "directories", "clients"] {
+            assert!(steps.iter().any(|step| step.name == format!("{PREFIX}{file}")), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_file_without_a_row_gets_everything() {
+        let step = step("brand_new", Scope::Package);
+        assert_eq!((step.needs.len(), step.after.as_slice()), (FOR_CI.len(), BUILDS));
+    }
+}

@@ -1,0 +1,370 @@
+//! Runs steps, and reports how they ended.
+//!
+//! Each step runs once. A second try cannot tell noise from a race in the product, and would hide
+//! the race. After a failed step the run goes on, so that one run shows all failures; only a failed
+//! build or a signal ends it early.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+
+use super::failures;
+use super::group::Group;
+use super::step::{Lane, Step};
+use crate::clients::target;
+use crate::prerequisites::{self, Need};
+
+/// Name of the step that installs what the others need.
+const PREREQUISITES: &str = "prerequisites";
+
+/// Time between two looks at the running steps.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Installs what the steps need, runs them, and prints a report.
+///
+/// # Errors
+/// The steps that failed.
+pub fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
+    // Steps have process groups of their own, which Ctrl-C does not reach.
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))
+            .map_err(|error| format!("cannot handle signal {signal}: {error}"))?;
+    }
+    let needs = prerequisites::in_order(steps.iter().flat_map(|step| step.needs.iter().copied()));
+    add_installation(&mut steps, &needs);
+    let logs = target().join("steps");
+    fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
+
+    let begun = Instant::now();
+    let ended = run_lanes(&steps, root, &logs, &is_interrupted);
+    print!("{}", report(&ended, begun.elapsed(), &needs));
+    verdict(&ended, steps.len())
+}
+
+/// Adds one step that installs the needs of all others, and lets those wait for it.
+fn add_installation(steps: &mut Vec<Step>, needs: &[&Need]) {
+    if needs.is_empty() {
+        return;
+    }
+    for step in steps.iter_mut().filter(|step| !step.needs.is_empty()) {
+        step.after.push(PREREQUISITES);
+    }
+    let has_lanes = steps.iter().any(|step| step.lane != Lane::Main);
+    let names: Vec<&str> = needs.iter().map(|need| need.name).collect();
+    let step = Step::xtask(PREREQUISITES, &["prerequisites"]).args(&names).build();
+    steps.insert(0, step.lane(if has_lanes { Lane::Waiting } else { Lane::Main }));
+}
+
+/// Runs the steps, and returns them in the order in which they ended. Those that have not ended
+/// when the run is cut short are missing.
+fn run_lanes<'a>(
+    steps: &'a [Step],
+    root: &Path,
+    logs: &Path,
+    is_interrupted: &AtomicBool,
+) -> Vec<Ended<'a>> {
+    let mut waiting: Vec<&Step> = steps.iter().collect();
+    let mut running: Vec<Running<'a>> = Vec::new();
+    let mut ended: Vec<Ended<'a>> = Vec::new();
+    let has_failed_build =
+        |ended: &[Ended<'_>]| ended.iter().any(|one| one.step.is_build && one.has_failed());
+    while !is_interrupted.load(Ordering::Relaxed) && !has_failed_build(&ended) {
+        if let Some(index) = next_to_start(&waiting, &running, &ended) {
+            let step = waiting.remove(index);
+            let unstarted = |outcome| Ended { step, outcome, duration: Duration::ZERO };
+            if step.only_with.and_then(Need::lack).is_some() {
+                ended.push(unstarted(Outcome::Skipped));
+                continue;
+            }
+            match Running::start(step, root, logs) {
+                Ok(started) => running.push(started),
+                Err(error) => {
+                    let reason = format!("cannot start {:?}: {error}", step.command[0]);
+                    ended.push(unstarted(Outcome::Failed { reason, details: String::new() }));
+                }
+            }
+        } else if let Some(index) = running.iter().position(Running::is_over) {
+            ended.push(running.remove(index).finish());
+            if let Some(main) = running.iter().find(|one| one.step.lane == Lane::Main) {
+                println!("== {}, continued", main.step.name);
+            }
+        } else if running.is_empty() {
+            break;
+        } else {
+            running.iter_mut().filter(|one| one.step.lane == Lane::Main).for_each(Running::show);
+            std::thread::sleep(POLL);
+        }
+    }
+    ended
+}
+
+/// Finds a step that is the first of an idle lane, and whose builds have ended.
+fn next_to_start(waiting: &[&Step], running: &[Running<'_>], ended: &[Ended<'_>]) -> Option<usize> {
+    let has_ended = |build: &&str| ended.iter().any(|one| one.step.name == *build);
+    (0..waiting.len()).find(|&index| {
+        let Step { lane, after, .. } = waiting[index];
+        running.iter().all(|one| one.step.lane != *lane)
+            && waiting[..index].iter().all(|earlier| earlier.lane != *lane)
+            && after.iter().all(has_ended)
+    })
+}
+
+/// A step that has been started. Dropping the value ends its processes.
+struct Running<'a> {
+    step: &'a Step,
+    group: Group,
+    begun: Instant,
+    /// The file with its output, which stays after the run.
+    log: PathBuf,
+    /// The same file, read as far as it has been shown.
+    unshown: File,
+}
+
+impl<'a> Running<'a> {
+    fn start(step: &'a Step, root: &Path, logs: &Path) -> io::Result<Self> {
+        let words: Vec<&str> = step.name.split([' ', ':', ',']).filter(|w| !w.is_empty()).collect();
+        let log = logs.join(format!("{}.log", words.join("-")));
+        fs::write(&log, "")?;
+        let unshown = File::open(&log)?;
+        let mut command = Command::new(&step.command[0]);
+        // The place of a panic is enough, and a trace hides what was printed before.
+        command.args(&step.command[1..]).current_dir(root).env("RUST_BACKTRACE", "0");
+        command.envs(step.environment.iter().map(|(name, value)| (name, value)));
+        if step.lane == Lane::Main {
+            println!("== {}", step.name);
+        }
+        let group = Group::start(&mut command, File::options().append(true).open(&log)?)?;
+        Ok(Self { step, group, begun: Instant::now(), log, unshown })
+    }
+
+    fn is_over(&self) -> bool {
+        self.group.has_ended() || self.begun.elapsed() >= self.step.limit
+    }
+
+    /// Prints the output that has not been shown yet.
+    fn show(&mut self) {
+        let mut bytes = Vec::new();
+        let _ = self.unshown.read_to_end(&mut bytes);
+        let _ = io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
+    }
+
+    fn finish(mut self) -> Ended<'a> {
+        let step = self.step;
+        let is_in_time = self.group.has_ended();
+        let status = self.group.end();
+        if step.lane != Lane::Main {
+            println!("== {}, in the background", step.name);
+        }
+        self.show();
+
+        let output = fs::read(&self.log).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        let failure = match status {
+            _ if !is_in_time => Some(format!("killed after {} s", step.limit.as_secs())),
+            Err(error) => Some(error.to_string()),
+            Ok(status) if !status.success() => Some(status.to_string()),
+            Ok(_) if step.expects_tests && !output.contains("test result: ") => {
+                Some("no test program has run".to_owned())
+            }
+            Ok(_) => None,
+        };
+        let outcome = failure.map_or(Outcome::Passed, |reason| {
+            println!("== {} FAILED: {reason}", step.name);
+            let reason = format!("{reason}; its output is in {}", self.log.display());
+            Outcome::Failed { reason, details: failures::in_output(&output) }
+        });
+        Ended { step, outcome, duration: self.begun.elapsed() }
+    }
+}
+
+struct Ended<'a> {
+    step: &'a Step,
+    outcome: Outcome,
+    duration: Duration,
+}
+
+enum Outcome {
+    Passed,
+    Skipped,
+    Failed {
+        reason: String,
+        /// The part of the output that tells most.
+        details: String,
+    },
+}
+
+impl Ended<'_> {
+    fn has_failed(&self) -> bool {
+        matches!(self.outcome, Outcome::Failed { .. })
+    }
+}
+
+/// The end of a run's output: durations, what was not tested, and what failed.
+fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
+    let (mut durations, mut printed, mut failed) = (String::new(), String::new(), String::new());
+    for Ended { step, outcome, duration } in ended {
+        let lane = if step.lane == Lane::Main { "" } else { ", in the background" };
+        let word = match outcome {
+            Outcome::Passed => "ok",
+            Outcome::Skipped => "ignored",
+            Outcome::Failed { reason, details } => {
+                let _ = write!(printed, "== what {} has printed\n{details}", step.name);
+                let _ = writeln!(failed, "FAILED {}: {reason}", step.name);
+                "FAILED"
+            }
+        };
+        let _ =
+            writeln!(durations, "{:8.1} s  {word:7}  {}{lane}", duration.as_secs_f64(), step.name);
+    }
+    let mut text = format!("== durations\n{durations}{:8.1} s  total\n", total.as_secs_f64());
+    for lack in needs.iter().filter_map(|need| need.lack()) {
+        let _ = writeln!(text, "== {lack}");
+    }
+    text += &printed;
+    if !failed.is_empty() {
+        let _ = write!(text, "== failures\n{failed}");
+    }
+    text
+}
+
+/// A run passes only if every one of its steps has ended, and none has failed.
+fn verdict(ended: &[Ended<'_>], planned: usize) -> Result<(), String> {
+    let failed: Vec<&str> =
+        ended.iter().filter(|one| one.has_failed()).map(|one| one.step.name.as_str()).collect();
+    let mut reasons = Vec::new();
+    if !failed.is_empty() {
+        reasons.push(format!("failed: {}", failed.join("; ")));
+    }
+    if ended.len() < planned {
+        reasons.push(format!("stopped with {} of {planned} steps left", planned - ended.len()));
+    }
+    if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Steps run in a directory of their own.
+    struct Place {
+        directory: tempfile::TempDir,
+        is_interrupted: AtomicBool,
+    }
+
+    impl Place {
+        fn new() -> Self {
+            Self { directory: tempfile::tempdir().unwrap(), is_interrupted: AtomicBool::new(false) }
+        }
+
+        fn run(&self, steps: &[Step]) -> Result<(), String> {
+            let path = self.directory.path();
+            verdict(&run_lanes(steps, path, path, &self.is_interrupted), steps.len())
+        }
+
+        fn read(&self, file: &str) -> String {
+            fs::read_to_string(self.directory.path().join(file)).unwrap_or_default()
+        }
+
+        /// Waits for the end of the process that [`SLEEPER`] has started.
+        fn expect_no_sleeper(&self) {
+            let pid: u32 = self.read("pid").trim().parse().expect("it was started");
+            let stat = format!("/proc/{pid}/stat");
+            wait_until(|| fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z ")));
+        }
+    }
+
+    /// Starts a process that only `SIGKILL` ends.
+    const SLEEPER: &str = "trap '' TERM; sleep 300 & trap - TERM; echo $! > pid";
+
+    fn shell(name: &str, script: &str) -> Step {
+        Step::new(name, &["sh", "-c", script]).limit_minutes(1)
+    }
+
+    fn wait_until(condition: impl Fn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !condition() {
+            assert!(Instant::now() < deadline, "waited in vain");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    #[test]
+    fn failed_steps_run_once_and_the_run_goes_on() {
+        let place = Place::new();
+        let steps = [
+            shell("one", "echo one >> ran; false"),
+            Step::new("two", &["/no/such/program"]),
+            shell("three", "echo three >> ran"),
+        ];
+        assert_eq!(place.run(&steps), Err("failed: one; two".to_owned()));
+        assert_eq!(place.read("ran"), "one\nthree\n");
+    }
+
+    #[test]
+    fn a_failed_build_ends_the_run_with_all_its_processes() {
+        let place = Place::new();
+        let steps = [
+            shell("build", "until test -s pid; do sleep 0.01; done; false").build(),
+            shell("beside", &format!("{SLEEPER}; wait")).lane(Lane::Computing),
+            shell("later", "echo later > ran"),
+        ];
+        assert_eq!(place.run(&steps).unwrap_err(), "failed: build; stopped with 2 of 3 steps left");
+        assert_eq!(place.read("ran"), "");
+        place.expect_no_sleeper();
+    }
+
+    #[test]
+    fn a_step_that_passes_leaves_no_process() {
+        let place = Place::new();
+        assert_eq!(place.run(&[shell("forgetful", SLEEPER)]), Ok(()));
+        place.expect_no_sleeper();
+    }
+
+    #[test]
+    fn a_step_fails_at_its_limit_even_if_it_then_reports_success() {
+        let step = shell("hanging", "trap 'exit 0' TERM; sleep 300 & wait");
+        let steps = [Step { limit: Duration::from_millis(200), ..step }];
+        assert_eq!(Place::new().run(&steps), Err("failed: hanging".to_owned()));
+    }
+
+    #[test]
+    fn a_signal_ends_the_steps() {
+        let place = Place::new();
+        let outcome = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                wait_until(|| place.read("pid").ends_with('\n'));
+                place.is_interrupted.store(true, Ordering::Relaxed);
+            });
+            place.run(&[shell("long", &format!("{SLEEPER}; wait"))])
+        });
+        assert_eq!(outcome.unwrap_err(), "stopped with 1 of 1 steps left");
+        place.expect_no_sleeper();
+    }
+
+    #[test]
+    fn a_lane_goes_on_while_another_is_busy_and_waits_for_its_builds() {
+        let place = Place::new();
+        let steps = [
+            shell("build", "until test -e second; do sleep 0.01; done; touch built").build(),
+            shell("first", "touch first").lane(Lane::Computing),
+            shell("second", "cp first second").lane(Lane::Computing),
+            shell("user", "test -e built").lane(Lane::Waiting).after(&["build"]),
+        ];
+        assert_eq!(place.run(&steps), Ok(()));
+    }
+
+    #[test]
+    fn a_step_of_tests_fails_if_none_has_run() {
+        let steps = [("silent", "true"), ("tested", "echo 'test result: '")]
+            .map(|(name, script)| Step { expects_tests: true, ..shell(name, script) });
+        assert_eq!(Place::new().run(&steps), Err("failed: silent".to_owned()));
+    }
+}

@@ -1,0 +1,159 @@
+//! A step of a run: its command, what it needs, and when it may start.
+
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use crate::prerequisites::Need;
+
+/// Time limit of a step that names none. Limits only end what hangs, so each is several times what
+/// a slow machine needs.
+const USUAL_LIMIT_MINUTES: u64 = 45;
+
+/// Lanes run at the same time. The steps of one lane run one after the other, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Its output is shown as it comes. That of the other lanes is shown when a step has ended.
+    Main,
+    /// Steps that mostly wait: for downloads, servers or disks.
+    Waiting,
+    /// Steps that need nothing but a processor.
+    Computing,
+}
+
+/// How cargo is asked for some tests of one package.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Build only these tests.
+    Package,
+    /// Take them from the build of all tests.
+    ///
+    /// Cargo derives the features of each dependency from all packages and targets that a command
+    /// selects. A command with `-p` would therefore compile most crates again, with slightly other
+    /// features, which adds minutes for each package. So a whole run selects every test in every
+    /// step, and gives cargo a runner that starts only the wanted programs.
+    Workspace,
+}
+
+/// A command of a run.
+#[derive(Clone)]
+pub struct Step {
+    pub name: String,
+    pub command: Vec<OsString>,
+    pub environment: Vec<(&'static str, OsString)>,
+    pub lane: Lane,
+    /// After this time its processes are killed, and it has failed.
+    pub limit: Duration,
+    /// What must be installed before it starts.
+    pub needs: Vec<&'static Need>,
+    /// Builds that must have ended before it starts.
+    pub after: Vec<&'static str>,
+    /// Whether other steps use what it makes, so that its failure ends the run.
+    pub is_build: bool,
+    /// Whether it fails unless a test program reports a result.
+    pub expects_tests: bool,
+    /// A prerequisite that not every machine can get. Without it the step is skipped.
+    pub only_with: Option<&'static Need>,
+}
+
+impl Step {
+    pub fn new(name: &str, command: &[impl AsRef<OsStr>]) -> Self {
+        Self {
+            name: name.to_owned(),
+            command: command.iter().map(OsString::from).collect(),
+            environment: Vec::new(),
+            lane: Lane::Main,
+            limit: Duration::from_secs(USUAL_LIMIT_MINUTES * 60),
+            needs: Vec::new(),
+            after: Vec::new(),
+            is_build: false,
+            expects_tests: false,
+            only_with: None,
+        }
+    }
+
+    /// A command of this program. It is started directly, since `cargo xtask` would wait for the
+    /// lock that another step's build holds.
+    pub fn xtask(name: &str, arguments: &[&str]) -> Self {
+        static PROGRAM: LazyLock<PathBuf> =
+            LazyLock::new(|| std::env::current_exe().expect("this program has a path"));
+        Self::new(name, &[&*PROGRAM]).args(arguments)
+    }
+
+    /// Runs test programs of a package. Further arguments go to these programs.
+    pub fn tests(name: &str, scope: Scope, package: &str, programs: Programs<'_>) -> Self {
+        let (selection, pattern): (&[&str], String) = match programs {
+            Programs::All => (&["--tests"], "*".to_owned()),
+            Programs::Library => (&["--lib"], format!("{}-*", package.replace('-', "_"))),
+            Programs::File(file) => (&["--test", file], format!("{file}-*")),
+        };
+        let step = Self::new(name, &["cargo", "test", "--no-fail-fast"]);
+        let step = match scope {
+            Scope::Package => step.args(&["-p", package]).args(selection).args(&["--"]),
+            Scope::Workspace => {
+                let program = "$CARGO_PKG_NAME:${0##*/}";
+                let script =
+                    format!(r#"case {program} in {package}:{pattern}) exec "$0" "$@"; esac"#);
+                let runner = format!("target.'cfg(unix)'.runner = ['sh', '-c', '{script}']");
+                // Unless it is quiet, cargo names the programs that are not started, too.
+                step.args(&["--workspace", "--tests", "--config", &runner, "--quiet"])
+                    .args(&["--", "--format=pretty"])
+            }
+        };
+        Self { expects_tests: true, ..step }
+    }
+
+    pub fn args(mut self, arguments: &[impl AsRef<OsStr>]) -> Self {
+        self.command.extend(arguments.iter().map(OsString::from));
+        self
+    }
+
+    pub fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
+        self.environment.push((name, value.as_ref().to_owned()));
+        self
+    }
+
+    pub fn needs(mut self, needs: &[&'static Need]) -> Self {
+        self.needs.extend(needs);
+        self
+    }
+
+    pub fn after(mut self, builds: &[&'static str]) -> Self {
+        self.after.extend(builds);
+        self
+    }
+
+    pub fn only_with(self, need: &'static Need) -> Self {
+        Self { only_with: Some(need), ..self.needs(&[need]) }
+    }
+
+    pub fn build(self) -> Self {
+        Self { is_build: true, ..self }
+    }
+
+    pub fn lane(self, lane: Lane) -> Self {
+        Self { lane, ..self }
+    }
+
+    pub fn limit_minutes(self, minutes: u64) -> Self {
+        Self { limit: Duration::from_secs(minutes * 60), ..self }
+    }
+
+    /// Lets it use only the processor time that the other lanes leave, since the servers of the
+    /// black box have timers to keep.
+    pub fn when_idle(mut self) -> Self {
+        self.command.splice(0..0, ["nice", "-n", "19"].map(OsString::from));
+        self.lane(Lane::Computing)
+    }
+}
+
+/// Test programs of a package.
+#[derive(Clone, Copy)]
+pub enum Programs<'a> {
+    All,
+    /// The tests in `src`.
+    Library,
+    /// A file of `tests`, without `.rs`.
+    File(&'a str),
+}
