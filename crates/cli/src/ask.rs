@@ -1,9 +1,9 @@
 //! Asks a server about itself without a session: with four-letter words, and with requests to its
 //! AdminServer.
 
-use crate::failure::system_text;
 use crate::health::Health;
 use oxkeeper_driver::{Connection, Security};
+use oxkeeper_java_text::system_text;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::ToSocketAddrs;

@@ -1,9 +1,9 @@
 //! Writes to standard output and standard error from all threads, in order. If an event comes while
 //! the user edits a line, that line is drawn again below it.
 
-use crate::failure::system_text;
 use crate::text;
 use oxkeeper_driver::Event;
+use oxkeeper_java_text::system_text;
 use serde_json::{Value, json};
 use std::io::{BufWriter, ErrorKind, Stdout, Write};
 use std::process;

@@ -169,12 +169,6 @@ fn code_text(code: ErrorCode) -> String {
     text.to_owned()
 }
 
-/// Returns the text of a system error without `(os error N)`.
-pub fn system_text(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or_default().to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

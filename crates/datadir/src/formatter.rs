@@ -5,6 +5,7 @@ use crate::snapshot::{Snapshot, Visit, visit};
 use crate::{Calendar, Failure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_java_text::json::Escaped;
 use oxkeeper_proto::Zxid;
 use std::fmt::Write as _;
 use std::io::Write;
@@ -102,7 +103,7 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
             let _ = write!(
                 buffer,
                 "{{\"name\":\"{}\",\"asize\":{size},\"dsize\":{size},\"dev\":0,\"ino\":{number}}}",
-                quoted(name)
+                Escaped(name)
             );
             if buffer.len() > 1 << 16 && result.is_ok() {
                 result = out.write_all(buffer.as_bytes());
@@ -119,24 +120,4 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
     buffer.push(']');
     out.write_all(buffer.as_bytes())?;
     Ok(())
-}
-
-/// Escapes text for a JSON string as Jackson does.
-fn quoted(text: &str) -> String {
-    let mut quoted = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => quoted.extend(['\\', character]),
-            '\u{8}' => quoted.push_str("\\b"),
-            '\t' => quoted.push_str("\\t"),
-            '\n' => quoted.push_str("\\n"),
-            '\u{c}' => quoted.push_str("\\f"),
-            '\r' => quoted.push_str("\\r"),
-            '\0'..='\u{1f}' => {
-                let _ = write!(quoted, "\\u{:04X}", character as u32);
-            }
-            _ => quoted.push(character),
-        }
-    }
-    quoted
 }

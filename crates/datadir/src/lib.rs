@@ -20,6 +20,7 @@ pub mod summary;
 pub mod txn_text;
 pub mod txnlog;
 
+use oxkeeper_java_text::system_text;
 use std::fmt;
 use std::io;
 use std::path::Path;
@@ -51,7 +52,7 @@ impl Failure {
 
     /// Creates the failure for a file that cannot be read or written.
     pub fn of_file(path: &Path, error: &io::Error) -> Self {
-        Self::unexpected(format!("{}: {}", path.display(), without_code(error)))
+        Self::unexpected(format!("{}: {}", path.display(), system_text(error)))
     }
 }
 
@@ -70,16 +71,7 @@ impl From<io::Error> for Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Self { exit_code: 0, message: String::new() };
         }
-        Self::unexpected(format!("the output cannot be written: {}", without_code(&error)))
-    }
-}
-
-/// Returns the text of a system error without `(os error N)`.
-fn without_code(error: &io::Error) -> String {
-    let text = error.to_string();
-    match text.split_once(" (os error") {
-        Some((before, _)) => before.to_owned(),
-        None => text,
+        Self::unexpected(format!("the output cannot be written: {}", system_text(&error)))
     }
 }
 

@@ -333,7 +333,12 @@ pub fn chop(
         file.sync_all()
     })();
     if let Err(error) = written {
-        writeln!(out, "Got exception: {} ({})", target.display(), crate::without_code(&error))?;
+        writeln!(
+            out,
+            "Got exception: {} ({})",
+            target.display(),
+            oxkeeper_java_text::system_text(&error)
+        )?;
         return Ok(false);
     }
     match end {

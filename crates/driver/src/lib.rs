@@ -28,8 +28,3 @@ pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending,
 
 /// The types of requests and events, so that callers need no dependency on this crate.
 pub use oxkeeper_client as client;
-
-/// Cuts off the number that Rust adds to the system's texts.
-fn system_text(text: &str) -> &str {
-    text.split(" (os error").next().unwrap_or(text)
-}

@@ -2,6 +2,7 @@
 //! the scripts, and a file.
 
 use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_java_text::system_text;
 use std::fmt;
 
 const QUOTES: [char; 2] = ['"', '\''];
@@ -56,8 +57,7 @@ impl Properties {
     /// The file cannot be read. The message names it.
     pub fn add_file(&mut self, file: &str) -> Result<(), String> {
         let complain = |reason: &str| format!("Error while processing {file}: {reason}");
-        let bytes = std::fs::read(file)
-            .map_err(|error| complain(crate::system_text(&error.to_string())))?;
+        let bytes = std::fs::read(file).map_err(|error| complain(&system_text(error)))?;
         if properties::is_utf16(&bytes) {
             return Err(complain(
                 "the file is saved as UTF-16, in which no property is recognised; save it as UTF-8",

@@ -4,6 +4,7 @@
 use crate::login::{Login, LoginError};
 use crate::properties::Properties;
 use oxkeeper_java_text::properties::trim;
+use oxkeeper_java_text::system_text;
 use oxkeeper_sasl::{JaasError, JaasFile, SectionError};
 use oxkeeper_tls::{Context, Family, OptionError, Options, Reload, Session, Side};
 use std::fmt;
@@ -192,10 +193,8 @@ impl Security {
                 .map_or(Ok(()), |section| Err(SecurityError::NoFile(section.to_owned())));
         };
         let owned = || path.to_owned();
-        let text = std::fs::read(jaas_path(path)).map_err(|error| SecurityError::File {
-            path: owned(),
-            cause: crate::system_text(&error.to_string()).to_owned(),
-        })?;
+        let text = std::fs::read(jaas_path(path))
+            .map_err(|error| SecurityError::File { path: owned(), cause: system_text(error) })?;
         let file = JaasFile::parse(&String::from_utf8_lossy(&text), &|name| {
             system_property(properties, name)
         })

@@ -1,6 +1,7 @@
 //! TLS on a connection: what the socket has received becomes plaintext, and what is written becomes
 //! records.
 
+use oxkeeper_java_text::system_text;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_tls::{Phase, Session, SessionError};
 use std::io::{self, ErrorKind, Write};
@@ -96,6 +97,6 @@ pub(crate) fn reason(error: &io::Error) -> String {
         Some(alert) => format!(
             "the server ends the TLS handshake with the alert {alert}; its log has the cause"
         ),
-        None => crate::system_text(&text).to_owned(),
+        None => system_text(&text),
     }
 }

@@ -1,10 +1,30 @@
-//! Text formats of the Java standard library: dates with time zones, and `.properties` files.
+//! Text as Java and its common libraries write and read it: dates with time zones, `.properties`
+//! files, JSON strings, command lines, and the messages of system errors.
 
 #![forbid(unsafe_code)]
 
 pub mod date;
+pub mod json;
 pub mod properties;
 pub mod zone;
 
 pub use date::{Civil, JavaDate, JavaDateTime};
 pub use zone::Zone;
+
+/// Returns the message of an error without the `(os error N)` that Rust appends and Java does not.
+pub fn system_text(error: impl std::fmt::Display) -> String {
+    let mut text = error.to_string();
+    text.truncate(text.find(" (os error").unwrap_or(text.len()));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_errors_lose_their_number() {
+        assert_eq!(system_text(std::io::Error::from_raw_os_error(2)), "No such file or directory");
+        assert_eq!(system_text("no number (really)"), "no number (really)");
+    }
+}

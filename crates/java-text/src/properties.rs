@@ -79,6 +79,18 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }
 
+/// Escapes a value for a file: backslashes, and everything but printable ASCII. Blanks stay as they
+/// are, so [`parse`] drops those at the beginning.
+#[must_use]
+pub fn escape_value(value: &str) -> String {
+    let unit = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => "\\\\".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(unit).collect()
+}
+
 /// Joins continued lines and skips comments and blank lines.
 struct LogicalLines<'a> {
     text: &'a [u8],
@@ -242,6 +254,14 @@ mod tests {
     fn errors_have_the_number_of_their_line() {
         assert_eq!(parse(b"a=1\nb=\\u12g4\n"), Err(PropertiesError { line: 2 }));
         assert_eq!(parse(b"a=1\n\nb\\u12=4\n"), Err(PropertiesError { line: 3 }));
+    }
+
+    #[test]
+    fn escaped_values_are_read_back() {
+        let value = "a\\b =:#\n\u{e4}\u{1f600}";
+        assert_eq!(escape_value(value), r"a\\b =:#\u000a\u00e4\ud83d\ude00");
+        let entries = parse(format!("key={}", escape_value(value)).as_bytes()).unwrap();
+        assert_eq!(entries[0].value, value);
     }
 
     #[test]

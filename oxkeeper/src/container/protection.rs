@@ -7,6 +7,7 @@
 use super::Variable;
 use super::variables::is_yes;
 use oxkeeper_datadir::Failure;
+use oxkeeper_java_text::properties::escape_value;
 
 /// Where passwords for SASL are, beside zoo.cfg.
 pub const JAAS_FILE: &str = "zoo_jaas.conf";
@@ -99,21 +100,13 @@ fn stores(variable: Variable<'_>, beginning: &str, option: &str) -> Vec<String> 
         for (part, of_store) in [("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type")] {
             let value = variable(&format!("{beginning}_{store}_{part}"));
             lines.extend(
-                value.map(|value| format!("{option}.{of_option}.{of_store}={}", escaped(&value))),
+                value.map(|value| {
+                    format!("{option}.{of_option}.{of_store}={}", escape_value(&value))
+                }),
             );
         }
     }
     lines
-}
-
-/// Writes a value as `java.util.Properties` reads it.
-fn escaped(value: &str) -> String {
-    let unit = |unit: u16| match u8::try_from(unit) {
-        Ok(b'\\') => "\\\\".to_owned(),
-        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    value.encode_utf16().map(unit).collect()
 }
 
 /// Returns the JAAS file, if somebody has to log in.

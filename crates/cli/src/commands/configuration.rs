@@ -1,8 +1,9 @@
 //! Commands for the configuration of the ensemble: `config` and `reconfig`.
 
 use super::{Arguments, Context};
-use crate::failure::{Failure, system_text};
+use crate::failure::Failure;
 use crate::{membership, text};
+use oxkeeper_java_text::system_text;
 use serde_json::json;
 use std::fs;
 

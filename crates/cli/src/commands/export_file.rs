@@ -7,11 +7,12 @@
 
 use super::acl;
 use super::read::data_member;
-use crate::failure::{Failure, system_text};
+use crate::failure::Failure;
 use crate::{path, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
+use oxkeeper_java_text::system_text;
 use serde_json::{Deserializer, Map, Value, json};
 use std::io::{self, BufRead, BufReader, Read};
 

@@ -6,10 +6,11 @@
 use super::export_file::{self, Kind, Node};
 use super::sequences::{self, Behind, Sequences, children_ever};
 use super::{Arguments, Context, walk};
-use crate::failure::{CallError, Failure, system_text};
+use crate::failure::{CallError, Failure};
 use crate::{path, text};
 use oxkeeper_driver::client::{CreateMode, Operation, reply, wire_text};
 use oxkeeper_driver::{Acl, Pending};
+use oxkeeper_java_text::system_text;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::path::SYSTEM;
 use oxkeeper_proto::records::Stat;

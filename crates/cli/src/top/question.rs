@@ -3,6 +3,7 @@
 
 use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::Finding;
+use oxkeeper_java_text::system_text;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io;
@@ -133,8 +134,7 @@ pub fn ask_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
             scope.spawn(|| {
-                let answer = ask(&server.name, &server.admin)
-                    .map_err(|error| crate::failure::system_text(&error));
+                let answer = ask(&server.name, &server.admin).map_err(|error| system_text(&error));
                 server.change = match (&server.answer, &answer) {
                     (Ok(before), Ok(after)) => change(before, after),
                     _ => None,
