@@ -5,7 +5,7 @@
 //! `oxkeeper server <name>` or `./<name>`.
 
 use crate::calendar::{Local, parse_time_ms};
-use crate::{ended, java, load, manual, preflight, security, words};
+use crate::{ended, harness, java, load, manual, preflight, security, words};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use oxkeeper_config::table;
 use oxkeeper_datadir::txnlog::{self, Recovery};
@@ -264,9 +264,6 @@ fn server_arguments(command: Command) -> Command {
         )
 }
 
-/// Workloads for developers, who compare servers with each other. Their names come first.
-const COMPARISONS: &[&str] = &["compare", "ensemble", "document", "load", "storm", "echo"];
-
 fn bench_arguments(command: Command) -> Command {
     let number = |name: &'static str, default: &'static str, help: &'static str| {
         option(name, "N", help)
@@ -290,7 +287,8 @@ fn bench_arguments(command: Command) -> Command {
              time get slower. All znodes are ephemeral, below /oxkeeper-bench-PID, and are \
              removed at the end. The exit code is 1 if requests failed.\n\nDevelopers compare \
              servers with `oxkeeper bench compare`, `ensemble`, `load` and others; `oxkeeper \
-             bench compare --help` lists them.",
+             bench compare --help` lists them. These need the program oxkeeper-bench, which \
+             `cargo install --path dev/bench` builds from the sources.",
         )
 }
 
@@ -619,8 +617,8 @@ fn server(arguments: &[String]) -> ExitCode {
 }
 
 fn bench(arguments: &[String]) -> ExitCode {
-    if arguments.first().is_some_and(|first| COMPARISONS.contains(&first.as_str())) {
-        return oxkeeper_bench::command::main(arguments);
+    if arguments.first().is_some_and(|first| harness::COMMANDS.contains(&first.as_str())) {
+        return ended(Err(harness::exec(arguments)));
     }
     let arguments = match security::take("bench", arguments) {
         Ok(rest) => rest,

@@ -4,7 +4,7 @@
 //! All znodes are ephemeral ones below a container, so that the servers remove them even if this
 //! process is killed.
 
-use oxkeeper_bench::histogram::Histogram;
+use hdrhistogram::Histogram;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::client::{AclRef, CreateMode, Operation};
 use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, ZooKeeper};
@@ -104,7 +104,10 @@ fn delete(session: &ZooKeeper, path: &str) -> Answer {
 
 /// Results of one kind of request.
 struct Outcome {
-    latency: Histogram,
+    /// Latencies in nanoseconds.
+    latency: Histogram<u64>,
+    /// The longest latency in nanoseconds. The histogram knows only its bucket.
+    longest: u64,
     errors: u64,
     last_error: Option<Error>,
 }
@@ -212,15 +215,17 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
                 .collect()
         });
         let seconds = begun.elapsed().as_secs_f64();
-        let mut latency = Histogram::new();
-        outcomes.iter().for_each(|outcome| latency.merge(&outcome.latency));
+        let mut latency = histogram();
+        outcomes.iter().for_each(|outcome| latency += &outcome.latency);
+        let longest = outcomes.iter().map(|outcome| outcome.longest).max().unwrap_or(0);
         let failed: u64 = outcomes.iter().map(|outcome| outcome.errors).sum();
         let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
-        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|fraction| ms(latency.quantile(fraction)));
+        let [p50, p99, p999] =
+            [0.5, 0.99, 0.999].map(|fraction| ms(latency.value_at_quantile(fraction).min(longest)));
         let rate = latency.len() as f64 / seconds;
         say!(
             "{title:<18}{rate:>12.0}{p50:>10.2}{p99:>10.2}{p999:>10.2}{:>10.2}{failed:>8}",
-            ms(latency.max())
+            ms(longest)
         );
         if let Some(error) = outcomes.iter().find_map(|outcome| outcome.last_error.as_ref()) {
             say!("  the last error: {error}");
@@ -233,7 +238,7 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
 
 /// Keeps as many requests in flight as the load says, until the end.
 fn drive(load: &Load, end: Instant, send: impl Fn(usize) -> Answer) -> Outcome {
-    let mut outcome = Outcome { latency: Histogram::new(), errors: 0, last_error: None };
+    let mut outcome = Outcome { latency: histogram(), longest: 0, errors: 0, last_error: None };
     let mut flying: VecDeque<(Instant, Pending)> = VecDeque::new();
     let mut number = 0;
     loop {
@@ -254,13 +259,24 @@ fn drive(load: &Load, end: Instant, send: impl Fn(usize) -> Answer) -> Outcome {
             continue;
         };
         match pending.wait() {
-            Ok(_) => outcome.latency.record(sent.elapsed().as_nanos() as u64),
+            Ok(_) => outcome.answered(sent.elapsed()),
             Err(error) => outcome.failed(error),
         }
     }
 }
 
+/// Returns a histogram that grows as needed, and is precise to 1 %.
+fn histogram() -> Histogram<u64> {
+    Histogram::new(2).expect("up to five significant digits are allowed")
+}
+
 impl Outcome {
+    fn answered(&mut self, latency: Duration) {
+        let nanoseconds = latency.as_nanos() as u64;
+        self.latency += nanoseconds;
+        self.longest = self.longest.max(nanoseconds);
+    }
+
     fn failed(&mut self, error: Error) {
         self.errors += 1;
         self.last_error = Some(error);

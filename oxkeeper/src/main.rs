@@ -19,6 +19,7 @@ macro_rules! say {
 mod calendar;
 mod commands;
 mod container;
+mod harness;
 mod java;
 mod load;
 mod manual;
