@@ -1,5 +1,7 @@
 //! Times in the time zone of the user: printed as Java prints them, and read as users write them.
 
+use jiff::civil::{Time, date};
+use jiff::fmt::temporal::Pieces;
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{Civil, JavaDate, Zone};
@@ -53,75 +55,27 @@ impl Calendar for Local {
     }
 }
 
-/// Reads `2026-11-23T03:45:32Z`, with a blank for the T, a fraction of a second or another zone if
-/// need be, or milliseconds since
-/// 1970. Without a zone, that of the user counts.
+/// Parses milliseconds since 1970, or a time of ISO 8601 such as `2026-11-23T03:45:32Z`. Without
+/// an offset, the time is in the zone of the user.
 pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
-    if text.len() > 10 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse().ok();
+    // Shorter numbers are probably seconds or a date, and would be misread.
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return text.parse().ok().filter(|_| text.len() > 10);
     }
-    let number = |range: std::ops::Range<usize>| -> Option<i64> {
-        let digits = text.get(range)?;
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-    };
-    let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
-    if text.get(4..5)? != "-"
-        || text.get(7..8)? != "-"
-        || !(1..=12).contains(&month)
-        || !(1..=31).contains(&day)
-    {
-        return None;
-    }
-    let (mut hour, mut minute, mut second, mut fraction_ms) = (0, 0, 0, 0);
-    let mut rest = text.get(10..)?;
-    if !rest.is_empty() {
-        if !matches!(text.as_bytes()[10], b'T' | b't' | b' ') || text.get(13..14)? != ":" {
-            return None;
-        }
-        (hour, minute) = (number(11..13)?, number(14..16)?);
-        rest = text.get(16..)?;
-        if rest.starts_with(':') {
-            second = number(17..19)?;
-            rest = text.get(19..)?;
-        }
-        if let Some(fraction) = rest.strip_prefix('.') {
-            let digits: String = fraction.chars().take_while(char::is_ascii_digit).collect();
-            rest = &fraction[digits.len()..];
-            fraction_ms = format!("{digits:0<3}").get(..3)?.parse().ok()?;
-        }
-    }
-    if hour > 23 || minute > 59 || second > 60 {
-        return None;
-    }
-    // Days before a month in a year that begins in March.
-    let (from_march, year) = if month > 2 { (month - 3, year) } else { (month + 9, year - 1) };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * from_march + 2) / 5 + day - 1;
-    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100
-        + day_of_year
-        - 719_468;
-    let seconds = days * 86_400 + hour * 3600 + minute * 60 + second;
-    let offset_seconds = match rest.as_bytes() {
-        [] => {
+    let pieces =
+        Pieces::parse(text).ok().filter(|pieces| pieces.time_zone_annotation().is_none())?;
+    let time = pieces.time().unwrap_or(Time::midnight());
+    let whole = pieces.date().at(time.hour(), time.minute(), time.second(), 0);
+    let seconds = whole.duration_since(date(1970, 1, 1).at(0, 0, 0, 0)).as_secs();
+    let offset_seconds = match pieces.to_numeric_offset() {
+        Some(offset) => offset.seconds(),
+        None => {
             // The offset depends on the result, so it is looked up twice.
-            let guess = i64::from(local.0.offset_seconds(seconds));
-            i64::from(local.0.offset_seconds(seconds - guess))
+            let guess = local.0.offset_seconds(seconds);
+            local.0.offset_seconds(seconds - i64::from(guess))
         }
-        b"Z" | b"z" => 0,
-        [sign @ (b'+' | b'-'), zone @ ..] => {
-            let digits: String =
-                std::str::from_utf8(zone).ok()?.chars().filter(|c| *c != ':').collect();
-            if digits.len() != 4 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-                return None;
-            }
-            let offset =
-                digits[..2].parse::<i64>().ok()? * 3600 + digits[2..].parse::<i64>().ok()? * 60;
-            if *sign == b'-' { -offset } else { offset }
-        }
-        _ => return None,
     };
-    Some((seconds - offset_seconds) * 1000 + fraction_ms)
+    Some((seconds - i64::from(offset_seconds)) * 1000 + i64::from(time.millisecond()))
 }
 
 #[cfg(test)]
@@ -170,6 +124,9 @@ mod tests {
             ("2024-02-29T00:00", Some(1_709_164_800_000)),
             ("yesterday", None),
             ("2026-13-01", None),
+            ("2026-02-31", None),
+            ("1795405532", None),
+            ("2026-11-23T03:45:32[Europe/Berlin]", None),
             ("2026-11-23T25:00", None),
             ("2026-11-23T03:45:32Zulu", None),
             ("", None),

@@ -3,7 +3,16 @@
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
+use jiff::tz::Offset;
+
 use crate::zone::Zone;
+
+/// The length of 400 years, after which dates and weekdays repeat.
+///
+/// `jiff` ends at the year 9999, but a damaged log or a foreign server may hold any time, and Java
+/// prints them all. Such times are moved into its range by whole cycles.
+pub(crate) const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// Short names of the months, January first.
 pub const MONTHS: [&str; 12] =
@@ -34,24 +43,16 @@ pub struct Civil {
 impl Civil {
     /// Converts from seconds since 1970-01-01 00:00.
     pub fn from_epoch_seconds(seconds: i64) -> Self {
-        let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) as u32);
-        // Counts years from March, so that the leap day is the last of the year. 400 years have
-        // 146,097 days.
-        let from_march = days + 719_468;
-        let (era, day_of_era) = (from_march.div_euclid(146_097), from_march.rem_euclid(146_097));
-        let year_of_era =
-            (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let march_month = (5 * day_of_year + 2) / 153;
-        let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
+        let (cycles, rest) = (seconds.div_euclid(CYCLE_SECONDS), seconds.rem_euclid(CYCLE_SECONDS));
+        let time = Offset::UTC.to_datetime(Timestamp::from_second(rest).expect("before 2370"));
         Self {
-            year: era * 400 + year_of_era + i64::from(month <= 2),
-            month: month as u32,
-            day: (day_of_year - (153 * march_month + 2) / 5 + 1) as u32,
-            hour: rest / 3600,
-            minute: rest / 60 % 60,
-            second: rest % 60,
-            weekday: (days + 4).rem_euclid(7) as u32,
+            year: i64::from(time.year()) + 400 * cycles,
+            month: time.month() as u32,
+            day: time.day() as u32,
+            hour: time.hour() as u32,
+            minute: time.minute() as u32,
+            second: time.second() as u32,
+            weekday: time.weekday().to_sunday_zero_offset() as u32,
         }
     }
 }
@@ -120,6 +121,7 @@ mod tests {
             (0, "Thu Jan 01 00:00:00 UTC 1970"),
             (-1, "Wed Dec 31 23:59:59 UTC 1969"),
             (1_709_164_800_000, "Thu Feb 29 00:00:00 UTC 2024"),
+            (i64::MAX, "Sun Aug 17 07:12:55 UTC 292278994"),
         ] {
             assert_eq!(JavaDate { epoch_ms, zone: &Zone::utc() }.to_string(), text);
         }

@@ -3,7 +3,10 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-use crate::date::Civil;
+use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
+
+use crate::date::CYCLE_SECONDS;
 
 /// The directory of the compiled zones.
 const ZONES: &str = "/usr/share/zoneinfo";
@@ -11,21 +14,9 @@ const ZONES: &str = "/usr/share/zoneinfo";
 /// A time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
-    /// The times of all changes in seconds since 1970, ascending, each with the index of the new
-    /// kind.
-    changes: Vec<(i64, usize)>,
-    /// The kinds of time in this zone, never empty. The first one applies before the first change.
-    kinds: Vec<Kind>,
-    /// The rule that applies after the last change.
-    rule: Option<Rule>,
-}
-
-/// A kind of local time, such as CET or CEST.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Kind {
-    /// Offset from UTC; positive in the east.
-    offset_seconds: i32,
-    name: String,
+    rules: TimeZone,
+    /// The name of an offset such as `GMT+2`, which replaces the abbreviation in the rules.
+    name: Option<String>,
 }
 
 /// The zone set by [`Zone::set_local`].
@@ -61,20 +52,13 @@ impl Zone {
             text.parse::<i32>().ok().filter(|number| (0..=most).contains(number))
         };
         let offset_seconds = east * (number(hours, 23)? * 3600 + number(minutes, 59)? * 60);
-        Some(Self {
-            changes: Vec::new(),
-            kinds: vec![Kind { offset_seconds, name: name.to_owned() }],
-            rule: None,
-        })
+        let rules = TimeZone::fixed(Offset::from_seconds(offset_seconds).ok()?);
+        Some(Self { rules, name: Some(name.to_owned()) })
     }
 
     /// Returns Coordinated Universal Time.
     pub fn utc() -> Self {
-        Self {
-            changes: Vec::new(),
-            kinds: vec![Kind { offset_seconds: 0, name: "UTC".to_owned() }],
-            rule: None,
-        }
+        Self { rules: TimeZone::UTC, name: None }
     }
 
     /// Returns the local zone: the one set by [`Self::set_local`], or that of `TZ`, or that of
@@ -97,263 +81,52 @@ impl Zone {
         }
         // `join` replaces the directory if `name` is an absolute path.
         let file = std::fs::read(Path::new(ZONES).join(name)).ok();
-        file.and_then(|file| Self::from_file(&file))
-            .or_else(|| Rule::parse(name).map(Self::from_rule))
+        file.and_then(|file| Self::from_file(&file)).or_else(|| Self::from_rule(name))
     }
 
-    fn from_rule(rule: Rule) -> Self {
-        Self { changes: Vec::new(), kinds: vec![rule.standard.clone()], rule: Some(rule) }
+    /// Parses a POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`. Summer time without dates has
+    /// those of the United States, as in the C library.
+    fn from_rule(rule: &str) -> Option<Self> {
+        let rules =
+            TimeZone::posix(rule).or_else(|_| TimeZone::posix(&format!("{rule},M3.2.0,M11.1.0")));
+        Some(Self { rules: rules.ok()?, name: None })
     }
 
     /// Parses a compiled zone.
     fn from_file(file: &[u8]) -> Option<Self> {
-        let (first, after) = Block::read(file, 4)?;
-        if file[4] < b'2' {
-            return first.zone(None);
-        }
-        let (second, rest) = Block::read(after, 8)?;
-        let rule = rest.strip_prefix(b"\n")?.split(|byte| *byte == b'\n').next()?;
-        second.zone(std::str::from_utf8(rule).ok().and_then(Rule::parse))
+        Some(Self { rules: TimeZone::tzif("Local", file).ok()?, name: None })
     }
 
     /// Returns the offset from UTC in seconds and the short name at a time in seconds since 1970.
     /// Zones without a name in the data are called `GMT-03:00`, where Java has names for some.
     pub fn at(&self, epoch_seconds: i64) -> (i32, String) {
-        let kind = self.kind(epoch_seconds);
-        if kind.name.starts_with(['+', '-']) {
-            let (sign, minutes) = (
-                if kind.offset_seconds < 0 { '-' } else { '+' },
-                kind.offset_seconds.unsigned_abs() / 60,
-            );
-            return (
-                kind.offset_seconds,
-                format!("GMT{sign}{:02}:{:02}", minutes / 60, minutes % 60),
-            );
+        let info = self.rules.to_offset_info(timestamp(epoch_seconds));
+        let offset_seconds = info.offset().seconds();
+        let name = self.name.as_deref().unwrap_or(info.abbreviation());
+        if name.starts_with(['+', '-']) {
+            let sign = if offset_seconds < 0 { '-' } else { '+' };
+            let minutes = offset_seconds.unsigned_abs() / 60;
+            return (offset_seconds, format!("GMT{sign}{:02}:{:02}", minutes / 60, minutes % 60));
         }
-        (kind.offset_seconds, kind.name.clone())
+        (offset_seconds, name.to_owned())
     }
 
     /// Returns the offset from UTC in seconds at a time in seconds since 1970.
     pub fn offset_seconds(&self, epoch_seconds: i64) -> i32 {
-        self.kind(epoch_seconds).offset_seconds
-    }
-
-    fn kind(&self, epoch_seconds: i64) -> &Kind {
-        let passed = self.changes.partition_point(|(from, _)| *from <= epoch_seconds);
-        match (&self.rule, passed) {
-            (Some(rule), _) if passed == self.changes.len() => rule.at(epoch_seconds),
-            (_, 0) => &self.kinds[0],
-            _ => &self.kinds[self.changes[passed - 1].1],
-        }
+        self.rules.to_offset(timestamp(epoch_seconds)).seconds()
     }
 }
 
-/// A data block of a compiled zone.
-struct Block<'a> {
-    times: &'a [u8],
-    time_size: usize,
-    indices: &'a [u8],
-    kinds: &'a [u8],
-    names: &'a [u8],
-}
-
-impl<'a> Block<'a> {
-    /// Parses a block and returns it with the remaining bytes.
-    fn read(bytes: &'a [u8], time_size: usize) -> Option<(Self, &'a [u8])> {
-        let (header, rest) = bytes.split_at_checked(44)?;
-        if !header.starts_with(b"TZif") {
-            return None;
-        }
-        let count = |index: usize| {
-            u32::from_be_bytes(header[20 + 4 * index..][..4].try_into().expect("four bytes"))
-                as usize
-        };
-        let [ut, standard, leaps, times, kinds, names] = [0, 1, 2, 3, 4, 5].map(count);
-        let (time_bytes, rest) = rest.split_at_checked(times.checked_mul(time_size)?)?;
-        let (index_bytes, rest) = rest.split_at_checked(times)?;
-        let (kind_bytes, rest) = rest.split_at_checked(kinds.checked_mul(6)?)?;
-        let (name_bytes, rest) = rest.split_at_checked(names)?;
-        let skipped = leaps.checked_mul(time_size + 4)?.checked_add(standard)?.checked_add(ut)?;
-        let (_, rest) = rest.split_at_checked(skipped)?;
-        Some((
-            Self {
-                times: time_bytes,
-                time_size,
-                indices: index_bytes,
-                kinds: kind_bytes,
-                names: name_bytes,
-            },
-            rest,
-        ))
-    }
-
-    fn zone(&self, rule: Option<Rule>) -> Option<Zone> {
-        let kinds: Vec<Kind> = self
-            .kinds
-            .chunks_exact(6)
-            .map(|kind| {
-                let name =
-                    self.names.get(usize::from(kind[5])..)?.split(|byte| *byte == 0).next()?;
-                Some(Kind {
-                    offset_seconds: i32::from_be_bytes(kind[..4].try_into().expect("four bytes")),
-                    name: std::str::from_utf8(name).ok()?.to_owned(),
-                })
-            })
-            .collect::<Option<_>>()?;
-        let changes: Vec<(i64, usize)> = self
-            .times
-            .chunks_exact(self.time_size)
-            .zip(self.indices)
-            .map(|(time, index)| {
-                let seconds = match time.try_into() {
-                    Ok(eight) => i64::from_be_bytes(eight),
-                    Err(_) => i64::from(i32::from_be_bytes(time.try_into().expect("four bytes"))),
-                };
-                (seconds, usize::from(*index))
-            })
-            .collect();
-        let sound = !kinds.is_empty() && changes.iter().all(|(_, index)| *index < kinds.len());
-        sound.then_some(Zone { changes, kinds, rule })
-    }
-}
-
-/// A POSIX rule: `CET-1CEST,M3.5.0,M10.5.0/3`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Rule {
-    standard: Kind,
-    summer: Option<(Kind, Change, Change)>,
-}
-
-/// A yearly change between standard time and summer time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Change {
-    day: Day,
-    /// Seconds after local midnight.
-    seconds: i64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Day {
-    /// Day of the year, 1 to 365, without 29 February.
-    Julian(i64),
-    /// Day of the year, 0 to 365.
-    OfYear(i64),
-    /// Month, week (5 is the last) and weekday (0 is Sunday).
-    Of(i64, i64, i64),
-}
-
-impl Rule {
-    fn parse(text: &str) -> Option<Self> {
-        let (name, text) = name(text)?;
-        let (west, text) = time(text)?;
-        let standard = Kind { offset_seconds: -(west as i32), name };
-        if text.is_empty() {
-            return Some(Self { standard, summer: None });
-        }
-        let (name, text) = self::name(text)?;
-        let (offset_seconds, text) = match time(text) {
-            Some((west, text)) => (-(west as i32), text),
-            None => (standard.offset_seconds + 3600, text),
-        };
-        // Like the C library, uses the dates of the United States by default.
-        let dates = if text.is_empty() { ",M3.2.0,M11.1.0" } else { text };
-        let mut changes = dates.strip_prefix(',')?.split(',').map(Change::parse);
-        let (begin, end) = (changes.next()??, changes.next()??);
-        if changes.next().is_some() {
-            return None;
-        }
-        Some(Self { standard, summer: Some((Kind { offset_seconds, name }, begin, end)) })
-    }
-
-    fn at(&self, epoch_seconds: i64) -> &Kind {
-        let Some((summer, begin, end)) = &self.summer else { return &self.standard };
-        let year =
-            Civil::from_epoch_seconds(epoch_seconds + i64::from(self.standard.offset_seconds)).year;
-        let begin = begin.in_year(year) - i64::from(self.standard.offset_seconds);
-        let end = end.in_year(year) - i64::from(summer.offset_seconds);
-        let is_summer = if begin < end {
-            (begin..end).contains(&epoch_seconds)
-        } else {
-            !(end..begin).contains(&epoch_seconds)
-        };
-        if is_summer { summer } else { &self.standard }
-    }
-}
-
-impl Change {
-    fn parse(text: &str) -> Option<Self> {
-        let (day, seconds) = match text.split_once('/') {
-            Some((day, at)) => (day, time(at).filter(|(_, rest)| rest.is_empty())?.0),
-            None => (text, 7200),
-        };
-        let day = if let Some(month) = day.strip_prefix('M') {
-            let mut parts = month.split('.').map(|part| part.parse::<i64>().ok());
-            let (month, week, weekday) = (parts.next()??, parts.next()??, parts.next()??);
-            let sound =
-                (1..=12).contains(&month) && (1..=5).contains(&week) && (0..=6).contains(&weekday);
-            sound.then_some(Day::Of(month, week, weekday))?
-        } else if let Some(day) = day.strip_prefix('J') {
-            Day::Julian(day.parse().ok().filter(|day| (1..=365).contains(day))?)
-        } else {
-            Day::OfYear(day.parse().ok().filter(|day| (0..=365).contains(day))?)
-        };
-        Some(Self { day, seconds })
-    }
-
-    /// Returns the time of the change in a year, in seconds since 1970 on the local clock.
-    fn in_year(self, year: i64) -> i64 {
-        let first = days(year, 1);
-        let day = match self.day {
-            Day::OfYear(day) => first + day,
-            Day::Julian(day) => {
-                first + day - 1 + i64::from(day > 59 && days(year, 3) - first == 60)
-            }
-            Day::Of(month, week, weekday) => {
-                let start = days(year, month);
-                let next = if month == 12 { days(year + 1, 1) } else { days(year, month + 1) };
-                // 1 January 1970 was a Thursday.
-                let found = start + (weekday - (start + 4)).rem_euclid(7) + 7 * (week - 1);
-                if found >= next { found - 7 } else { found }
-            }
-        };
-        day * 86_400 + self.seconds
-    }
-}
-
-/// Returns the number of days from 1970-01-01 to the first of a month.
-fn days(year: i64, month: i64) -> i64 {
-    let (year, march_month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    year * 365 + year.div_euclid(4) - year.div_euclid(100)
-        + year.div_euclid(400)
-        + (153 * march_month + 2) / 5
-        - 719_468
-}
-
-/// Splits off the name of a zone, such as `CET` or `<-03>`.
-fn name(text: &str) -> Option<(String, &str)> {
-    if let Some(quoted) = text.strip_prefix('<') {
-        let (name, rest) = quoted.split_once('>')?;
-        return Some((name.to_owned(), rest));
-    }
-    let end = text.find(|character: char| !character.is_ascii_alphabetic()).unwrap_or(text.len());
-    (end >= 3).then(|| (text[..end].to_owned(), &text[end..]))
-}
-
-/// Splits off a time `[+-]h[:m[:s]]` and returns it in seconds.
-fn time(text: &str) -> Option<(i64, &str)> {
-    let end = text
-        .find(|character: char| !matches!(character, '0'..='9' | ':' | '+' | '-'))
-        .unwrap_or(text.len());
-    let (time, rest) = text.split_at(end);
-    let (sign, digits) = match time.strip_prefix('-') {
-        Some(digits) => (-1, digits),
-        None => (1, time.strip_prefix('+').unwrap_or(time)),
+/// Returns a time in the range of `jiff` at which every zone has the same offset as at the given
+/// one. Beyond the years -2030 and 5970 no zone lists changes, and only yearly rules apply.
+fn timestamp(epoch_seconds: i64) -> Timestamp {
+    const FAR: i64 = 10 * CYCLE_SECONDS;
+    let seconds = if (-FAR..=FAR).contains(&epoch_seconds) {
+        epoch_seconds
+    } else {
+        epoch_seconds.signum() * FAR + epoch_seconds % CYCLE_SECONDS
     };
-    let mut seconds = 0;
-    for (part, unit) in digits.split(':').zip([3600, 60, 1]) {
-        seconds += part.parse::<u16>().ok().map(i64::from)? * unit;
-    }
-    Some((sign * seconds, rest))
+    Timestamp::from_second(seconds).expect("between the years -2430 and 6370")
 }
 
 #[cfg(test)]
@@ -428,7 +201,7 @@ mod tests {
                 ],
             ),
         ] {
-            assert_eq!(texts(&Zone::from_rule(Rule::parse(rule).expect(rule))), expected, "{rule}");
+            assert_eq!(texts(&Zone::from_rule(rule).expect(rule)), expected, "{rule}");
         }
         for wrong in [
             "",
@@ -439,17 +212,41 @@ mod tests {
             "CET-1CEST,M3.5.0,M10.5.0,J1",
             "C1T0",
         ] {
-            assert_eq!(Rule::parse(wrong), None, "{wrong}");
+            assert_eq!(Zone::from_rule(wrong), None, "{wrong}");
         }
     }
 
     #[test]
     fn summer_time_begins_and_ends_at_its_second() {
-        let berlin = Zone::from_rule(Rule::parse("CET-1CEST,M3.5.0,M10.5.0/3").unwrap());
+        let berlin = Zone::from_rule("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         // 2026-03-29 01:00 UTC and 2026-10-25 01:00 UTC.
         for (change, before, after) in [(1_774_746_000, 3600, 7200), (1_792_890_000, 7200, 3600)] {
             assert_eq!(berlin.at(change - 1).0, before);
             assert_eq!(berlin.at(change).0, after);
+        }
+    }
+
+    #[test]
+    fn rules_hold_at_any_time() {
+        let berlin = Zone::from_rule("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for cycles in [-1_000_000, -11, 11, 1_000_000] {
+            let change = 1_774_746_000 + cycles * CYCLE_SECONDS;
+            assert_eq!([change - 1, change].map(|at| berlin.offset_seconds(at)), [3600, 7200]);
+        }
+        for extreme in [i64::MIN, i64::MAX] {
+            assert_eq!(Zone::utc().at(extreme), (0, "UTC".to_owned()));
+        }
+    }
+
+    #[test]
+    fn offsets_of_java_are_east_of_greenwich() {
+        for (name, offset_seconds) in
+            [("GMT+5", 18_000), ("GMT-03:30", -12_600), ("GMT+0530", 19_800), ("GMT+0", 0)]
+        {
+            assert_eq!(Zone::of_java(name).expect(name).at(0), (offset_seconds, name.to_owned()));
+        }
+        for wrong in ["GMT+24", "GMT+1:60", "GMT5", "No/Where"] {
+            assert_eq!(Zone::of_java(wrong), None, "{wrong}");
         }
     }
 
