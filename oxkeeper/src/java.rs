@@ -4,12 +4,12 @@
 use crate::calendar::Local;
 use crate::{ended, words};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
-use oxkeeper_datadir::commons_cli::{self, CliOption};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{
     EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot,
     summary,
 };
+use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_monitor::version;
 use oxkeeper_proto::Zxid;
 use std::io::{self, BufWriter, Write};
@@ -82,62 +82,24 @@ fn output() -> BufWriter<io::StdoutLock<'static>> {
     BufWriter::with_capacity(64 << 10, io::stdout().lock())
 }
 
-const TXN_LOG_OPTIONS: &[CliOption] = &[
-    CliOption {
-        short: 'h',
-        long: "help",
-        value: None,
-        required: false,
-        about: "Show these options",
-    },
-    CliOption {
-        short: 'r',
-        long: "recover",
-        value: None,
-        required: false,
-        about: "Write a copy with right checksums to <file>.fixed",
-    },
-    CliOption {
-        short: 'v',
-        long: "verbose",
-        value: None,
-        required: false,
-        about: "With -r: print every entry, not just repaired ones",
-    },
-    CliOption {
-        short: 'd',
-        long: "dump",
-        value: None,
-        required: false,
-        about: "Print every entry (what is done without options)",
-    },
-    CliOption {
-        short: 'y',
-        long: "yes",
-        value: None,
-        required: false,
-        about: "With -r: repair every checksum without asking",
-    },
-    CliOption {
-        short: 'c',
-        long: "chop",
-        value: None,
-        required: false,
-        about: "Write the entries up to a zxid to <file>.chopped<zxid>",
-    },
-    CliOption {
-        short: 'z',
-        long: "zxid",
-        value: Some("arg"),
-        required: false,
-        about: "With -c: the last zxid to keep",
-    },
-];
+fn print_help(usage: &str, options: &OptionTable) {
+    say!("usage: {usage}\n{}", options.help().trim_end());
+}
+
+const TXN_LOG_OPTIONS: OptionTable = OptionTable::free(&[
+    CliOption::flag("h", "Show these options").long("help"),
+    CliOption::flag("r", "Write a copy with right checksums to <file>.fixed").long("recover"),
+    CliOption::flag("v", "With -r: print every entry, not just repaired ones").long("verbose"),
+    CliOption::flag("d", "Print every entry (what is done without options)").long("dump"),
+    CliOption::flag("y", "With -r: repair every checksum without asking").long("yes"),
+    CliOption::flag("c", "Write the entries up to a zxid to <file>.chopped<zxid>").long("chop"),
+    CliOption::valued("z", "With -c: the last zxid to keep").long("zxid"),
+]);
 const TXN_LOG_USAGE: &str = "TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)";
 
 fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
-    let help = || say!("{}", commons_cli::help(TXN_LOG_USAGE, TXN_LOG_OPTIONS).trim_end());
-    let parsed = match commons_cli::parse(TXN_LOG_OPTIONS, arguments) {
+    let help = || print_help(TXN_LOG_USAGE, &TXN_LOG_OPTIONS);
+    let parsed = match TXN_LOG_OPTIONS.parse(arguments) {
         Ok(parsed) => parsed,
         Err(complaint) => {
             eprintln!("{complaint}\n");
@@ -145,26 +107,26 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
             return Ok(EXIT_UNEXPECTED_ERROR);
         }
     };
-    if parsed.has('h') {
+    if parsed.has("h") {
         help();
         return Ok(0);
     }
-    let Some(file) = parsed.arguments.first() else {
+    let Some(file) = parsed.operands.first() else {
         help();
         return Ok(EXIT_UNEXPECTED_ERROR);
     };
     let path = Path::new(file);
     let calendar = Local::new();
     let mut out = output();
-    if let (true, Some(text)) = (parsed.has('c'), parsed.value('z')) {
+    if let (true, Some(text)) = (parsed.has("c"), parsed.value("z")) {
         let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0);
         let zxid = zxid.ok_or_else(|| {
             Failure::unexpected(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
         })?;
         // Java reports the error and exits with 0.
         txnlog::chop(path, Zxid(zxid), &mut out, &mut io::stderr())?;
-    } else if parsed.has('r') {
-        let recovery = Recovery { yes: parsed.has('y'), verbose: parsed.has('v') };
+    } else if parsed.has("r") {
+        let recovery = Recovery { yes: parsed.has("y"), verbose: parsed.has("v") };
         let done = txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out);
         out.flush()?;
         done?;
@@ -224,64 +186,31 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-const COMPARER_OPTIONS: &[CliOption] = &[
-    CliOption {
-        short: 'l',
-        long: "left",
-        value: Some("LEFT"),
-        required: true,
-        about: "(Required) One snapshot",
-    },
-    CliOption {
-        short: 'r',
-        long: "right",
-        value: Some("RIGHT"),
-        required: true,
-        about: "(Required) The other snapshot",
-    },
-    CliOption {
-        short: 'b',
-        long: "bytes",
-        value: Some("BYTETHRESHOLD"),
-        required: true,
-        about: "(Required) Show subtrees that differ by more bytes of data",
-    },
-    CliOption {
-        short: 'n',
-        long: "nodes",
-        value: Some("NODETHRESHOLD"),
-        required: true,
-        about: "(Required) Show subtrees that differ by more nodes",
-    },
-    CliOption {
-        short: 'd',
-        long: "debug",
-        value: None,
-        required: false,
-        about: "Show every comparison",
-    },
-    CliOption {
-        short: 'i',
-        long: "interactive",
-        value: None,
-        required: false,
-        about: "Ask for depths and paths",
-    },
-];
+const COMPARER_OPTIONS: OptionTable = OptionTable::free(&[
+    CliOption::valued("l", "(Required) One snapshot").long("left").value_name("LEFT").required(),
+    CliOption::valued("r", "(Required) The other snapshot")
+        .long("right")
+        .value_name("RIGHT")
+        .required(),
+    CliOption::valued("b", "(Required) Show subtrees that differ by more bytes of data")
+        .long("bytes")
+        .value_name("BYTETHRESHOLD")
+        .required(),
+    CliOption::valued("n", "(Required) Show subtrees that differ by more nodes")
+        .long("nodes")
+        .value_name("NODETHRESHOLD")
+        .required(),
+    CliOption::flag("d", "Show every comparison").long("debug"),
+    CliOption::flag("i", "Ask for depths and paths").long("interactive"),
+]);
+const COMPARER_USAGE: &str = "java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer";
 
 fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
-    let parsed = match commons_cli::parse(COMPARER_OPTIONS, arguments) {
+    let parsed = match COMPARER_OPTIONS.parse(arguments) {
         Ok(parsed) => parsed,
         Err(complaint) => {
             eprintln!("{complaint}");
-            say!(
-                "{}",
-                commons_cli::help(
-                    "java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer",
-                    COMPARER_OPTIONS
-                )
-                .trim_end()
-            );
+            print_help(COMPARER_USAGE, &COMPARER_OPTIONS);
             return Ok(EXIT_INVALID_INVOCATION);
         }
     };
@@ -291,14 +220,14 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
             .map_err(|_| Failure::unexpected(format!("-{option}: {text} is no number")))
     };
     let options = comparer::Options {
-        bytes: number('b')?,
-        nodes: number('n')?,
-        debug: parsed.has('d'),
-        interactive: parsed.has('i'),
+        bytes: number("b")?,
+        nodes: number("n")?,
+        debug: parsed.has("d"),
+        interactive: parsed.has("i"),
     };
     say!("Successfully parsed options!");
     compare_snapshots(
-        [parsed.value('l').unwrap_or_default(), parsed.value('r').unwrap_or_default()],
+        [parsed.value("l").unwrap_or_default(), parsed.value("r").unwrap_or_default()],
         options,
     )?;
     Ok(0)

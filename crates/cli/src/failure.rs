@@ -1,5 +1,6 @@
 //! Errors with zkCli's messages and exit codes.
 
+use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
 
 /// An error of a command.
@@ -17,6 +18,12 @@ pub enum Failure {
     /// An exception that Java's client does not catch, with its name and message. The process ends
     /// with 1, except on a terminal.
     Uncaught(String),
+}
+
+impl From<ParseError> for Failure {
+    fn from(error: ParseError) -> Self {
+        Self::refused(error.as_exception())
+    }
 }
 
 impl Failure {

@@ -14,7 +14,6 @@ pub mod health;
 mod invocation;
 pub mod manual;
 mod membership;
-mod options;
 mod path;
 mod session;
 mod shell;

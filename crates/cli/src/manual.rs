@@ -3,8 +3,8 @@
 
 use crate::commands::{BUILT_IN, JAVA, OURS};
 use crate::invocation;
-use crate::options::OptionRow;
 use crate::top;
+use oxkeeper_java_text::commons_cli::CliOption;
 
 /// An option or a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,10 +48,10 @@ pub fn options() -> Vec<Entry> {
 
 /// Returns all commands, sorted by name.
 pub fn commands() -> Vec<Entry> {
-    let option = |hyphens: &str, row: &OptionRow| {
+    let option = |hyphens: &str, row: &CliOption| {
         Entry::new(
             &format!("{hyphens}{}", row.name),
-            if row.has_value { "value" } else { "" },
+            if row.has_value() { "value" } else { "" },
             row.description,
         )
     };

@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
-pub mod commons_cli;
 pub mod comparer;
 pub mod earlier;
 pub mod formatter;

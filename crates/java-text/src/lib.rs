@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod commons_cli;
 pub mod date;
 pub mod json;
 pub mod properties;

@@ -14,8 +14,8 @@ mod write;
 
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::options::{self, Choice, Given, OptionRow, OptionTable};
 use crate::session::Session;
+use oxkeeper_java_text::commons_cli::{Choice, CliOption, OptionTable, Parsed};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::records::Stat;
 use serde_json::{Map, Value, json};
@@ -85,7 +85,7 @@ impl Context<'_> {
 /// The arguments of a command.
 pub struct Arguments {
     /// Parsed options and words.
-    pub given: Given,
+    pub given: Parsed,
     /// All words as typed, beginning with the command, without switches.
     pub typed: Vec<String>,
     switches: Vec<&'static str>,
@@ -96,7 +96,7 @@ pub struct Arguments {
 impl Arguments {
     /// Returns a word by its position behind the command, or an empty one.
     fn word(&self, at: usize) -> &str {
-        self.given.words.get(at).map_or("", String::as_str)
+        self.given.operands.get(at).map_or("", String::as_str)
     }
 
     /// Returns whether an option with two hyphens was given.
@@ -116,14 +116,13 @@ impl Arguments {
         context: &Context<'_>,
         advice: &str,
     ) -> Result<(), Failure> {
-        if self.given.words.len() > 2 {
+        if self.given.operands.len() > 2 {
             let name = self.command.name;
             context.console.error(&format!(
                 "'{name} path [watch]' has been deprecated. Please use '{advice}' instead."
             ));
             "-w".clone_into(&mut self.typed[2]);
-            self.given =
-                options::parse(&self.command.options, &self.typed).map_err(Failure::refused)?;
+            self.given = self.command.options.parse(&self.typed)?;
         }
         Ok(())
     }
@@ -153,7 +152,7 @@ pub struct Command {
     /// Options of Java's client, or of a command that it does not have.
     pub options: OptionTable,
     /// Options with two hyphens, which Java's client does not have.
-    pub switches: &'static [OptionRow],
+    pub switches: &'static [CliOption],
     words: Words,
     /// Whether the usage text describes the options.
     explains_options: bool,
@@ -198,11 +197,11 @@ impl Command {
     ) -> Result<(), Failure> {
         let switches = self.take_switches(&mut typed);
         let given = match self.words {
-            Words::Ignored => Given::default(),
-            _ => options::parse(&self.options, &typed).map_err(Failure::refused)?,
+            Words::Ignored => Parsed::default(),
+            _ => self.options.parse(&typed)?,
         };
         let arguments = Arguments { given, typed, switches, command: self };
-        let count = arguments.given.words.len();
+        let count = arguments.given.operands.len();
         let fits = match self.words {
             Words::Ignored | Words::Any => true,
             Words::Least(least) => count >= least,
@@ -212,19 +211,19 @@ impl Command {
     }
 }
 
-const fn flag(name: &'static str, description: &'static str) -> OptionRow {
-    OptionRow { name, has_value: false, description }
+const fn flag(name: &'static str, description: &'static str) -> CliOption {
+    CliOption::flag(name, description)
 }
 
-const fn value(name: &'static str, description: &'static str) -> OptionRow {
-    OptionRow { name, has_value: true, description }
+const fn value(name: &'static str, description: &'static str) -> CliOption {
+    CliOption::valued(name, description)
 }
 
 const fn command(
     name: &'static str,
     about: &'static str,
     arguments: &'static str,
-    options: &'static [OptionRow],
+    options: &'static [CliOption],
     words: Words,
     run: fn(&Context<'_>, Arguments) -> Result<(), Failure>,
 ) -> Command {
@@ -249,23 +248,23 @@ pub const BUILT_IN: &[(&str, &str, &str)] = &[
     ("redo", "cmdno", "Run a command of the history again"),
 ];
 
-const LS: &[OptionRow] =
+const LS: &[CliOption] =
     &[flag("?", "help"), flag("s", "stat"), flag("w", "watch"), flag("R", "recurse")];
-const GET: &[OptionRow] = &[
+const GET: &[CliOption] = &[
     flag("s", "Print znode stats additionally"),
     flag("w", "Watch for changes on the znode"),
     flag("b", "Output data in base64 format"),
     flag("x", "Output data in hexdump format"),
 ];
-const VALUE: OptionRow = flag("value", "Print the data alone and unchanged, for scripts and files");
-const SET: &[OptionRow] = &[
+const VALUE: CliOption = flag("value", "Print the data alone and unchanged, for scripts and files");
+const SET: &[CliOption] = &[
     flag("s", "Print znode stats additionally"),
     value("v", "Set with an expected version"),
     flag("b", "Supply data in base64 format"),
 ];
-const CREATE: &[OptionRow] =
+const CREATE: &[CliOption] =
     &[flag("e", "ephemeral"), flag("s", "sequential"), flag("c", "container"), value("t", "ttl")];
-const REMOVE_WATCHES: &[OptionRow] = &[
+const REMOVE_WATCHES: &[CliOption] = &[
     flag("c", "child watcher type"),
     flag("d", "data watcher type"),
     flag("p", "persistent watcher type"),
@@ -273,7 +272,7 @@ const REMOVE_WATCHES: &[OptionRow] = &[
     flag("a", "any watcher type"),
     flag("l", "remove locally when there is no server connection"),
 ];
-const RECONFIG: &[OptionRow] = &[
+const RECONFIG: &[CliOption] = &[
     flag("s", "stats"),
     value("v", "required current config version"),
     value("file", "path of config file to parse for membership"),
@@ -283,13 +282,13 @@ const RECONFIG: &[OptionRow] = &[
 ];
 const RECONFIG_ARGUMENTS: &str = "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | [-add \
      serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]";
-const SET_QUOTA: &[OptionRow] = &[
+const SET_QUOTA: &[CliOption] = &[
     value("n", "num soft quota"),
     value("b", "bytes soft quota"),
     value("N", "num hard quota"),
     value("B", "bytes hard quota"),
 ];
-const DELETE_QUOTA: &[OptionRow] = &[
+const DELETE_QUOTA: &[CliOption] = &[
     flag("n", "num soft quota"),
     flag("b", "bytes soft quota"),
     flag("N", "num hard quota"),

@@ -17,7 +17,7 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
             .print(&format!("usage: ls [options] path\n{}", arguments.command.options.help()));
     }
     arguments.retain_old_watch_form(context, "ls [-w] path")?;
-    if arguments.given.words.len() < 2 {
+    if arguments.given.operands.len() < 2 {
         return Err(arguments.usage());
     }
     let (path, watch) = (arguments.word(1), arguments.given.has("w"));
@@ -110,7 +110,7 @@ pub(super) fn all_children_number(
 }
 
 pub(super) fn ephemerals(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let prefix = if arguments.given.words.len() < 2 { "/" } else { arguments.word(1) };
+    let prefix = if arguments.given.operands.len() < 2 { "/" } else { arguments.word(1) };
     let paths = context.session.ephemerals(prefix)?;
     context.say(|| text::list(&paths), || json!({"prefix": prefix, "ephemerals": paths}));
     Ok(())

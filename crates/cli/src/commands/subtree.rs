@@ -83,7 +83,7 @@ fn owner_text(stat: &Stat) -> String {
 pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.word(1);
     path::validate(root, false).map_err(CallError::Path)?;
-    let file = arguments.given.words.get(2);
+    let file = arguments.given.operands.get(2);
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
         Some(file) => {

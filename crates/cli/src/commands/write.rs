@@ -47,8 +47,8 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         (false, false, false, true) => CreateMode::PERSISTENT_WITH_TTL,
         (false, false, false, false) => CreateMode::PERSISTENT,
     };
-    let data = given.words.get(2).map(String::as_bytes);
-    let acl = match given.words.get(3) {
+    let data = given.operands.get(2).map(String::as_bytes);
+    let acl = match given.operands.get(3) {
         Some(acl) => super::acl::parse(context, acl),
         None => Acl::open(),
     };
@@ -140,7 +140,7 @@ fn signed_hex(byte: u8) -> String {
 }
 
 pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    if arguments.given.words.len() > 2 {
+    if arguments.given.operands.len() > 2 {
         let advice = "'delete path [version]' has been deprecated. Please use 'delete [-v \
                       version] path' instead.";
         context.console.error(advice);

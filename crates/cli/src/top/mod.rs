@@ -10,9 +10,9 @@ mod question;
 use crate::ask::{self, AdminPort};
 use crate::failure::Failure;
 use crate::invocation::security_of_admin_servers;
-use crate::options::{self, OptionRow, OptionTable};
 use crate::text;
 use oxkeeper_driver::Properties;
+use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use picture::Picture;
 use question::Server;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -25,23 +25,14 @@ pub const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port]";
 
 /// The options.
 pub const OPTIONS: OptionTable = OptionTable::free(&[
-    OptionRow {
-        name: "a",
-        has_value: true,
-        description: "Port of the AdminServer, or a port for each server, separated by commas; \
+    CliOption::valued(
+        "a",
+        "Port of the AdminServer, or a port for each server, separated by commas; \
                       default 8080",
-    },
-    OptionRow {
-        name: "i",
-        has_value: true,
-        description: "Seconds between two pictures, default 2",
-    },
-    OptionRow { name: "n", has_value: true, description: "End after so many pictures" },
-    OptionRow {
-        name: "b",
-        has_value: false,
-        description: "Print one picture after the other, for a file or a pipe",
-    },
+    ),
+    CliOption::valued("i", "Seconds between two pictures, default 2"),
+    CliOption::valued("n", "End after so many pictures"),
+    CliOption::flag("b", "Print one picture after the other, for a file or a pipe"),
 ]);
 
 /// Shows the ensemble until the user presses a key. Without a terminal it prints one picture, or as
@@ -57,8 +48,8 @@ pub fn run(
     is_terminal: bool,
 ) -> Result<(), Failure> {
     let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
-    let given = options::parse(&OPTIONS, words).map_err(Failure::refused)?;
-    if !given.words.is_empty() {
+    let given = OPTIONS.parse(words)?;
+    if !given.operands.is_empty() {
         return Err(usage());
     }
     let interval: f64 = given.value("i").map_or(Ok(2.0), str::parse).map_err(|_| usage())?;
