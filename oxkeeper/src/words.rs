@@ -5,7 +5,6 @@ use oxkeeper_cli::health::{self, Finding, Health};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 /// Java's limit.
@@ -45,45 +44,25 @@ pub fn address(text: &str) -> Result<(String, u16), Failure> {
 pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<String, Failure> {
     let shown =
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
-        Ok(addresses) => addresses.collect(),
-        // Some containers have no /etc/hosts.
-        Err(_) if host == "localhost" => {
-            vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
-        }
-        Err(_) => {
-            return Err(Failure::unexpected(format!("{host}: no address is known for this name")));
-        }
-    };
     let security = Security::of_process();
-    let mut reason = format!("{host}: no address is known for this name");
-    for address in addresses {
-        match oxkeeper_driver::ask(&security, host, address, word, timeout) {
-            // Java's TLS ports close plain connections without a word.
-            Ok(answer) if answer.is_empty() && !security.has_tls() => {
-                return Err(Failure::unexpected(format!(
-                    "{shown}: it closed the connection without an answer. If this is its \
-                     secureClientPort, add {}",
-                    security::HINT
-                )));
-            }
-            Ok(answer) => return Ok(answer),
-            Err(error) => {
-                reason = match error.kind() {
-                    ErrorKind::ConnectionRefused => {
-                        format!(
-                            "{shown}: nothing listens there. Is the server running, and is this \
-                             its clientPort?"
-                        )
-                    }
-                    ErrorKind::TimedOut => {
-                        format!("{shown}: no answer within {} ms", timeout.as_millis())
-                    }
-                    _ => format!("{shown}: {error}"),
-                };
-            }
-        }
-    }
+    let reason = match oxkeeper_driver::ask_host(&security, host, port, word, timeout) {
+        // Java's TLS ports close plain connections without an answer.
+        Ok(answer) if answer.is_empty() && !security.has_tls() => format!(
+            "{shown}: it closed the connection without an answer. If this is its \
+             secureClientPort, add {}",
+            security::HINT
+        ),
+        Ok(answer) => return Ok(answer),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound => format!("{host}: no address is known for this name"),
+            ErrorKind::ConnectionRefused => format!(
+                "{shown}: nothing listens there. Is the server running, and is this its \
+                 clientPort?"
+            ),
+            ErrorKind::TimedOut => format!("{shown}: no answer within {} ms", timeout.as_millis()),
+            _ => format!("{shown}: {error}"),
+        },
+    };
     Err(Failure::unexpected(reason))
 }
 

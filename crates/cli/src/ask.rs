@@ -5,8 +5,7 @@ use crate::health::Health;
 use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
-use std::io::{self, Read, Write};
-use std::net::ToSocketAddrs;
+use std::io::{self, Write};
 use std::time::Duration;
 
 /// Port of an AdminServer if its configuration names no other.
@@ -15,11 +14,12 @@ pub const ADMIN_PORT: u16 = 8080;
 pub const NOT_SERVING: &str = "not currently serving requests";
 /// Timeout to connect, and for each read.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Length at which an answer is cut off. That is enough for some 60,000 clients.
-const LONGEST_ANSWER_BYTES: u64 = 16 << 20;
 
-fn host_of(server: &str) -> &str {
-    server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']'])
+/// Splits `host:port` or `[address]:port`.
+fn host_and_port(server: &str) -> io::Result<(&str, u16)> {
+    let invalid = |text| io::Error::new(io::ErrorKind::InvalidInput, text);
+    let (host, port) = server.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
+    Ok((host.trim_matches(['[', ']']), port.parse().map_err(|_| invalid("invalid port value"))?))
 }
 
 /// Sends a four-letter word to `host:port`, and returns the answer. It goes over TLS if this
@@ -28,41 +28,17 @@ fn host_of(server: &str) -> &str {
 /// # Errors
 /// The server cannot be reached, or does not answer in time.
 pub fn word(server: &str, word: &str) -> io::Result<String> {
-    let (security, host) = (Security::of_process(), host_of(server));
-    let mut last_error = io::Error::other("the name has no address");
-    for address in server.to_socket_addrs()? {
-        match oxkeeper_driver::ask(&security, host, address, word, TIMEOUT) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
+    let (host, port) = host_and_port(server)?;
+    oxkeeper_driver::ask_host(&Security::of_process(), host, port, word, TIMEOUT)
 }
 
 /// Sends a request to `host:port`, and returns what comes until the server closes the connection.
 fn exchange(security: &Security, server: &str, request: &str) -> io::Result<String> {
-    let mut last_error = io::Error::other("the name has no address");
-    for address in server.to_socket_addrs()? {
-        match Connection::open(security, host_of(server), address, TIMEOUT) {
-            Ok(mut stream) => {
-                stream.write_all(request.as_bytes())?;
-                stream.flush()?;
-                let mut answer = Vec::new();
-                match stream.take(LONGEST_ANSWER_BYTES).read_to_end(&mut answer) {
-                    // Input that a server has not read makes it reset the connection behind its
-                    // answer.
-                    Err(error)
-                        if answer.is_empty() || error.kind() != io::ErrorKind::ConnectionReset =>
-                    {
-                        return Err(error);
-                    }
-                    _ => return Ok(String::from_utf8_lossy(&answer).into_owned()),
-                }
-            }
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
+    let (host, port) = host_and_port(server)?;
+    let mut connection = Connection::open_host(security, host, port, TIMEOUT)?;
+    connection.write_all(request.as_bytes())?;
+    connection.flush()?;
+    connection.read_answer()
 }
 
 /// Where AdminServers are, and how they are reached if they take TLS alone.
@@ -204,6 +180,7 @@ pub fn why_no_session(server: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Read;
     use std::net::TcpListener;
     use std::thread;
 

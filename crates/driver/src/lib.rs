@@ -4,7 +4,7 @@
 //! - [`Handle`] is the asynchronous interface below it, which the C library and the load generator
 //!   use: any thread submits requests, and a [`Sink`] gets all replies and events in batches.
 //! - [`Security`] is TLS and SASL for both, made from the [`Properties`] of Java's client.
-//! - [`ask`] asks a server a four-letter word.
+//! - [`ask`] and [`ask_host`] ask a server a four-letter word.
 
 #![forbid(unsafe_code)]
 
@@ -23,7 +23,7 @@ pub use oxkeeper_client::{Batch, Delivery};
 pub use oxkeeper_proto::ErrorCode;
 pub use properties::Properties;
 pub use security::{Security, SecurityError};
-pub use word::{Connection, ask};
+pub use word::{Connection, ask, ask_host};
 pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending, ZooKeeper};
 
 /// The types of requests and events, so that callers need no dependency on this crate.

@@ -1,16 +1,15 @@
-//! Connections whose calls block, and four-letter words on them.
+//! Blocking connections, and four-letter words sent over them.
 
 use crate::Security;
 use crate::tls::{self, TlsLayer};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// The longest answer that is read. `cons` and `dump` of a large server have some megabytes.
 const LONGEST_ANSWER_BYTES: u64 = 64 << 20;
 
-/// A connection to a server, plain or over TLS. Its calls block, together no longer than a time
-/// limit.
+/// A blocking connection to a server, plain or over TLS. All calls share one deadline.
 pub struct Connection {
     socket: TcpStream,
     tls: Option<TlsLayer>,
@@ -51,6 +50,36 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Connects to the first address of a host that accepts. The time limit applies to each.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NotFound`] if the name has no address; otherwise the error of
+    /// [`Connection::open`] for the last address.
+    pub fn open_host(
+        security: &Security,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        try_addresses(host, port, |address| Self::open(security, host, address, timeout))
+    }
+
+    /// Reads until the server closes the connection, but no more than 64 MiB. Invalid UTF-8 becomes
+    /// U+FFFD.
+    ///
+    /// # Errors
+    /// As [`Connection::open`].
+    pub fn read_answer(self) -> io::Result<String> {
+        let mut answer = Vec::new();
+        match self.take(LONGEST_ANSWER_BYTES).read_to_end(&mut answer) {
+            // A server that closes with unread input resets the connection after its answer.
+            Err(error) if error.kind() != ErrorKind::ConnectionReset || answer.is_empty() => {
+                Err(error)
+            }
+            _ => Ok(String::from_utf8_lossy(&answer).into_owned()),
+        }
+    }
+
     fn left(&self) -> io::Result<Duration> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
@@ -86,7 +115,7 @@ impl Connection {
     }
 }
 
-/// Names a passed time limit as such.
+/// Turns `WouldBlock`, by which a socket reports its timeout, into `TimedOut`.
 fn clear(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
@@ -141,10 +170,44 @@ pub fn ask(
         // As nc does: some servers answer only when our side is closed.
         let _ = connection.socket.shutdown(Shutdown::Write);
     }
-    let mut answer = Vec::new();
-    match (&mut connection).take(LONGEST_ANSWER_BYTES).read_to_end(&mut answer) {
-        // Unread input makes some servers reset the connection behind their answer.
-        Err(error) if error.kind() != ErrorKind::ConnectionReset || answer.is_empty() => Err(error),
-        _ => Ok(String::from_utf8_lossy(&answer).into_owned()),
+    connection.read_answer()
+}
+
+/// Asks a four-letter word at each address of a host, until one answers. The time limit applies to
+/// each.
+///
+/// # Errors
+/// As [`Connection::open_host`].
+pub fn ask_host(
+    security: &Security,
+    host: &str,
+    port: u16,
+    word: &str,
+    timeout: Duration,
+) -> io::Result<String> {
+    try_addresses(host, port, |address| ask(security, host, address, word, timeout))
+}
+
+/// Returns the first success at an address of a host, or the last error.
+fn try_addresses<T>(
+    host: &str,
+    port: u16,
+    attempt: impl Fn(SocketAddr) -> io::Result<T>,
+) -> io::Result<T> {
+    let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
+        Ok(addresses) => addresses.collect(),
+        // Some containers have no /etc/hosts.
+        Err(_) if host == "localhost" => {
+            vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
+        }
+        Err(error) => return Err(io::Error::new(ErrorKind::NotFound, error)),
+    };
+    let mut last_error = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    for address in addresses {
+        match attempt(address) {
+            Ok(done) => return Ok(done),
+            Err(error) => last_error = error,
+        }
     }
+    Err(last_error)
 }
