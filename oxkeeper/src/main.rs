@@ -33,9 +33,9 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let mut arguments = Vec::new();
-    let mut words = std::env::args_os();
-    let program = words.next().unwrap_or_default().to_string_lossy().into_owned();
-    for argument in words {
+    let mut given = std::env::args_os();
+    let program = given.next().unwrap_or_default().to_string_lossy().into_owned();
+    for argument in given {
         match argument.into_string() {
             Ok(argument) => arguments.push(argument),
             Err(odd) => {

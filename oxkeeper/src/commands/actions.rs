@@ -1,0 +1,362 @@
+//! What the subcommands do with their parsed arguments. Each returns the exit code.
+
+use super::{SUBCOMMANDS, command_of, program};
+use crate::calendar::{Local, parse_time_ms};
+use crate::{java, load, manual, preflight, words};
+use clap::ArgMatches;
+use oxkeeper_datadir::txnlog::{self, Recovery};
+use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
+use oxkeeper_java_text::properties;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::Directories;
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
+    matches.get_one::<String>(name).map(String::as_str)
+}
+
+fn texts(matches: &ArgMatches, name: &str) -> Vec<String> {
+    matches.get_many::<String>(name).into_iter().flatten().cloned().collect()
+}
+
+fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a Path> {
+    matches.get_one::<PathBuf>(name).map(PathBuf::as_path)
+}
+
+fn wait(matches: &ArgMatches) -> Duration {
+    Duration::from_millis(*matches.get_one::<u64>("timeout").expect("it has a default"))
+}
+
+fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
+    let data = data.expect("required").to_owned();
+    Directories { log: log.map_or_else(|| data.clone(), Path::to_owned), data }
+}
+
+fn zxid(text: &str) -> Result<Zxid, Failure> {
+    let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0).map(Zxid);
+    zxid.ok_or_else(|| {
+        Failure::usage(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
+    })
+}
+
+pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
+    let number = |name| *matches.get_one::<u32>(name).expect("it has a default") as usize;
+    load::run(&load::Load {
+        servers: text(matches, "servers").expect("it has a default").to_owned(),
+        sessions: number("sessions"),
+        outstanding: number("outstanding"),
+        duration: Duration::from_secs(number("seconds") as u64),
+        data_bytes: number("bytes"),
+        znodes: number("znodes"),
+    })
+}
+
+pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
+    words::status(&texts(matches, "server"), wait(matches))
+}
+
+pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
+    let (host, port) = words::address(text(matches, "server").expect("it has a default"))?;
+    let word = text(matches, "word").expect("required");
+    if word.len() != 4 {
+        return Err(Failure::usage(format!("{word} has not four letters")));
+    }
+    // ZooKeeper's servers print the paths of watches as clients sent them, with any control
+    // characters, which a terminal would act on.
+    let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    let answer = words::ask(&host, port, word, wait(matches))?.replace(is_control, "\u{fffd}");
+    let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
+    io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
+    Ok(0)
+}
+
+pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
+    let calendar = Local::new();
+    let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+    let mut code = 0;
+    for file in texts(matches, "file") {
+        let path = Path::new(&file);
+        let done = if matches.get_flag("verify") {
+            txnlog::verify(path).and_then(|verdict| {
+                let range = verdict
+                    .zxids
+                    .map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
+                let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+                writeln!(out, "{file}: {word}: {} transactions{range}", verdict.records)?;
+                for line in verdict.problem.iter().chain(&verdict.note) {
+                    writeln!(out, "  {line}")?;
+                }
+                Ok(u8::from(verdict.problem.is_some()))
+            })
+        } else if matches.get_flag("chop") {
+            let zxid = zxid(text(matches, "zxid").expect("required by --chop"))?;
+            txnlog::chop(path, zxid, &mut out, &mut io::stderr())
+                .map(|done| if done { 0 } else { oxkeeper_datadir::EXIT_INVALID_INVOCATION })
+        } else if matches.get_flag("recover") {
+            let recovery =
+                Recovery { yes: matches.get_flag("yes"), verbose: matches.get_flag("verbose") };
+            txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out)
+                .map(|()| 0)
+        } else {
+            txnlog::dump(path, &calendar, &mut out).map(|()| 0)
+        };
+        out.flush()?;
+        code = code.max(done?);
+    }
+    Ok(code)
+}
+
+pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
+    let files = texts(matches, "file");
+    if matches.get_flag("compare") {
+        let [left, right] = files.as_slice() else {
+            return Err(Failure::usage("--compare takes two files"));
+        };
+        let number = |name| *matches.get_one::<i32>(name).expect("it has a default");
+        let options = comparer::Options {
+            bytes: number("bytes"),
+            nodes: number("nodes"),
+            debug: false,
+            interactive: false,
+        };
+        java::compare_snapshots([left, right], options)?;
+        return Ok(0);
+    }
+    let mut code = 0;
+    for file in files {
+        if matches.get_flag("verify") {
+            let verdict = snapshot::verify(Path::new(&file))?;
+            let word = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+            let digest = verdict.digest.map_or(String::new(), |digest| {
+                format!(", digest {:#x} at {}", digest.digest, digest.zxid)
+            });
+            say!("{file}: {word}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
+            for line in verdict.problem.iter().chain(&verdict.note) {
+                say!("  {line}");
+            }
+            code = code.max(u8::from(verdict.problem.is_some()));
+        } else if let Some(start) = text(matches, "summary") {
+            java::summarise(
+                &file,
+                start,
+                *matches.get_one::<i32>("depth").expect("it has a default"),
+            )?;
+        } else {
+            java::show_snapshot(&file, matches.get_flag("data"), matches.get_flag("json"))?;
+        }
+    }
+    Ok(code)
+}
+
+pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
+    let source = places(matches, "from")?.expect("one of them is required");
+    let target = path(matches, "to").expect("required");
+    let mut shipping = backup::Backup::open(source, target)?;
+    let is_once = matches.get_flag("once");
+    let interval =
+        Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
+    let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
+    loop {
+        let pass = shipping.pass(retain)?;
+        for note in &pass.notes {
+            eprintln!("{note}");
+        }
+        if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
+            shipping.retain(retain, &Local::new())?;
+        }
+        if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
+            let through = pass
+                .through
+                .map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
+            say!(
+                "{through}: {} transactions and {} snapshots shipped",
+                pass.transactions,
+                pass.snapshots.len()
+            );
+            io::stdout().flush()?;
+        }
+        if is_once {
+            return Ok(0);
+        }
+        std::thread::sleep(interval);
+    }
+}
+
+pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
+    let local = Local::new();
+    let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
+    let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
+        (Some(text), _) => restore::Point::Zxid(zxid(text)?),
+        (_, Some(text)) => restore::Point::Time(parse_time_ms(text, &local).ok_or_else(|| {
+            Failure::usage(format!("{text} is no time: give it as 2026-11-23T03:45:32Z"))
+        })?),
+        _ => restore::Point::End,
+    };
+    let mut restored = restore::build(&from, point, matches.get_flag("ignore-digests"), &local)?;
+    for note in &restored.notes {
+        eprintln!("{note}");
+    }
+    let at =
+        restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
+    say!(
+        "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
+         digests of which match",
+        restored.zxid,
+        restored.tree.node_count() - 1,
+        restored.tree.session_count(),
+        restored.tree.digest(),
+        restored.snapshot,
+        restored.transactions,
+        restored.digests_matched
+    );
+    if let Some(to) = places(matches, "to")? {
+        let is_member = matches.get_flag("member")
+            || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
+        let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };
+        let written = restore::write(&mut restored, &to, may_hold)?;
+        say!("written and read back: {}", written.display());
+    }
+    Ok(0)
+}
+
+/// Returns a server's directories: those in `--config`, or the one in `name` and `--log-dir`.
+fn places(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
+    match (path(matches, "config"), path(matches, name)) {
+        (Some(config), _) => directories_of(config).map(Some),
+        (None, data) => Ok(data.map(|data| directories(Some(data), path(matches, "log-dir")))),
+    }
+}
+
+/// Whether a configuration belongs to a member of an ensemble.
+fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
+    let entries = entries_of(file)?;
+    let has = |key: &str, value: &str| {
+        entries
+            .iter()
+            .any(|entry| properties::trim(&entry.key) == key && entry.value.contains(value))
+    };
+    let servers =
+        entries.iter().filter(|entry| properties::trim(&entry.key).starts_with("server.")).count();
+    Ok(servers > 1 || has("dynamicConfigFile", "") || has("standaloneEnabled", "false"))
+}
+
+fn entries_of(file: &Path) -> Result<Vec<properties::Entry>, Failure> {
+    let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
+    properties::parse(&bytes)
+        .map_err(|error| Failure::usage(format!("{}:{}: {error}", file.display(), error.line)))
+}
+
+/// Returns the directories in a configuration. The rest of it may be incomplete or from a later
+/// version.
+pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
+    let entries = entries_of(file)?;
+    let value = |key: &str| {
+        let entry = entries.iter().rev().find(|entry| properties::trim(&entry.key) == key)?;
+        let value = properties::trim(&entry.value);
+        (!value.is_empty()).then(|| PathBuf::from(value))
+    };
+    let Some(data) = value("dataDir") else {
+        return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
+    };
+    Ok(Directories { log: value("dataLogDir").unwrap_or_else(|| data.clone()), data })
+}
+
+pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
+    let places = match path(matches, "config") {
+        Some(config) => directories_of(config)?,
+        None => directories(path(matches, "data-dir"), path(matches, "log-dir")),
+    };
+    for directory in [&places.data, &places.log] {
+        if !directory.is_dir() {
+            return Err(Failure::unexpected(format!(
+                "Path '{}' does not exist. ",
+                directory.display()
+            )));
+        }
+    }
+    java::clean_up(
+        &places.log,
+        &places.data,
+        *matches.get_one::<i32>("count").expect("it has a default"),
+    )?;
+    Ok(0)
+}
+
+pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
+    let config = match path(matches, "configfile") {
+        Some(config) => config.to_owned(),
+        // The values that the scripts set.
+        None => match std::env::var_os("ZOOCFG").filter(|file| !file.is_empty()) {
+            Some(config) => config.into(),
+            None => return Err(Failure::usage("say which configuration: --configfile=zoo.cfg")),
+        },
+    };
+    // ZooKeeper's message, which it also prints on standard output.
+    if !config.exists() {
+        say!("Unable to find config file at {}", config.display());
+        return Ok(1);
+    }
+    let places = match directories_of(&config) {
+        Ok(places) => places,
+        Err(failure) => {
+            say!("{failure}");
+            return Ok(1);
+        }
+    };
+    let log = (places.log != places.data).then_some(places.log.as_path());
+    let request = initialize::Request {
+        data: &places.data,
+        log,
+        my_id: text(matches, "myid"),
+        force: matches.get_flag("force"),
+    };
+    match initialize::initialize(&request, &mut io::stdout()) {
+        // As in ZooKeeper, messages are part of the output.
+        Err(failure) if failure.exit_code != 0 => {
+            say!("{failure}");
+            Ok(failure.exit_code)
+        }
+        _ => Ok(0),
+    }
+}
+
+pub(super) fn check(matches: &ArgMatches) -> Result<u8, Failure> {
+    preflight::run(
+        Path::new(text(matches, "config").expect("required")),
+        &texts(matches, "define"),
+        !matches.get_flag("offline"),
+    )
+}
+
+pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
+    let algorithm = text(matches, "algorithm").expect("it has a default");
+    let show = |user: &str| {
+        if !user.contains(':') {
+            return Err(Failure::usage("user and password are given as USER:PASSWORD"));
+        }
+        say!("{}", java::digest(algorithm, user)?);
+        Ok(())
+    };
+    let given = texts(matches, "user");
+    given.iter().try_for_each(|user| show(user))?;
+    if given.is_empty() {
+        io::stdin().lines().try_for_each(|line| show(&line?))?;
+    }
+    Ok(0)
+}
+
+pub(super) fn completions(matches: &ArgMatches) -> Result<u8, Failure> {
+    let shell = *matches.get_one::<clap_complete::Shell>("shell").expect("required");
+    let mut text = Vec::new();
+    clap_complete::generate(shell, &mut program(), "oxkeeper", &mut text);
+    io::stdout().write_all(&text)?;
+    Ok(0)
+}
+
+pub(super) fn write_manual(matches: &ArgMatches) -> Result<u8, Failure> {
+    let subcommands = SUBCOMMANDS.iter().map(command_of).collect();
+    manual::write(path(matches, "to").expect("it has a default"), program(), subcommands)?;
+    Ok(0)
+}

@@ -1,0 +1,371 @@
+//! The arguments and help texts of the subcommands, a function for each.
+
+use crate::security;
+use clap::{Arg, ArgAction, Command, value_parser};
+use std::path::PathBuf;
+
+fn flag(name: &'static str, short: char, help: &'static str) -> Arg {
+    Arg::new(name).long(name).short(short).action(ArgAction::SetTrue).help(help)
+}
+
+fn switch(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value).help(help)
+}
+
+fn path_option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    option(name, value, help)
+        .value_parser(value_parser!(PathBuf))
+        .value_hint(clap::ValueHint::AnyPath)
+}
+
+fn files(help: &'static str) -> Arg {
+    Arg::new("file")
+        .value_name("FILE")
+        .num_args(1..)
+        .required(true)
+        .value_hint(clap::ValueHint::FilePath)
+        .help(help)
+}
+
+fn timeout() -> Arg {
+    option("timeout", "MS", "How long to wait for an answer")
+        .value_parser(value_parser!(u64).range(1..))
+        .default_value("5000")
+}
+
+pub(super) fn server(command: Command) -> Command {
+    command
+        .override_usage(
+            "oxkeeper server [-Dkey=value ...] [zoo.cfg]\n       oxkeeper server [-Dkey=value \
+             ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+        )
+        .arg(
+            Arg::new("arguments")
+                .num_args(0..)
+                .trailing_var_arg(true)
+                .allow_hyphen_values(true)
+                .value_hint(clap::ValueHint::FilePath)
+                .help("zoo.cfg, or port and data directory"),
+        )
+        .after_help(
+            "Without arguments: standalone on port 2181 with its data in ./data. -Dkey=value sets \
+             an option that zoo.cfg has not; the variables SERVER_JVMFLAGS and JVMFLAGS may hold \
+             such words, too. All options: man zoo.cfg, or docs/configuration.md. `oxkeeper \
+             preflight` checks a configuration first.",
+        )
+}
+
+pub(super) fn bench(command: Command) -> Command {
+    let number = |name: &'static str, default: &'static str, help: &'static str| {
+        option(name, "N", help)
+            .value_parser(value_parser!(u32).range(1..=1_000_000))
+            .default_value(default)
+    };
+    command
+        .arg(
+            Arg::new("servers")
+                .value_name("HOST:PORT[,HOST:PORT...][/PATH]")
+                .default_value("localhost:2181")
+                .help("Servers to measure; the znodes are made below PATH, which must exist"),
+        )
+        .arg(number("seconds", "5", "Time for each kind of request"))
+        .arg(number("sessions", "16", "Sessions"))
+        .arg(number("outstanding", "1", "Requests in flight on each session"))
+        .arg(number("znodes", "1000", "Znodes that are read and written"))
+        .arg(number("bytes", "100", "Length of their data"))
+        .after_help(
+            "It loads the servers as fast as they answer: clients that work there at the same \
+             time get slower. All znodes are ephemeral, below /oxkeeper-bench-PID, and are \
+             removed at the end. The exit code is 1 if requests failed.\n\nDevelopers compare \
+             servers with `oxkeeper bench compare`, `ensemble`, `load` and others; `oxkeeper \
+             bench compare --help` lists them. These need the program oxkeeper-bench, which \
+             `cargo install --path dev/bench` builds from the sources.",
+        )
+}
+
+pub(super) fn status(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("server")
+                .value_name("HOST:PORT")
+                .num_args(0..)
+                .default_value("localhost:2181")
+                .help("Servers to ask, or a connection string"),
+        )
+        .arg(timeout())
+        .after_help(format!(
+            "Below them stands what is wrong, since when, and what to do, as far as Oxkeeper \
+             servers say. The exit code is 1 if any of them does not serve reads and writes.\n\n{}",
+            security::HELP
+        ))
+}
+
+pub(super) fn word(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("word")
+                .value_name("WORD")
+                .required(true)
+                .help("ruok, srvr, stat, mntr, conf, cons, dump, envi, wchs, isro, ..."),
+        )
+        .arg(
+            Arg::new("server")
+                .value_name("HOST:PORT")
+                .default_value("localhost:2181")
+                .help("The server"),
+        )
+        .arg(timeout())
+        .after_help(security::HELP)
+}
+
+pub(super) fn txnlog(command: Command) -> Command {
+    command
+        .arg(flag("dump", 'd', "Print every transaction (what is done without options)"))
+        .arg(flag("recover", 'r', "Write a copy with right checksums to FILE.fixed"))
+        .arg(flag(
+            "verbose",
+            'v',
+            "With --recover: print every transaction, not just repaired ones",
+        ))
+        .arg(flag("yes", 'y', "With --recover: repair every checksum without asking"))
+        .arg(
+            flag("chop", 'c', "Write the transactions up to --zxid to FILE.chopped<zxid>")
+                .requires("zxid"),
+        )
+        .arg(
+            option(
+                "zxid",
+                "ZXID",
+                "With --chop: the last one to keep, as 0x100000005 or in decimal",
+            )
+            .short('z'),
+        )
+        .arg(
+            switch("verify", "Judge each file: checksums, end marks, an order without holes")
+                .conflicts_with_all(["dump", "recover", "chop"]),
+        )
+        .arg(files("log.<zxid>"))
+}
+
+pub(super) fn snapshot(command: Command) -> Command {
+    command
+        .arg(flag("data", 'd', "Show each node's data as base64"))
+        .arg(switch("json", "Show sizes in the format of ncdu").conflicts_with("data"))
+        .arg(
+            switch("verify", "Judge each file: header, nodes, checksums, digest")
+                .conflicts_with_all(["data", "json"]),
+        )
+        .arg(
+            switch("compare", "Show which subtrees of two files differ")
+                .conflicts_with_all(["data", "json", "verify"]),
+        )
+        .arg(
+            option("bytes", "N", "With --compare: by more bytes of data than this")
+                .value_parser(value_parser!(i32))
+                .default_value("0"),
+        )
+        .arg(
+            option("nodes", "N", "With --compare: by more nodes than this")
+                .value_parser(value_parser!(i32))
+                .default_value("0"),
+        )
+        .arg(
+            option(
+                "summary",
+                "PATH",
+                "Show how many nodes and bytes lie below PATH and its children",
+            )
+            .conflicts_with_all(["data", "json", "verify", "compare"]),
+        )
+        .arg(
+            option("depth", "N", "With --summary: levels that are shown, 0 for all")
+                .value_parser(value_parser!(i32))
+                .default_value("1"),
+        )
+        .arg(files("snapshot.<zxid>, also with .gz or .snappy"))
+}
+
+pub(super) fn backup(command: Command) -> Command {
+    command
+        .arg(
+            path_option(
+                "config",
+                "ZOO.CFG",
+                "The server's configuration, which names its directories",
+            )
+            .conflicts_with_all(["from", "log-dir"]),
+        )
+        .arg(
+            path_option("from", "DIR", "The server's dataDir, in place of --config")
+                .required_unless_present("config"),
+        )
+        .arg(path_option("log-dir", "DIR", "The server's dataLogDir, if it has one"))
+        .arg(path_option("to", "DIR", "Where the backup is, or is to be").required(true))
+        .arg(switch("once", "Ship what is there, and end"))
+        .arg(
+            option("interval", "MS", "How often to look for more")
+                .value_parser(value_parser!(u64).range(1..))
+                .default_value("1000"),
+        )
+        .arg(
+            option(
+                "retain",
+                "N",
+                "Keep the newest N snapshots and what comes after them (at least 3); without it, \
+                 all",
+            )
+            .value_parser(value_parser!(i32).range(3..)),
+        )
+        .after_help(
+            "The backup is a data directory: every tool reads it, and `oxkeeper restore` makes \
+             any state since its oldest snapshot of it. When the server is restored, its backup \
+             goes on in the same place; what was given up is kept there in `earlier-1`, \
+             `earlier-2` ...",
+        )
+}
+
+pub(super) fn restore(command: Command) -> Command {
+    command
+        .arg(path_option("from", "DIR", "The backup, or any dataDir").required(true))
+        .arg(path_option("from-log-dir", "DIR", "The dataLogDir that belongs to it, if it has one"))
+        .arg(
+            path_option(
+                "config",
+                "ZOO.CFG",
+                "The configuration of the server to restore, which names its directories",
+            )
+            .conflicts_with_all(["to", "log-dir"]),
+        )
+        .arg(
+            path_option(
+                "to",
+                "DIR",
+                "The dataDir to write, in place of --config; must hold no state",
+            )
+            .required_unless_present_any(["check", "config"]),
+        )
+        .arg(path_option("log-dir", "DIR", "The dataLogDir of the new server, if it has one"))
+        .arg(
+            option(
+                "to-zxid",
+                "ZXID",
+                "The state after this transaction, as 0x100000005 or in decimal",
+            )
+            .conflicts_with("to-time"),
+        )
+        .arg(option(
+            "to-time",
+            "TIME",
+            "The state at 2026-11-23T03:45:32Z (or +01:00; without, local time), or ms since 1970",
+        ))
+        .arg(switch(
+            "member",
+            "The server is a member of an ensemble, all of which are restored: its epoch files \
+             stay, so that clients go on. Known by itself with --config",
+        ))
+        .arg(switch(
+            "move-aside",
+            "Keep the state that is there under names that begin with oxkeeper.aside, and write \
+             the restored one",
+        ))
+        .arg(
+            switch("check", "Only find out whether that state can be restored")
+                .conflicts_with_all(["to", "config", "member", "move-aside"]),
+        )
+        .arg(switch(
+            "ignore-digests",
+            "Restore even if the transactions announce another digest than the tree has",
+        ))
+}
+
+pub(super) fn cleanup(command: Command) -> Command {
+    command
+        .arg(path_option("config", "ZOO.CFG", "The server's configuration"))
+        .arg(
+            path_option("data-dir", "DIR", "The server's dataDir")
+                .conflicts_with("config")
+                .required_unless_present("config"),
+        )
+        .arg(
+            path_option("log-dir", "DIR", "The server's dataLogDir, if it has one")
+                .conflicts_with("config"),
+        )
+        .arg(
+            option("count", "N", "Keep the newest N snapshots and the logs they need")
+                .short('n')
+                .value_parser(value_parser!(i32).range(3..))
+                .default_value("3"),
+        )
+}
+
+pub(super) fn initialize(command: Command) -> Command {
+    command
+        .arg(path_option(
+            "configfile",
+            "ZOO.CFG",
+            "The server's configuration; without it, $ZOOCFG",
+        ))
+        .arg(option("myid", "N", "The server's number in its ensemble, 0 to 255"))
+        .arg(switch("force", "Throw away what is there"))
+}
+
+pub(super) fn preflight(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("config")
+                .value_name("ZOO.CFG")
+                .required(true)
+                .value_hint(clap::ValueHint::FilePath)
+                .help("The server's configuration"),
+        )
+        .arg(
+            Arg::new("define")
+                .short('D')
+                .value_name("NAME=VALUE")
+                .action(clap::ArgAction::Append)
+                .help("A property of the server"),
+        )
+        .arg(switch("offline", "Look at this member's files only, and ask no other member"))
+        .after_help(
+            "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for \
+             versions, roles and configuration. The exit code is that of a start with this \
+             configuration, or 1 if it would miss what only the scripts read (java.env), or if \
+             the ensemble speaks against stopping this member now.",
+        )
+}
+
+pub(super) fn digest(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("user")
+                .value_name("USER:PASSWORD")
+                .num_args(0..)
+                .help("Without any, each line of standard input is one"),
+        )
+        .arg(
+            option("algorithm", "NAME", "That of DigestAuthenticationProvider.digestAlg")
+                .default_value("SHA1"),
+        )
+        .after_help(
+            "A server whose zoo.cfg has DigestAuthenticationProvider.superDigest=super:HASH lets \
+             who says `addauth digest super:PASSWORD` do everything. In an ACL it is \
+             digest:USER:HASH:PERMISSIONS.",
+        )
+}
+
+pub(super) fn completions(command: Command) -> Command {
+    command.arg(
+        Arg::new("shell")
+            .required(true)
+            .value_parser(value_parser!(clap_complete::Shell))
+            .help("Which shell"),
+    )
+}
+
+pub(super) fn man(command: Command) -> Command {
+    command.arg(path_option("to", "DIR", "Where to write them").default_value("."))
+}

@@ -1,0 +1,245 @@
+//! The table of subcommands, from which arguments, help, completions and manual pages are made.
+//! [`arguments`] declares what each one takes, and [`actions`] calls the libraries that do the
+//! work.
+//!
+//! A server whose configuration file has the name of a subcommand is started with
+//! `oxkeeper server <name>` or `./<name>`.
+
+mod actions;
+mod arguments;
+
+pub use actions::directories_of;
+
+use crate::{ended, harness, manual, preflight, security};
+use clap::{ArgMatches, Command};
+use oxkeeper_config::table;
+use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
+use oxkeeper_monitor::version;
+use std::path::Path;
+use std::process::ExitCode;
+
+/// Does the work of a subcommand, and returns the exit code.
+type Action = fn(&ArgMatches) -> Result<u8, Failure>;
+
+/// Who reads the arguments of a subcommand.
+enum Run {
+    /// clap.
+    Parsed(Action),
+    /// The library that does the work.
+    Raw(fn(&[String]) -> ExitCode),
+}
+
+struct Subcommand {
+    name: &'static str,
+    about: &'static str,
+    arguments: fn(Command) -> Command,
+    run: Run,
+}
+
+const SUBCOMMANDS: &[Subcommand] = &[
+    Subcommand {
+        name: "server",
+        about: "Run a server",
+        arguments: arguments::server,
+        run: Run::Raw(server),
+    },
+    Subcommand {
+        name: "cli",
+        about: "Talk to servers as zkCli.sh does: a shell, or a single command",
+        arguments: manual::cli_arguments,
+        run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
+    },
+    Subcommand {
+        name: "status",
+        about: "Show how servers do, a line for each",
+        arguments: arguments::status,
+        run: Run::Parsed(actions::status),
+    },
+    Subcommand {
+        name: "4lw",
+        about: "Ask a server a four-letter word",
+        arguments: arguments::word,
+        run: Run::Parsed(actions::word),
+    },
+    Subcommand {
+        name: "txnlog",
+        about: "Show, check, repair and cut transaction logs",
+        arguments: arguments::txnlog,
+        run: Run::Parsed(actions::txnlog),
+    },
+    Subcommand {
+        name: "snapshot",
+        about: "Show, check, compare and sum up snapshots",
+        arguments: arguments::snapshot,
+        run: Run::Parsed(actions::snapshots),
+    },
+    Subcommand {
+        name: "backup",
+        about: "Ship a server's snapshots and logs to another directory, continuously",
+        arguments: arguments::backup,
+        run: Run::Parsed(actions::back_up),
+    },
+    Subcommand {
+        name: "restore",
+        about: "Restore the end, a zxid or a time of a backup",
+        arguments: arguments::restore,
+        run: Run::Parsed(actions::restore_state),
+    },
+    Subcommand {
+        name: "cleanup",
+        about: "Delete old snapshots and logs",
+        arguments: arguments::cleanup,
+        run: Run::Parsed(actions::clean_up),
+    },
+    Subcommand {
+        name: "initialize",
+        about: "Make empty data directories for a new server",
+        arguments: arguments::initialize,
+        run: Run::Parsed(actions::initialise),
+    },
+    Subcommand {
+        name: "preflight",
+        about: "Check a configuration and its directories before a start or an upgrade",
+        arguments: arguments::preflight,
+        run: Run::Parsed(actions::check),
+    },
+    Subcommand {
+        name: "digest",
+        about: "Print the digest of a user and password, for superDigest and ACLs",
+        arguments: arguments::digest,
+        run: Run::Parsed(actions::digest),
+    },
+    Subcommand {
+        name: "bench",
+        about: "Measure running servers: reads, writes, creates and deletes",
+        arguments: arguments::bench,
+        run: Run::Raw(bench),
+    },
+    Subcommand {
+        name: "completions",
+        about: "Print completions for a shell",
+        arguments: arguments::completions,
+        run: Run::Parsed(actions::completions),
+    },
+    Subcommand {
+        name: "man",
+        about: "Write the manual pages",
+        arguments: arguments::man,
+        run: Run::Parsed(actions::write_manual),
+    },
+];
+
+/// Runs a subcommand, or prints the help. Returns `None` if the arguments begin with no subcommand.
+pub fn run(arguments: &[String]) -> Option<ExitCode> {
+    let first = arguments.first()?.as_str();
+    match first {
+        "--help" | "-h" | "help" if arguments.len() == 1 => {
+            let _ = program().print_long_help();
+            return Some(ExitCode::SUCCESS);
+        }
+        "help" if SUBCOMMANDS.iter().any(|subcommand| subcommand.name == arguments[1]) => {
+            return run(&[arguments[1].clone(), "--help".to_owned()]);
+        }
+        _ => {}
+    }
+    let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == first)?;
+    Some(match &subcommand.run {
+        Run::Raw(main) => main(&arguments[1..]),
+        Run::Parsed(main) => {
+            let rest = match first {
+                "status" | "4lw" | "preflight" => match security::take(first, &arguments[1..]) {
+                    Ok(rest) if first == "preflight" => {
+                        preflight::definitions(&arguments[1..]).chain(rest).collect()
+                    }
+                    Ok(rest) => rest,
+                    Err(failure) => return Some(ended(Err(failure))),
+                },
+                _ => arguments[1..].to_vec(),
+            };
+            parse_and_run(command_of(subcommand), rest, *main)
+        }
+    })
+}
+
+/// Parses the arguments of a subcommand, and runs it if they are valid.
+fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> ExitCode {
+    let name = format!("oxkeeper {}", command.get_name());
+    match command.bin_name(&name).try_get_matches_from(std::iter::once(name).chain(arguments)) {
+        Ok(matches) => ended(action(&matches)),
+        Err(error) => {
+            let _ = error.print();
+            // The exit code for a wrong option is the same in Java and in clap.
+            ExitCode::from(if error.use_stderr() { EXIT_INVALID_INVOCATION } else { 0 })
+        }
+    }
+}
+
+/// Returns the subcommand that a first argument probably stands for, if it is neither a subcommand
+/// nor a file.
+pub fn meant(arguments: &[String]) -> Option<&'static str> {
+    let first = arguments.first().filter(|first| {
+        first.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(first).exists()
+    })?;
+    table::nearest_of(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name))
+}
+
+fn command_of(subcommand: &Subcommand) -> Command {
+    (subcommand.arguments)(Command::new(subcommand.name).about(subcommand.about))
+}
+
+/// Returns the whole program for help, completions and manual pages.
+fn program() -> Command {
+    Command::new("oxkeeper")
+        .version(version::OXKEEPER)
+        .about("A drop-in for Apache ZooKeeper: the server and everything an operator needs")
+        .override_usage(
+            "oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [zoo.cfg]\n       \
+             oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
+        )
+        .after_help(
+            "Without a command, a server is run: on zoo.cfg, or without any argument standalone \
+             on port 2181 with its data in ./data.\n`oxkeeper help <COMMAND>` tells more. \
+             Variables: SERVER_JVMFLAGS and JVMFLAGS (their -D words count), RUST_LOG.",
+        )
+        .disable_help_subcommand(true)
+        .subcommands(SUBCOMMANDS.iter().map(command_of))
+}
+
+fn server(arguments: &[String]) -> ExitCode {
+    if matches!(arguments, [only] if matches!(only.as_str(), "--help" | "-h")) {
+        let subcommand =
+            SUBCOMMANDS.iter().find(|subcommand| subcommand.name == "server").expect("its own row");
+        let _ = command_of(subcommand).print_long_help();
+        return ExitCode::SUCCESS;
+    }
+    oxkeeper_server::main(arguments.to_vec())
+}
+
+fn bench(arguments: &[String]) -> ExitCode {
+    if arguments.first().is_some_and(|first| harness::COMMANDS.contains(&first.as_str())) {
+        return ended(Err(harness::exec(arguments)));
+    }
+    match security::take("bench", arguments) {
+        Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::measure),
+        Err(failure) => ended(Err(failure)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_is_consistent() {
+        program().debug_assert();
+    }
+
+    #[test]
+    fn what_is_no_subcommand_is_left_to_the_server() {
+        for words in [&[][..], &["zoo.cfg"], &["2181", "/d"], &["-Dx=y", "zoo.cfg"], &["./status"]]
+        {
+            let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
+            assert!(run(&words).is_none(), "{words:?}");
+        }
+    }
+}
