@@ -40,7 +40,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
         }
     }
     if let Some(file) = file {
-        properties.add_file(file).map_err(Failure::usage)?;
+        properties.load_file(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
     if matches!(subcommand, "preflight" | "bench") {
         set(&properties)?

@@ -133,7 +133,7 @@ impl Invocation {
     pub fn all_properties(&self) -> Result<Properties, Failure> {
         let mut properties = self.properties.clone();
         if let Some(file) = &self.client_configuration {
-            properties.add_file(file).map_err(invalid)?;
+            properties.load_file(file).map_err(|error| invalid(error.to_string()))?;
         }
         Ok(properties)
     }

@@ -1,8 +1,8 @@
 //! Runs a client on a thread, with sockets, a clock and a resolver.
 //!
 //! - [`ZooKeeper`] is the interface for Rust programs: blocking calls, and a callback for events.
-//! - [`Handle`] is the asynchronous interface below it, which the C library and the load generator
-//!   use: any thread submits requests, and a [`Sink`] gets all replies and events in batches.
+//! - [`Handle`] is the asynchronous interface below it: any thread submits requests, and a
+//!   [`Sink`] gets all replies and events in batches.
 //! - [`Security`] is TLS and SASL for both, made from the [`Properties`] of Java's client.
 //! - [`ask`] and [`ask_host`] ask a server a four-letter word.
 
@@ -21,7 +21,7 @@ pub use handle::{Handle, Resolve, Sink, StartOptions, SystemResolver};
 pub use login::LoginError;
 pub use oxkeeper_client::{Batch, Delivery};
 pub use oxkeeper_proto::ErrorCode;
-pub use properties::Properties;
+pub use properties::{Properties, PropertiesFileCause, PropertiesFileError};
 pub use security::{Security, SecurityError};
 pub use word::{Connection, ask, ask_host};
 pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending, ZooKeeper};

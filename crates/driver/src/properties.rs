@@ -1,9 +1,10 @@
 //! The properties of a client, from where ZooKeeper's tools take them: `-D` flags, the variables of
 //! the scripts, and a file.
 
-use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_java_text::properties::{self, PropertiesError, trim};
 use oxkeeper_java_text::system_text;
-use std::fmt;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 const QUOTES: [char; 2] = ['"', '\''];
 
@@ -12,7 +13,46 @@ const QUOTES: [char; 2] = ['"', '\''];
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(Vec<(String, String)>);
 
-/// Some values are passwords.
+/// A file of properties that cannot be used.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PropertiesFileError {
+    /// The file.
+    pub file: PathBuf,
+    /// What is wrong with it.
+    pub cause: PropertiesFileCause,
+}
+
+/// What is wrong with a file of properties.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum PropertiesFileCause {
+    /// It cannot be read.
+    Io(io::Error),
+    /// It is saved as UTF-16.
+    Utf16,
+    /// The entry that begins in this line has a malformed `\uXXXX`.
+    MalformedEscape(usize),
+}
+
+impl fmt::Display for PropertiesFileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Error while processing {}: ", self.file.display())?;
+        match self.cause {
+            PropertiesFileCause::Io(ref error) => f.write_str(&system_text(error)),
+            PropertiesFileCause::Utf16 => f.write_str(
+                "the file is saved as UTF-16, in which no property is recognised; save it as UTF-8",
+            ),
+            PropertiesFileCause::MalformedEscape(line) => {
+                write!(f, "line {line}: {}", PropertiesError { line })
+            }
+        }
+    }
+}
+
+impl std::error::Error for PropertiesFileError {}
+
+/// Shows only the names, since some values are passwords.
 impl fmt::Debug for Properties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.iter().map(|(name, _)| name)).finish()
@@ -51,22 +91,29 @@ impl Properties {
         self.0.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Adds the properties of a file, as the option `-client-configuration` names it.
+    /// As [`Self::load_file`], with the error as text.
     ///
     /// # Errors
     /// The file cannot be read. The message names it.
+    #[deprecated = "use `load_file`, whose error is typed"]
     pub fn add_file(&mut self, file: &str) -> Result<(), String> {
-        let complain = |reason: &str| format!("Error while processing {file}: {reason}");
-        let bytes = std::fs::read(file).map_err(|error| complain(&system_text(error)))?;
+        self.load_file(file).map_err(|error| error.to_string())
+    }
+
+    /// Adds the properties of a file, such as that of the option `-client-configuration`.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is malformed.
+    pub fn load_file(&mut self, file: impl AsRef<Path>) -> Result<(), PropertiesFileError> {
+        let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
+        let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
         if properties::is_utf16(&bytes) {
-            return Err(complain(
-                "the file is saved as UTF-16, in which no property is recognised; save it as UTF-8",
-            ));
+            return Err(failed(PropertiesFileCause::Utf16));
         }
         // A byte order mark would become a part of the first name.
         let entries =
             properties::parse(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
-                .map_err(|error| complain(&format!("line {}: {error}", error.line)))?;
+                .map_err(|error| failed(PropertiesFileCause::MalformedEscape(error.line)))?;
         self.0.extend(
             entries
                 .iter()

@@ -380,9 +380,9 @@ fn protection_that_is_asked_for_is_not_dropped() {
     let mut properties = Properties::default();
     std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
         .unwrap();
-    assert!(properties.add_file(file).unwrap_err().contains("UTF-16"));
+    assert!(properties.load_file(file).unwrap_err().to_string().contains("UTF-16"));
     std::fs::write(file, text).unwrap();
-    properties.add_file(file).unwrap();
+    properties.load_file(file).unwrap();
     assert!(properties.is_true("zookeeper.client.secure", false));
 
     let of_jvm = |flags: &str| {

@@ -1,19 +1,22 @@
 //! Credentials, and the contexts that are made with them.
 
 use crate::KerberosError;
-use crate::library::{Buffer, Calls, Handle, KeyValue, Library, MECHANISM, PRINCIPAL, SERVICE};
+use crate::library::{
+    ACCEPT, Buffer, CallError, Calls, Handle, INITIATE, KeyValue, Library, MECHANISM, PRINCIPAL,
+    SERVICE,
+};
 use oxkeeper_sasl::{GssContext, GssStep, KerberosLogin, Refusal};
 use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-const MORE: u32 = 1;
-/// The peer proves itself, too; replays and messages out of order are noticed; messages can be
-/// signed.
+/// `GSS_S_CONTINUE_NEEDED`.
+const CONTINUE_NEEDED: u32 = 1;
+/// `GSS_C_MUTUAL_FLAG`, `GSS_C_REPLAY_FLAG`, `GSS_C_SEQUENCE_FLAG` and `GSS_C_INTEG_FLAG`.
 const FLAGS: u32 = 2 | 4 | 8 | 32;
 
-/// What the library has made and wants back.
+/// An object of the library, which is released on drop.
 struct Owned {
     library: &'static Library,
     handle: Handle,
@@ -38,7 +41,7 @@ impl Drop for Owned {
         // At the end of the process, the system takes the memory.
         let Ok(library) = self.library.open() else { return };
         let mut minor = 0;
-        // SAFETY: the handle is null, or the library has made it as what it is given back as, and
+        // SAFETY: the handle is null, or is an object of the library of this kind, and
         // nobody uses it any more.
         unsafe {
             match self.kind {
@@ -62,11 +65,8 @@ impl Owned {
         name: &str,
         kind: &crate::library::Oid,
     ) -> Result<Self, KerberosError> {
-        library
-            .open()
-            .and_then(|calls| calls.import(name, kind))
-            .map(|handle| Self::new(library, handle, Kind::Name))
-            .map_err(KerberosError::Library)
+        let handle = library.open()?.import(name, kind)?;
+        Ok(Self::new(library, handle, Kind::Name))
     }
 }
 
@@ -92,9 +92,10 @@ impl Acceptor {
         let keytab = text(file)?;
         let name = Owned::name(library, principal, &PRINCIPAL)?;
         let store = [KeyValue { key: c"keytab".as_ptr(), value: keytab.as_ptr() }];
-        let credential = library.open().and_then(|calls| calls.acquire(name.handle, 2, &store));
+        let credential =
+            library.open().and_then(|calls| calls.acquire(name.handle, ACCEPT, &store));
         let credential = credential
-            .map_err(|cause| KerberosError::Library(format!("keyTab={file}: {cause}")))?;
+            .map_err(|cause| CallError::Keytab { file: file.to_owned(), cause: Box::new(cause) })?;
         Ok(Self { credential: Arc::new(Owned::new(library, credential, Kind::Credential)) })
     }
 
@@ -115,7 +116,7 @@ pub struct Initiator {
 /// Where tickets are, or keys to get them with.
 struct Source {
     keytab: Option<String>,
-    /// The library's own words for the place.
+    /// The credential store, as `gss_acquire_cred_from` takes it.
     store: Vec<(&'static CStr, CString)>,
 }
 
@@ -128,8 +129,8 @@ impl Initiator {
         // process.
         static CACHES: AtomicU32 = AtomicU32::new(0);
         let mut sources = Vec::new();
-        // As in Java, a ticket that `kinit` has got counts before the keytab, and may say who logs
-        // in.
+        // As in Java, a ticket from `kinit` takes precedence over the keytab, and may supply the
+        // principal.
         if login.uses_ticket_cache {
             let cache = login.ticket_cache.as_deref().map(text).transpose()?;
             sources.push(Source {
@@ -174,7 +175,7 @@ impl Initiator {
             .map(|name| Owned::name(self.library, name, &PRINCIPAL))
             .transpose()?;
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
-        let calls = self.library.open().map_err(KerberosError::Library)?;
+        let calls = self.library.open()?;
         let mut complaints = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
             // Each time anew, so that tickets are renewed before they expire.
@@ -184,7 +185,7 @@ impl Initiator {
                         Arc::new(Owned::new(self.library, credential, Kind::Credential));
                     return Ok(Context::boxed(credential, Some(target)));
                 }
-                Err(complaint) => complaints.push(complaint),
+                Err(complaint) => complaints.push(complaint.to_string()),
             }
         }
         Err(KerberosError::Library(complaints.join("; ")))
@@ -193,29 +194,29 @@ impl Initiator {
 
 impl Source {
     /// Gets a credential. One without a valid ticket will do only from the last source.
-    fn acquire(&self, calls: &Calls, name: Handle, is_last: bool) -> Result<Handle, String> {
+    fn acquire(&self, calls: &Calls, name: Handle, is_last: bool) -> Result<Handle, CallError> {
         let store: Vec<_> = self
             .store
             .iter()
             .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
             .collect();
         let acquired = if is_last {
-            calls.acquire(name, 1, &store)
+            calls.acquire(name, INITIATE, &store)
         } else {
             calls.acquire_ticket(name, &store)
         };
         let Some(file) = &self.keytab else { return acquired };
         acquired.map_err(|cause| {
-            // The library has passed over a keytab that it cannot use, and tells the reason only to
-            // those who accept logins.
+            // When initiating, the library silently skips a keytab that it cannot use. Acquiring
+            // from it for accepting reveals the reason.
             let keytab = [KeyValue { key: c"keytab".as_ptr(), value: store[0].value }];
-            match calls.acquire(name, 2, &keytab) {
+            match calls.acquire(name, ACCEPT, &keytab) {
                 Ok(mut credential) => {
                     // SAFETY: the library has made the credential, and nobody uses it.
                     unsafe { (calls.gss_release_cred)(&mut 0, &mut credential) };
                     cause
                 }
-                Err(reason) => format!("keyTab={file}: {reason}"),
+                Err(reason) => CallError::Keytab { file: file.clone(), cause: Box::new(reason) },
             }
         })
     }
@@ -223,7 +224,7 @@ impl Source {
 
 struct Context {
     credential: Arc<Owned>,
-    /// Whom we log in to. `None` on the side that accepts.
+    /// The service that we log in to. `None` on the side that accepts.
     target: Option<Owned>,
     context: Owned,
     /// The principal of the side that has dialled, where we have accepted.
@@ -237,7 +238,7 @@ impl Context {
     }
 
     fn calls(&self) -> Result<Calls, Refusal> {
-        self.credential.library.open().map_err(Refusal::Kerberos)
+        Ok(self.credential.library.open()?)
     }
 
     /// The functions for messages need a context, which is null before the first step and after a
@@ -299,10 +300,10 @@ impl GssContext for Context {
             major
         };
         let answer = library.take(answer);
-        library.check(major, minor).map_err(Refusal::Kerberos)?;
+        library.check(major, minor)?;
         Ok(GssStep {
             token: Some(answer).filter(|answer| !answer.is_empty()),
-            is_open: major & MORE == 0,
+            is_open: major & CONTINUE_NEEDED == 0,
         })
     }
 
@@ -322,7 +323,8 @@ impl GssContext for Context {
             )
         };
         let wrapped = library.take(wrapped);
-        library.check(major, minor).map_err(Refusal::Kerberos).map(|()| wrapped)
+        library.check(major, minor)?;
+        Ok(wrapped)
     }
 
     fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Refusal> {
@@ -340,7 +342,8 @@ impl GssContext for Context {
             )
         };
         let message = library.take(message);
-        library.check(major, minor).map_err(Refusal::Kerberos).map(|()| message)
+        library.check(major, minor)?;
+        Ok(message)
     }
 
     fn initiator(&mut self) -> Result<String, Refusal> {
@@ -352,7 +355,7 @@ impl GssContext for Context {
         let major =
             unsafe { (library.gss_display_name)(&mut minor, peer.handle, &mut name, null_mut()) };
         let name = library.take(name);
-        library.check(major, minor).map_err(Refusal::Kerberos)?;
+        library.check(major, minor)?;
         String::from_utf8(name)
             .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
     }
@@ -362,17 +365,17 @@ impl GssContext for Context {
 pub(crate) fn full_name(library: &'static Library, name: &str) -> Result<String, KerberosError> {
     let name = Owned::name(library, name, &PRINCIPAL)?;
     let mut full = Owned::new(library, null_mut(), Kind::Name);
-    let calls = library.open().map_err(KerberosError::Library)?;
+    let calls = library.open()?;
     let (mut minor, mut shown) = (0, Buffer::empty());
     // SAFETY: the pointers are to values that outlive the call.
     let major = unsafe {
         (calls.gss_canonicalize_name)(&mut minor, name.handle, &MECHANISM, &mut full.handle)
     };
-    calls.check(major, minor).map_err(KerberosError::Library)?;
+    calls.check(major, minor)?;
     // SAFETY: as above, or null where that is allowed.
     let major =
         unsafe { (calls.gss_display_name)(&mut minor, full.handle, &mut shown, null_mut()) };
     let shown = calls.take(shown);
-    calls.check(major, minor).map_err(KerberosError::Library)?;
+    calls.check(major, minor)?;
     Ok(String::from_utf8_lossy(&shown).into_owned())
 }

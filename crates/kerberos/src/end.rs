@@ -1,6 +1,7 @@
 //! Keeps threads out of the library while the process ends. The library's exit handlers destroy its
 //! locks, and a thread that uses them afterwards aborts the process.
 
+use crate::KerberosError;
 use libc::{c_int, c_void, pthread_key_t};
 use std::ptr::{null_mut, without_provenance};
 use std::sync::OnceLock;
@@ -82,7 +83,7 @@ extern "C" fn round_is_over(round: *mut c_void) {
 
 /// Has the end of the process wait for uses. Exit handlers run in reverse order, so call this after
 /// the library is loaded.
-pub(crate) fn watch() -> Result<(), String> {
+pub(crate) fn watch() -> Result<(), KerberosError> {
     let mut key = 0;
     // SAFETY: the functions are this program's, and have the types that are asked for.
     let is_watched = unsafe {
@@ -90,7 +91,11 @@ pub(crate) fn watch() -> Result<(), String> {
             && on_exit(end, null_mut()) == 0
     };
     KEY.get_or_init(|| key);
-    if is_watched { Ok(()) } else { Err("there is no room for an exit handler".to_owned()) }
+    if is_watched {
+        Ok(())
+    } else {
+        Err(KerberosError::Missing("there is no room for an exit handler".to_owned()))
+    }
 }
 
 #[cfg(target_env = "gnu")]

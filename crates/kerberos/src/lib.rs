@@ -1,10 +1,9 @@
 //! Kerberos through the system's GSSAPI library (`libgssapi_krb5`), which is loaded when it is
 //! needed: a server without Kerberos runs without it.
 //!
-//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; what they
-//! make opens contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
-//! `krb5.conf`, or the file that `KRB5_CONFIG` names. With `library.rs`, this is a room with
-//! `unsafe` in it.
+//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; their results
+//! open contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
+//! `krb5.conf`, or the file that `KRB5_CONFIG` names. This crate needs `unsafe` to call it.
 //!
 //! A process may end at any time: threads that still use the library do not disturb it.
 
@@ -30,9 +29,9 @@ pub enum KerberosError {
     Missing(String),
     /// The section of the JAAS file has no principal or no keytab.
     Incomplete(&'static str),
-    /// A name cannot be used: it has a zero in it.
+    /// A name or path contains a NUL character.
     Name(String),
-    /// What the library says.
+    /// A call of the library has failed; the text has its message and a remedy.
     Library(String),
 }
 
@@ -66,8 +65,8 @@ impl fmt::Display for KerberosError {
 
 impl std::error::Error for KerberosError {}
 
-/// Has the library read this file in place of the system's `krb5.conf`. As in Java, the file counts
-/// more than the environment variable `KRB5_CONFIG`.
+/// Makes the library read this file in place of the system's `krb5.conf`. As in Java, the file
+/// overrides the environment variable `KRB5_CONFIG`.
 ///
 /// Returns false if it is too late: the environment may only be changed while the process has one
 /// thread.
@@ -88,7 +87,7 @@ pub fn set_configuration(file: &Path) -> bool {
 impl Kerberos {
     /// Loads the library.
     pub fn load() -> Result<Self, KerberosError> {
-        Library::get().map(Self).map_err(KerberosError::Missing)
+        Library::get().map(Self)
     }
 
     /// Returns the realm of names without one, as `krb5.conf` says.
@@ -99,14 +98,14 @@ impl Kerberos {
             .ok_or_else(|| KerberosError::Library("krb5.conf has no default_realm".to_owned()))
     }
 
-    /// Prepares for letting others log in: reads the keytab and looks for the principal,
+    /// Prepares to accept logins: reads the keytab and looks for the principal,
     /// `service/host@REALM`, in it.
     pub fn acceptor(self, login: &KerberosLogin) -> Result<Acceptor, KerberosError> {
         Acceptor::new(self.0, login)
     }
 
-    /// Prepares for logging in to others, with a keytab or with a ticket that `kinit` has got. Asks
-    /// nobody yet.
+    /// Prepares for logging in to others, with a keytab or with a ticket from `kinit`. The KDC is
+    /// not contacted yet.
     pub fn initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
         Initiator::new(self.0, login)
     }

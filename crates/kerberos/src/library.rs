@@ -1,7 +1,9 @@
 //! The functions and types of `gssapi.h` (RFC 2744), and `gss_acquire_cred_from` of MIT's library.
 
-use crate::end;
+use crate::{KerberosError, end};
+use oxkeeper_sasl::Refusal;
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::fmt;
 use std::ops::Deref;
 use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
@@ -12,6 +14,11 @@ pub(crate) const NAME: &str = "libgssapi_krb5.so.2";
 /// A name, a credential or a context of the library.
 pub(crate) type Handle = *mut c_void;
 type Status = u32;
+
+/// `GSS_C_INITIATE`: credentials to log in to others.
+pub(crate) const INITIATE: c_int = 1;
+/// `GSS_C_ACCEPT`: credentials to accept logins.
+pub(crate) const ACCEPT: c_int = 2;
 
 #[repr(C)]
 pub(crate) struct Buffer {
@@ -66,12 +73,12 @@ macro_rules! functions {
         }
 
         impl Functions {
-            fn load() -> Result<Self, String> {
+            fn load() -> Result<Self, KerberosError> {
                 // SAFETY: the library's initialisation asks for nothing of its callers. It is never
                 // unloaded.
                 let library = unsafe { libc::dlopen(c"libgssapi_krb5.so.2".as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
                 if library.is_null() {
-                    return Err(last_error());
+                    return Err(KerberosError::Missing(last_error()));
                 }
                 Ok(Self {
                     $($name: {
@@ -79,7 +86,7 @@ macro_rules! functions {
                         // SAFETY: the name ends with a zero.
                         let function = unsafe { libc::dlsym(library, name.as_ptr().cast()) };
                         if function.is_null() {
-                            return Err(last_error());
+                            return Err(KerberosError::Missing(last_error()));
                         }
                         // SAFETY: the function has this type in the library's header, which does
                         // not change within `.so.2`.
@@ -128,13 +135,52 @@ impl Buffer {
     }
 }
 
-/// The library, loaded.
+/// Why a call of the library has failed.
+#[derive(Debug)]
+pub(crate) enum CallError {
+    /// The process is ending, and the library may no longer be used.
+    Ending,
+    /// The cached ticket has expired.
+    Expired,
+    /// The library has failed with this message.
+    Failed(String),
+    /// This keytab cannot be used.
+    Keytab { file: String, cause: Box<CallError> },
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ending => f.write_str("this process is ending"),
+            Self::Expired => f.write_str("the ticket has expired; run kinit"),
+            Self::Failed(message) => {
+                let remedy = REMEDIES.iter().find(|(part, _)| message.contains(part));
+                write!(f, "{message}{}", remedy.map_or("", |(_, remedy)| remedy))
+            }
+            Self::Keytab { file, cause } => write!(f, "keyTab={file}: {cause}"),
+        }
+    }
+}
+
+impl From<CallError> for KerberosError {
+    fn from(error: CallError) -> Self {
+        Self::Library(error.to_string())
+    }
+}
+
+impl From<CallError> for Refusal {
+    fn from(error: CallError) -> Self {
+        Self::Kerberos(error.to_string())
+    }
+}
+
+/// The loaded library.
 pub(crate) struct Library(Functions);
 
 impl Library {
     /// The library, loaded by the first call.
-    pub fn get() -> Result<&'static Self, String> {
-        static LIBRARY: OnceLock<Result<Library, String>> = OnceLock::new();
+    pub fn get() -> Result<&'static Self, KerberosError> {
+        static LIBRARY: OnceLock<Result<Library, KerberosError>> = OnceLock::new();
         let load = || {
             let functions = Functions::load()?;
             end::watch()?;
@@ -147,10 +193,10 @@ impl Library {
     ///
     /// # Errors
     /// The process is ending, and the library may be used no more.
-    pub fn open(&'static self) -> Result<Calls, String> {
+    pub fn open(&'static self) -> Result<Calls, CallError> {
         end::Use::begin()
             .map(|in_use| Calls { functions: &self.0, _in_use: in_use })
-            .ok_or_else(|| "this process is ending".to_owned())
+            .ok_or(CallError::Ending)
     }
 }
 
@@ -183,21 +229,18 @@ impl Functions {
         bytes
     }
 
-    /// `Err` with the library's words if a call has failed.
-    pub fn check(&self, major: Status, minor: Status) -> Result<(), String> {
-        // The lower half has what is no failure, for instance that there is more to say.
+    /// Turns the status of a failed call into the library's message.
+    pub fn check(&self, major: Status, minor: Status) -> Result<(), CallError> {
+        // The lower 16 bits are information, not errors: GSS_S_CONTINUE_NEEDED, for example.
         if major >> 16 == 0 {
             return Ok(());
         }
-        let words = [(major, 1), (minor, 2)].map(|(status, kind)| self.words(status, kind));
-        let text =
-            words.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join(": ");
-        let remedy =
-            REMEDIES.iter().find(|(part, _)| text.contains(part)).map_or("", |(_, remedy)| remedy);
-        Err(format!("{text}{remedy}"))
+        let parts = [(major, 1), (minor, 2)].map(|(status, kind)| self.message(status, kind));
+        let text = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+        Err(CallError::Failed(text))
     }
 
-    fn words(&self, status: Status, kind: c_int) -> String {
+    fn message(&self, status: Status, kind: c_int) -> String {
         let (mut minor, mut more, mut buffer) = (0, 0, Buffer::empty());
         // SAFETY: the pointers are to variables that outlive the call.
         unsafe {
@@ -206,7 +249,7 @@ impl Functions {
         String::from_utf8_lossy(&self.take(buffer)).trim_end_matches('.').to_owned()
     }
 
-    pub fn import(&self, name: &str, kind: &Oid) -> Result<Handle, String> {
+    pub fn import(&self, name: &str, kind: &Oid) -> Result<Handle, CallError> {
         let (mut minor, mut handle) = (0, null_mut());
         // SAFETY: the pointers are to values that outlive the call.
         let major = unsafe {
@@ -215,26 +258,26 @@ impl Functions {
         self.check(major, minor).map(|()| handle)
     }
 
-    /// Gets credentials for accepting (2) or initiating (1), from the places that `store` names.
+    /// Gets credentials for [`ACCEPT`] or [`INITIATE`], from the places that `store` names.
     pub fn acquire(
         &self,
         name: Handle,
         usage: c_int,
         store: &[KeyValue],
-    ) -> Result<Handle, String> {
+    ) -> Result<Handle, CallError> {
         self.acquire_for(name, usage, store, null_mut())
     }
 
     /// Gets credentials for initiating that have a valid ticket already.
-    pub fn acquire_ticket(&self, name: Handle, store: &[KeyValue]) -> Result<Handle, String> {
+    pub fn acquire_ticket(&self, name: Handle, store: &[KeyValue]) -> Result<Handle, CallError> {
         let mut lifetime_s = 0;
-        let mut credential = self.acquire_for(name, 1, store, &mut lifetime_s)?;
+        let mut credential = self.acquire_for(name, INITIATE, store, &mut lifetime_s)?;
         if lifetime_s > 0 {
             return Ok(credential);
         }
         // SAFETY: the library has made the credential, and nobody uses it.
         unsafe { (self.gss_release_cred)(&mut 0, &mut credential) };
-        Err("the ticket has expired; run kinit".to_owned())
+        Err(CallError::Expired)
     }
 
     fn acquire_for(
@@ -243,7 +286,7 @@ impl Functions {
         usage: c_int,
         store: &[KeyValue],
         lifetime_s: *mut u32,
-    ) -> Result<Handle, String> {
+    ) -> Result<Handle, CallError> {
         let mechanisms = OidSet { count: 1, elements: &raw const MECHANISM };
         let store = KeyValues {
             count: store.len() as u32,
