@@ -102,10 +102,10 @@ impl From<CallError> for Failure {
             CallError::Path(_) => Self::refused(text),
             CallError::Keeper(code, path) => {
                 let message = match (friendly(code), &path) {
-                    (Some(Friendly::WithPath(words)), path) => {
-                        format!("{words}: {}", path.as_deref().unwrap_or("null"))
+                    (Some(Friendly::WithPath(text)), path) => {
+                        format!("{text}: {}", path.as_deref().unwrap_or("null"))
                     }
-                    (Some(Friendly::Alone(words)), _) => words.to_owned(),
+                    (Some(Friendly::Alone(text)), _) => text.to_owned(),
                     (None, _) => text,
                 };
                 Self::Refused { message, exit_code: 1, error: Some((code, path)) }

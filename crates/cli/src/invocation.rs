@@ -1,5 +1,5 @@
 //! Parses the options before the command, which say how to connect. As in zkCli, unknown options
-//! are ignored, and the first word without a hyphen is the command.
+//! are ignored, and the first token without a hyphen is the command.
 
 use crate::failure::Failure;
 use crate::session::Target;
@@ -45,7 +45,7 @@ pub struct Invocation {
 
 impl Invocation {
     /// Parses the arguments of `oxkeeper cli`.
-    pub fn parse(words: impl IntoIterator<Item = String>) -> Self {
+    pub fn parse(tokens: impl IntoIterator<Item = String>) -> Self {
         let mut invocation = Self {
             servers: "localhost:2181".to_owned(),
             timeout: "30000".to_owned(),
@@ -58,17 +58,17 @@ impl Invocation {
             command: Vec::new(),
             complaint: None,
         };
-        let mut words = words.into_iter();
-        while let Some(word) = words.next() {
-            let (word, attached) = with_one_hyphen(word);
-            match word.as_str() {
+        let mut tokens = tokens.into_iter();
+        while let Some(token) = tokens.next() {
+            let (token, attached) = with_one_hyphen(token);
+            match token.as_str() {
                 "-server" | "-timeout" | "-client-configuration" => {
-                    let Some(value) = attached.or_else(|| words.next()) else {
+                    let Some(value) = attached.or_else(|| tokens.next()) else {
                         invocation.complaint =
-                            Some(format!("Error: no argument found for option {word}"));
+                            Some(format!("Error: no argument found for option {token}"));
                         break;
                     };
-                    match word.as_str() {
+                    match token.as_str() {
                         "-server" => invocation.servers = value,
                         "-timeout" => invocation.timeout = value,
                         _ => invocation.client_configuration = Some(value),
@@ -78,11 +78,11 @@ impl Invocation {
                 "-waitforconnection" => invocation.waits_for_connection = true,
                 "--json" => invocation.is_json = true,
                 "--help" => invocation.wants_help = true,
-                _ if word.starts_with("-D") => invocation.properties.define(&word[2..]),
-                _ if word.starts_with('-') => {}
+                _ if token.starts_with("-D") => invocation.properties.define(&token[2..]),
+                _ if token.starts_with('-') => {}
                 _ => {
-                    invocation.command.push(word);
-                    invocation.command.extend(words);
+                    invocation.command.push(token);
+                    invocation.command.extend(tokens);
                     break;
                 }
             }
@@ -154,15 +154,15 @@ pub fn security_of_admin_servers(mut properties: Properties) -> Result<Security,
 
 /// Turns `--server` and `--server=value`, which people know from other programs, into Java's
 /// `-server` with or without its value.
-fn with_one_hyphen(word: String) -> (String, Option<String>) {
-    let Some(long) = word.strip_prefix("--") else { return (word, None) };
+fn with_one_hyphen(token: String) -> (String, Option<String>) {
+    let Some(long) = token.strip_prefix("--") else { return (token, None) };
     let (name, value) =
         long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value.to_owned())));
     match name {
         "server" | "timeout" | "client-configuration" | "waitforconnection" => {
             (format!("-{name}"), value)
         }
-        _ => (word, None),
+        _ => (token, None),
     }
 }
 

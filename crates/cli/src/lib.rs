@@ -18,8 +18,8 @@ mod path;
 mod session;
 mod shell;
 mod text;
+mod tokens;
 mod top;
-mod words;
 
 use console::Console;
 use invocation::Invocation;
@@ -35,12 +35,13 @@ use std::sync::atomic::Ordering;
 ///
 /// Returns the exit code: that of the last command, 127 for an unknown command, or 2 for an invalid
 /// client configuration.
-pub fn main(words: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
-    ExitCode::from(run(words, version))
+pub fn main(arguments: impl IntoIterator<Item = String>, version: &str) -> ExitCode {
+    ExitCode::from(run(arguments, version))
 }
 
-fn run(words: impl IntoIterator<Item = String>, version: &str) -> u8 {
-    let mut invocation = Invocation::parse(words).with_environment(|name| std::env::var(name).ok());
+fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
+    let mut invocation =
+        Invocation::parse(arguments).with_environment(|name| std::env::var(name).ok());
     let console = Arc::new(Console::new(invocation.is_json));
     if invocation.wants_help {
         console.line(&commands::help());

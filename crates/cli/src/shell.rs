@@ -5,7 +5,7 @@ use crate::commands::{self, Context};
 use crate::console::{Console, Editing};
 use crate::failure::Failure;
 use crate::session::{Session, Target, sort};
-use crate::{path, text, top, words};
+use crate::{path, text, tokens, top};
 use oxkeeper_java_text::Zone;
 use rustix::termios::tcgetwinsize;
 use rustyline::completion::{Completer, Pair};
@@ -27,7 +27,7 @@ pub struct Shell {
     /// Lines by their numbers.
     history: BTreeMap<i32, String>,
     command_count: i32,
-    /// Words of the last line that was not empty.
+    /// Tokens of the last line that was not empty.
     last_words: Option<Vec<String>>,
     exit_code: u8,
     /// Whether a user sits at a terminal.
@@ -68,8 +68,8 @@ impl Shell {
     }
 
     /// Runs a single command, and returns the exit code.
-    pub fn run_single(mut self, words: Vec<String>) -> u8 {
-        let _ = self.run(words);
+    pub fn run_single(mut self, tokens: Vec<String>) -> u8 {
+        let _ = self.run(tokens);
         self.console.flush();
         self.exit_code
     }
@@ -158,7 +158,7 @@ impl Shell {
         }
         self.history.insert(self.command_count, line.to_owned());
         let flow = match self.words_of(line) {
-            Ok(words) => self.run(words),
+            Ok(tokens) => self.run(tokens),
             Err(failure) => self.report(&failure),
         };
         self.command_count += 1;
@@ -166,12 +166,12 @@ impl Shell {
         flow
     }
 
-    /// Splits a line into words. As in zkCli, a line without words (a lone quote) repeats the
+    /// Splits a line into tokens. As in zkCli, a line without tokens (a lone quote) repeats the
     /// previous command.
     fn words_of(&mut self, line: &str) -> Result<Vec<String>, Failure> {
-        let words = words::split(line);
-        if !words.is_empty() {
-            self.last_words = Some(words);
+        let tokens = tokens::split(line);
+        if !tokens.is_empty() {
+            self.last_words = Some(tokens);
         }
         self.last_words
             .clone()
@@ -179,8 +179,8 @@ impl Shell {
     }
 
     /// Runs a command, sets the exit code, and returns whether to continue.
-    fn run(&mut self, words: Vec<String>) -> ControlFlow<()> {
-        match self.dispatch(words) {
+    fn run(&mut self, tokens: Vec<String>) -> ControlFlow<()> {
+        match self.dispatch(tokens) {
             Ok(flow) => {
                 if flow.is_continue() {
                     self.exit_code = 0;
@@ -212,8 +212,8 @@ impl Shell {
         }
     }
 
-    fn dispatch(&mut self, words: Vec<String>) -> Result<ControlFlow<()>, Failure> {
-        let name = words.first().map_or("", String::as_str);
+    fn dispatch(&mut self, tokens: Vec<String>) -> Result<ControlFlow<()>, Failure> {
+        let name = tokens.first().map_or("", String::as_str);
         match name {
             "help" => {
                 self.console.line(&commands::help());
@@ -222,7 +222,7 @@ impl Shell {
             "top" => {
                 top::run(
                     &self.target.servers,
-                    &words[1..],
+                    &tokens[1..],
                     &self.target.properties,
                     self.is_terminal,
                 )?;
@@ -238,7 +238,7 @@ impl Shell {
             }
             _ => {}
         }
-        if let Some(flow) = self.built_in(name, &words)?
+        if let Some(flow) = self.built_in(name, &tokens)?
             && flow.is_break()
         {
             return Ok(flow);
@@ -257,7 +257,7 @@ impl Shell {
                 version: &self.version,
                 is_terminal: self.is_terminal,
             };
-            command.run(&context, words)?;
+            command.run(&context, tokens)?;
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -266,9 +266,9 @@ impl Shell {
     fn built_in(
         &mut self,
         name: &str,
-        words: &[String],
+        tokens: &[String],
     ) -> Result<Option<ControlFlow<()>>, Failure> {
-        let argument = words.get(1);
+        let argument = tokens.get(1);
         match (name, argument) {
             ("redo", Some(number)) => return self.redo(number).map(Some),
             ("history", _) => {
@@ -301,12 +301,12 @@ impl Shell {
         let number = text::decode_number(number)?;
         let line = self.history.get(&number).filter(|_| number < self.command_count).cloned();
         let line = line.ok_or_else(|| Failure::refused("Command index out of range"))?;
-        let words = self.words_of(&line)?;
-        if words.first().is_some_and(|name| name == "redo") {
+        let tokens = self.words_of(&line)?;
+        if tokens.first().is_some_and(|name| name == "redo") {
             return Err(Failure::refused("No redoing redos"));
         }
         self.history.insert(self.command_count, line);
-        Ok(self.run(words))
+        Ok(self.run(tokens))
     }
 }
 
@@ -340,10 +340,10 @@ impl Completer for PathHelper {
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let typed = &line[..position];
         let start = typed.rfind([' ', '\t']).map_or(0, |at| at + 1);
-        let word = &typed[start..];
-        if !word.starts_with('/') {
+        let token = &typed[start..];
+        if !token.starts_with('/') {
             let names =
-                commands::names().into_iter().filter(|name| start == 0 && name.starts_with(word));
+                commands::names().into_iter().filter(|name| start == 0 && name.starts_with(token));
             return Ok((
                 start,
                 names
@@ -351,7 +351,7 @@ impl Completer for PathHelper {
                     .collect(),
             ));
         }
-        let (parent, prefix) = word.rsplit_once('/').unwrap_or(("", word));
+        let (parent, prefix) = token.rsplit_once('/').unwrap_or(("", token));
         let parent = if parent.is_empty() { "/" } else { parent };
         Ok((start, self.children(parent, prefix)))
     }

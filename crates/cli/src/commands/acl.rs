@@ -20,7 +20,7 @@ pub(super) fn value(acl: &[Acl]) -> Value {
 }
 
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let (acl, stat) = context.session.get_acl(path)?;
     let stat = arguments.given.has("s").then_some(&stat);
     let text = || {
@@ -33,8 +33,8 @@ pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
 }
 
 pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
-    let acl = parse(context, arguments.word(2));
+    let path = arguments.operand(1);
+    let acl = parse(context, arguments.operand(2));
     let version = text::version(arguments.given.value("v"))?;
     if arguments.given.has("R") {
         return walk::visit(context.session, path, false, &mut |path| {
@@ -60,7 +60,7 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
 
 pub(super) fn add_auth(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     // Without credentials Java sends null, which servers treat as empty.
-    context.session.add_auth(arguments.word(1), arguments.word(2).as_bytes());
+    context.session.add_auth(arguments.operand(1), arguments.operand(2).as_bytes());
     Ok(())
 }
 

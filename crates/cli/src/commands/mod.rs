@@ -84,9 +84,9 @@ impl Context<'_> {
 
 /// The arguments of a command.
 pub struct Arguments {
-    /// Parsed options and words.
+    /// Parsed options and operands.
     pub given: Parsed,
-    /// All words as typed, beginning with the command, without switches.
+    /// All tokens as typed, beginning with the command, without switches.
     pub typed: Vec<String>,
     switches: Vec<&'static str>,
     /// Row of the command in the table.
@@ -94,8 +94,8 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Returns a word by its position behind the command, or an empty one.
-    fn word(&self, at: usize) -> &str {
+    /// Returns an operand by its position after the command, or an empty one.
+    fn operand(&self, at: usize) -> &str {
         self.given.operands.get(at).map_or("", String::as_str)
     }
 
@@ -110,7 +110,7 @@ impl Arguments {
     }
 
     /// Supports the old forms `get path watch`, `ls path watch` and `stat path watch`: the third
-    /// word, whatever it is, becomes `-w`.
+    /// token, whatever it is, becomes `-w`.
     fn retain_old_watch_form(
         &mut self,
         context: &Context<'_>,
@@ -128,10 +128,10 @@ impl Arguments {
     }
 }
 
-/// The number of words that a command needs, including its name.
+/// The number of operands that a command needs, including its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Words {
-    /// All words and options are ignored.
+enum Arity {
+    /// All tokens and options are ignored.
     Ignored,
     /// The command checks them itself.
     Any,
@@ -153,7 +153,7 @@ pub struct Command {
     pub options: OptionTable,
     /// Options with two hyphens, which Java's client does not have.
     pub switches: &'static [CliOption],
-    words: Words,
+    arity: Arity,
     /// Whether the usage text describes the options.
     explains_options: bool,
     run: fn(&Context<'_>, Arguments) -> Result<(), Failure>,
@@ -170,23 +170,23 @@ impl Command {
         format!("{} {}{options}", self.name, self.arguments)
     }
 
-    /// Removes the switches from the words before `--`, and returns them.
+    /// Removes the switches from the tokens before `--`, and returns them.
     fn take_switches(&self, typed: &mut Vec<String>) -> Vec<&'static str> {
         let mut found = Vec::new();
         let mut options_ended = false;
-        typed.retain(|word| {
-            options_ended |= word == "--";
+        typed.retain(|token| {
+            options_ended |= token == "--";
             let row = self
                 .switches
                 .iter()
-                .find(|row| !options_ended && word.strip_prefix("--") == Some(row.name));
+                .find(|row| !options_ended && token.strip_prefix("--") == Some(row.name));
             found.extend(row.map(|row| row.name));
             row.is_none()
         });
         found
     }
 
-    /// Runs the command. The first word is its name.
+    /// Runs the command. The first token is its name.
     ///
     /// # Errors
     /// The arguments are invalid, or the command fails.
@@ -196,16 +196,16 @@ impl Command {
         mut typed: Vec<String>,
     ) -> Result<(), Failure> {
         let switches = self.take_switches(&mut typed);
-        let given = match self.words {
-            Words::Ignored => Parsed::default(),
+        let given = match self.arity {
+            Arity::Ignored => Parsed::default(),
             _ => self.options.parse(&typed)?,
         };
         let arguments = Arguments { given, typed, switches, command: self };
         let count = arguments.given.operands.len();
-        let fits = match self.words {
-            Words::Ignored | Words::Any => true,
-            Words::Least(least) => count >= least,
-            Words::Exactly(exactly) => count == exactly,
+        let fits = match self.arity {
+            Arity::Ignored | Arity::Any => true,
+            Arity::Least(least) => count >= least,
+            Arity::Exactly(exactly) => count == exactly,
         };
         if fits { (self.run)(context, arguments) } else { Err(arguments.usage()) }
     }
@@ -224,7 +224,7 @@ const fn command(
     about: &'static str,
     arguments: &'static str,
     options: &'static [CliOption],
-    words: Words,
+    arity: Arity,
     run: fn(&Context<'_>, Arguments) -> Result<(), Failure>,
 ) -> Command {
     Command {
@@ -233,7 +233,7 @@ const fn command(
         arguments,
         options: OptionTable::free(options),
         switches: &[],
-        words,
+        arity,
         explains_options: false,
         run,
     }
@@ -303,7 +303,7 @@ pub const JAVA: &[Command] = &[
         "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is \
          PERSISTENT_RECURSIVE",
         &[value("m", "")],
-        Words::Exactly(2),
+        Arity::Exactly(2),
         watch::add_watch,
     ),
     command(
@@ -311,16 +311,16 @@ pub const JAVA: &[Command] = &[
         "Log this connection in",
         "scheme auth",
         &[],
-        Words::Least(2),
+        Arity::Least(2),
         acl::add_auth,
     ),
-    command("close", "Close the session", "", &[], Words::Ignored, write::close),
+    command("close", "Close the session", "", &[], Arity::Ignored, write::close),
     command(
         "config",
         "Print the members of the ensemble",
         "[-c] [-w] [-s]",
         &[flag("s", "stats"), flag("w", "watch"), flag("c", "client connection string")],
-        Words::Any,
+        Arity::Any,
         configuration::config,
     ),
     command(
@@ -328,7 +328,7 @@ pub const JAVA: &[Command] = &[
         "Create a znode",
         "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
         CREATE,
-        Words::Least(2),
+        Arity::Least(2),
         write::create,
     ),
     command(
@@ -336,7 +336,7 @@ pub const JAVA: &[Command] = &[
         "Delete a znode without children",
         "[-v version] path",
         &[value("v", "version")],
-        Words::Least(2),
+        Arity::Least(2),
         write::delete,
     ),
     command(
@@ -344,7 +344,7 @@ pub const JAVA: &[Command] = &[
         "Delete a znode and all below it",
         "path [-b batch size]",
         &[value("b", "batch size")],
-        Words::Least(2),
+        Arity::Least(2),
         write::delete_all,
     ),
     Command {
@@ -354,7 +354,7 @@ pub const JAVA: &[Command] = &[
             "Remove a quota",
             "[-n|-b|-N|-B] path",
             &[],
-            Words::Least(2),
+            Arity::Least(2),
             quota::delete_quota,
         )
     },
@@ -366,7 +366,7 @@ pub const JAVA: &[Command] = &[
             "Print the data of a znode",
             "[-s] [-w] [-b] [-x] path",
             GET,
-            Words::Least(2),
+            Arity::Least(2),
             read::get,
         )
     },
@@ -375,7 +375,7 @@ pub const JAVA: &[Command] = &[
         "Print the ACL of a znode",
         "[-s] path",
         &[flag("s", "stats")],
-        Words::Least(2),
+        Arity::Least(2),
         acl::get_acl,
     ),
     command(
@@ -383,7 +383,7 @@ pub const JAVA: &[Command] = &[
         "Count all znodes below a path",
         "path",
         &[],
-        Words::Least(2),
+        Arity::Least(2),
         read::all_children_number,
     ),
     command(
@@ -391,7 +391,7 @@ pub const JAVA: &[Command] = &[
         "List the ephemeral znodes of this session",
         "path",
         &[],
-        Words::Any,
+        Arity::Any,
         read::ephemerals,
     ),
     command(
@@ -399,16 +399,16 @@ pub const JAVA: &[Command] = &[
         "Print the quota of a path and its use",
         "path",
         &[],
-        Words::Least(2),
+        Arity::Least(2),
         quota::list_quota,
     ),
-    command("ls", "List children", "[-s] [-w] [-R] path", LS, Words::Any, read::ls),
+    command("ls", "List children", "[-s] [-w] [-R] path", LS, Arity::Any, read::ls),
     command(
         "reconfig",
         "Add, remove or replace members of the ensemble",
         RECONFIG_ARGUMENTS,
         RECONFIG,
-        Words::Any,
+        Arity::Any,
         configuration::reconfig,
     ),
     command(
@@ -416,7 +416,7 @@ pub const JAVA: &[Command] = &[
         "Remove watches from a znode",
         "path [-c|-d|-a] [-l]",
         REMOVE_WATCHES,
-        Words::Least(2),
+        Arity::Least(2),
         watch::remove_watches,
     ),
     Command {
@@ -426,7 +426,7 @@ pub const JAVA: &[Command] = &[
             "Set the data of a znode",
             "path data [-s] [-v version] [-b]",
             SET,
-            Words::Least(3),
+            Arity::Least(3),
             write::set,
         )
     },
@@ -435,7 +435,7 @@ pub const JAVA: &[Command] = &[
         "Set the ACL of a znode",
         "[-s] [-v version] [-R] path acl",
         &[flag("s", "stats"), value("v", "version"), flag("R", "recursive")],
-        Words::Least(3),
+        Arity::Least(3),
         acl::set_acl,
     ),
     Command {
@@ -445,7 +445,7 @@ pub const JAVA: &[Command] = &[
             "Limit znodes or bytes below a path",
             "-n|-b|-N|-B val path",
             &[],
-            Words::Least(2),
+            Arity::Least(2),
             quota::set_quota,
         )
     },
@@ -454,7 +454,7 @@ pub const JAVA: &[Command] = &[
         "Print the metadata of a znode",
         "[-w] path",
         &[flag("w", "watch")],
-        Words::Least(2),
+        Arity::Least(2),
         read::stat,
     ),
     command(
@@ -462,7 +462,7 @@ pub const JAVA: &[Command] = &[
         "Wait until the server has all writes committed before",
         "path",
         &[],
-        Words::Least(2),
+        Arity::Least(2),
         read::sync,
     ),
     command(
@@ -470,7 +470,7 @@ pub const JAVA: &[Command] = &[
         "Print the version of this client",
         "",
         &[],
-        Words::Exactly(1),
+        Arity::Exactly(1),
         read::version,
     ),
     command(
@@ -478,7 +478,7 @@ pub const JAVA: &[Command] = &[
         "Print the identities of this connection",
         "",
         &[],
-        Words::Ignored,
+        Arity::Ignored,
         acl::who_am_i,
     ),
 ];
@@ -492,7 +492,7 @@ pub const OURS: &[Command] = &[
             "Write a subtree as JSON",
             "[-e] path [file]",
             &[flag("e", "Include ephemeral znodes, which an import leaves out")],
-            Words::Least(2),
+            Arity::Least(2),
             subtree::export,
         )
     },
@@ -510,7 +510,7 @@ pub const OURS: &[Command] = &[
                     "Carry on all sequence numbers, also those that are a million or more ahead",
                 ),
             ],
-            Words::Exactly(3),
+            Arity::Exactly(3),
             subtree::import,
         )
     },
@@ -521,7 +521,7 @@ pub const OURS: &[Command] = &[
             "Draw a subtree",
             "[-d depth] [-s] path",
             &[value("d", "Show so many levels"), flag("s", "Show length of data and version")],
-            Words::Exactly(2),
+            Arity::Exactly(2),
             subtree::tree,
         )
     },
@@ -536,7 +536,7 @@ pub const OURS: &[Command] = &[
                 value("n", "End after so many changes"),
                 flag("o", "This znode only, nothing below it"),
             ],
-            Words::Exactly(2),
+            Arity::Exactly(2),
             watch::watch,
         )
     },
@@ -548,10 +548,10 @@ pub fn find(name: &str) -> Option<&'static Command> {
 }
 
 /// Returns whether the output of a command may go into a file that must contain nothing else.
-pub fn is_bare(words: &[String]) -> bool {
-    let command = words.first().map(String::as_str);
+pub fn is_bare(tokens: &[String]) -> bool {
+    let command = tokens.first().map(String::as_str);
     command == Some("export")
-        || (command == Some("get") && words.iter().any(|word| word == "--value"))
+        || (command == Some("get") && tokens.iter().any(|token| token == "--value"))
 }
 
 /// Returns whether there is a command with this name, including built-in ones.

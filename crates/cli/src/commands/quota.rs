@@ -90,7 +90,7 @@ fn quota_path(path: &str) -> String {
 }
 
 pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let complain = |complaint: &str| {
         context.console.error(complaint);
         Ok(())
@@ -243,7 +243,7 @@ fn refuse_quota_above(context: &Context<'_>, path: &str) -> Result<(), Failure> 
 }
 
 pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let limits_path = format!("{}/{LIMITS}", quota_path(path));
     context.console.error(&format!("absolute path is {limits_path}"));
     let read = |path: &str| match context.session.get(path, false) {
@@ -275,7 +275,7 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
 }
 
 pub(super) fn delete_quota(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     match remove_quota(context, path, &arguments) {
         Err(Failure::Refused { error: Some((ErrorCode::NO_NODE, _)), .. }) => {
             context.console.error(&format!("quota for {path} does not exist."));

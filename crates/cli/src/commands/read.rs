@@ -20,7 +20,7 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
     if arguments.given.operands.len() < 2 {
         return Err(arguments.usage());
     }
-    let (path, watch) = (arguments.word(1), arguments.given.has("w"));
+    let (path, watch) = (arguments.operand(1), arguments.given.has("w"));
     if arguments.given.has("R") {
         return walk::visit(context.session, path, watch, &mut |path| {
             context.say(|| path.to_owned(), || json!({"path": path}));
@@ -44,7 +44,7 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
 
 pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "get [-s] [-w] path")?;
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let (data, stat) = context.session.get(path, arguments.given.has("w"))?;
     if arguments.has_switch("value") {
         let bytes = data.unwrap_or_default();
@@ -92,7 +92,7 @@ pub(super) fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str
 
 pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "stat [-w] path")?;
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let found = context.session.exists(path, arguments.given.has("w"))?;
     let stat = found.ok_or_else(|| CallError::Keeper(ErrorCode::NO_NODE, Some(path.to_owned())))?;
     context.say(|| context.stat_text(&stat), || context.object(json!({"path": path}), Some(&stat)));
@@ -103,21 +103,21 @@ pub(super) fn all_children_number(
     context: &Context<'_>,
     arguments: Arguments,
 ) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let number = context.session.all_children_number(path)?;
     context.say(|| number.to_string(), || json!({"path": path, "number": number}));
     Ok(())
 }
 
 pub(super) fn ephemerals(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let prefix = if arguments.given.operands.len() < 2 { "/" } else { arguments.word(1) };
+    let prefix = if arguments.given.operands.len() < 2 { "/" } else { arguments.operand(1) };
     let paths = context.session.ephemerals(prefix)?;
     context.say(|| text::list(&paths), || json!({"prefix": prefix, "ephemerals": paths}));
     Ok(())
 }
 
 pub(super) fn sync(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let code = context.session.sync(path)?;
     let text = || {
         if code == ErrorCode::OK {

@@ -28,7 +28,7 @@ const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
 const MOST_NAMED: usize = 20;
 
 pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let root = arguments.word(1);
+    let root = arguments.operand(1);
     let depth: usize = arguments
         .given
         .value("d")
@@ -81,7 +81,7 @@ fn owner_text(stat: &Stat) -> String {
 }
 
 pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let root = arguments.word(1);
+    let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
     let file = arguments.given.operands.get(2);
     let name = file.map_or("standard output", String::as_str);
@@ -261,7 +261,7 @@ fn cannot(what: &str, file: &str, error: &io::Error) -> Failure {
 }
 
 pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (name, root) = (arguments.word(1), arguments.word(2));
+    let (name, root) = (arguments.operand(1), arguments.operand(2));
     path::validate(root, false).map_err(CallError::Path)?;
     if name != "-" {
         // Read the whole file first, so that nothing is imported from a damaged one.

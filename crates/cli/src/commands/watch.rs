@@ -20,7 +20,7 @@ pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(
         Some("PERSISTENT") => AddWatchMode::Persistent,
         Some(_) => return Err(arguments.usage()),
     };
-    context.session.add_watch(arguments.word(1), mode).map_err(|error| match error {
+    context.session.add_watch(arguments.operand(1), mode).map_err(|error| match error {
         // zkCli does not catch this exception.
         crate::failure::CallError::Path(message) => {
             Failure::uncaught("IllegalArgumentException", &message)
@@ -41,13 +41,13 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
         .iter()
         .find(|(name, _)| given.has(name))
         .map_or(WatchesToRemove::Any, |(_, which)| *which);
-    Ok(context.session.remove_watches(arguments.word(1), which, given.has("l"))?)
+    Ok(context.session.remove_watches(arguments.operand(1), which, given.has("l"))?)
 }
 
 /// Prints all changes below a path until the user presses Enter, the requested number is reached,
 /// or the session ends.
 pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     let count: Option<u64> = arguments
         .given
         .value("n")

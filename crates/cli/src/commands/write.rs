@@ -54,7 +54,7 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     };
     let created = context
         .session
-        .create(arguments.word(1), data, &acl, mode, ttl_ms.unwrap_or(-1))
+        .create(arguments.operand(1), data, &acl, mode, ttl_ms.unwrap_or(-1))
         .inspect_err(|error| {
             if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
                 context.console.error("Unable to create ephemeral node on a local session");
@@ -71,7 +71,7 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 }
 
 pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (path, data) = (arguments.word(1), arguments.word(2));
+    let (path, data) = (arguments.operand(1), arguments.operand(2));
     let data =
         if arguments.given.has("b") { decode_base64(data)? } else { data.as_bytes().to_vec() };
     let version = text::version(arguments.given.value("v"))?;
@@ -146,7 +146,7 @@ pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         context.console.error(advice);
     }
     let version = text::version(arguments.given.value("v"))?;
-    let path = arguments.word(1);
+    let path = arguments.operand(1);
     context.session.delete(path, version)?;
     if context.console.is_json {
         context.console.value(&json!({"deleted": path}));
@@ -162,7 +162,7 @@ pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<
         text::java_number(size, 10)
             .map_err(|_| Failure::refused("-b argument must be an int value"))
     })?;
-    let root = arguments.word(1);
+    let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
     let mut paths = walk::breadth_first(context.session, root)?;
     let count = paths.len();

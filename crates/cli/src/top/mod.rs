@@ -43,12 +43,12 @@ pub const OPTIONS: OptionTable = OptionTable::free(&[
 /// printed.
 pub fn run(
     servers: &str,
-    words: &[String],
+    tokens: &[String],
     properties: &Properties,
     is_terminal: bool,
 ) -> Result<(), Failure> {
     let usage = || Failure::refused(format!("top {ARGUMENTS}\n{}", OPTIONS.help()));
-    let given = OPTIONS.parse(words)?;
+    let given = OPTIONS.parse(tokens)?;
     if !given.operands.is_empty() {
         return Err(usage());
     }

@@ -1,4 +1,4 @@
-//! Splits a line into words as zkCli does: at blanks, except within quotes around a whole word.
+//! Splits a line into tokens as zkCli does: at blanks, except within quotes around a whole token.
 //! There are no escapes.
 
 /// Returns whether a character is a blank in Java's regular expressions.
@@ -6,17 +6,17 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\u{b}' | '\u{c}' | '\r')
 }
 
-/// Splits a line. As in zkCli, a line of blanks is one word (the last blank), and a quote without
-/// its partner is skipped, or part of a word together with the blank before it.
+/// Splits a line. As in zkCli, a line of blanks is one token (the last blank), and a quote without
+/// its partner is skipped, or part of a token together with the blank before it.
 pub fn split(line: &str) -> Vec<String> {
     let characters: Vec<char> = line.chars().collect();
-    let mut words = Vec::new();
+    let mut tokens = Vec::new();
     let mut at = 0;
     while at < characters.len() {
         let first = at + characters[at..].iter().take_while(|c| is_blank(**c)).count();
         let bare_end =
             |from: usize| from + characters[from..].iter().take_while(|c| !is_blank(**c)).count();
-        let (word, end) = match characters.get(first) {
+        let (token, end) = match characters.get(first) {
             Some(&quote @ ('"' | '\'')) => {
                 match characters[first + 1..].iter().position(|c| *c == quote) {
                     Some(length) => (first + 1..first + 1 + length, first + length + 2),
@@ -30,10 +30,10 @@ pub fn split(line: &str) -> Vec<String> {
             Some(_) => (first..bare_end(first), bare_end(first)),
             None => (first - 1..first, first),
         };
-        words.push(characters[word].iter().collect());
+        tokens.push(characters[token].iter().collect());
         at = end + characters[end..].iter().take_while(|c| is_blank(**c)).count();
     }
-    words
+    tokens
 }
 
 #[cfg(test)]
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn lines_are_split_as_zkcli_does() {
-        for (line, words) in [
+        for (line, tokens) in [
             ("", &[] as &[&str]),
             ("ls /", &["ls", "/"]),
             ("  ls \t / ", &["ls", "/"]),
@@ -57,7 +57,7 @@ mod tests {
             ("'", &[]),
             ("get /ü", &["get", "/ü"]),
         ] {
-            assert_eq!(split(line), words, "{line:?}");
+            assert_eq!(split(line), tokens, "{line:?}");
         }
     }
 }
