@@ -307,8 +307,8 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
     options
 }
 
-/// Sends words over TLS from now on. What `CLIENT_JVMFLAGS` does not say is as the server has it:
-/// one authority usually knows both.
+/// Sends four-letter words over TLS from now on. Settings that `CLIENT_JVMFLAGS` lacks are taken
+/// from the server, since one authority usually signs both certificates.
 fn ask_with_own_certificates(zoo_cfg: &str) -> Result<(), Failure> {
     let mut own = Properties::default();
     let entries = properties::parse(zoo_cfg.as_bytes()).unwrap_or_default();

@@ -79,7 +79,7 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
     report.add(findings);
 }
 
-/// Returns the `-D` words that are meant for the server. With `zookeeper.client.secure`, the stores
+/// Returns the `-D` flags that are meant for the server. With `zookeeper.client.secure`, the stores
 /// are those of the client that asks the other members.
 pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
     let is_secure = arguments.iter().any(|word| word.starts_with("-Dzookeeper.client.secure="));

@@ -7,7 +7,7 @@ use core::hash::BuildHasher as _;
 use oxkeeper_proto::acl::{AclEntry, AclList};
 use oxkeeper_proto::collections::{HashMap, Seeded};
 
-/// So many entries or identities are compared one by one.
+/// Up to this many entries or identities are compared one by one.
 pub(crate) const FEW: usize = 8;
 /// An entry with a longer id is costly to evaluate.
 const SHORT_ID_BYTES: usize = 256;

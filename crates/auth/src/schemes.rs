@@ -33,7 +33,7 @@ pub struct SchemeOptions {
     /// Schemes of which every client has to have an identity before its first request
     /// (`enforce.auth.schemes`). `None`: all are served.
     pub enforced: Option<Vec<Box<str>>>,
-    /// Makes passwords of sessions that nobody can compute. All members must have the same.
+    /// The secret that makes session passwords unpredictable. It must be the same on all members.
     pub session_secret: Option<SessionSecret>,
     /// Length of the longest transaction, which bounds an ACL.
     pub max_length_bytes: usize,
@@ -80,7 +80,7 @@ impl Default for SchemeOptions {
 pub struct Ensemble {
     /// Names of this ensemble (`ensembleAuthName`). `None` accepts every name.
     pub names: Option<Vec<Box<str>>>,
-    /// Is told how each check ends.
+    /// Receives the result of each check.
     pub observer: Option<Arc<dyn NameObserver>>,
 }
 
@@ -97,7 +97,7 @@ pub enum NameCheck {
 
 /// Counts the checks of an ensemble's name.
 pub trait NameObserver: fmt::Debug + Send + Sync {
-    /// Notes one.
+    /// Counts the result of a check.
     fn checked(&self, check: NameCheck);
 }
 

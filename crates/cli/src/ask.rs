@@ -133,8 +133,8 @@ pub fn health(server: &str) -> Option<Health> {
     Health::read(&word(server, "hlth").ok()?)
 }
 
-/// Finds out why a server that accepts connections opens no session. The client protocol has no
-/// words for it.
+/// Finds out why a server that accepts connections opens no session. The client protocol cannot
+/// tell the reason.
 pub fn why_no_session(server: &str) -> String {
     let answer = match word(server, "srvr") {
         Ok(answer) => answer,

@@ -398,7 +398,7 @@ impl Engine {
             Action::Resolve(hosts) => {
                 if self.is_resolving {
                     if self.next_hosts.replace(hosts).is_some() {
-                        // Each lookup needs an answer, also the one that this replaces.
+                        // Every lookup needs an answer, including the one that this one replaces.
                         self.client.handle(now_ms, Input::Resolved(Vec::new()));
                     }
                 } else {
@@ -513,7 +513,7 @@ impl Engine {
     }
 
     fn drop_link(&mut self) {
-        // What a step of its login finds no longer counts.
+        // Ignore the result of a login step that is still running.
         self.login.number += 1;
         self.login.initiator = None;
         if let Some(mut link) = self.link.take() {

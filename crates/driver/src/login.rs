@@ -44,8 +44,8 @@ pub enum LoginError {
     Fips,
     /// Kerberos cannot be used.
     Kerberos(KerberosError),
-    /// The file of `java.security.krb5.conf`, of which the system's library cannot be told any
-    /// more.
+    /// The file of `java.security.krb5.conf` cannot be passed to the system's library, because the
+    /// process already has several threads.
     Configuration(String),
 }
 

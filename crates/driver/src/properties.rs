@@ -158,8 +158,7 @@ impl Properties {
         })
     }
 
-    /// Returns these properties behind those of `first`, which count only where these have no
-    /// value.
+    /// Returns these properties, with those of `first` as defaults.
     #[must_use]
     pub fn after(self, first: Self) -> Self {
         Self(first.0.into_iter().chain(self.0).collect())

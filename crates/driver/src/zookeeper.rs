@@ -232,14 +232,14 @@ struct Shared {
     changed: Condvar,
 }
 
-/// Where a caller waits for the end of its request.
+/// The slot in which a caller waits for the result of its request.
 #[derive(Default)]
 struct Slot {
     end: Mutex<Option<End>>,
     ended: Condvar,
 }
 
-/// The sink that ends the waiting of callers.
+/// The sink that hands results to waiting callers.
 struct Caller {
     shared: Arc<Shared>,
     on_event: Box<dyn FnMut(Event) + Send>,

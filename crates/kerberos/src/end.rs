@@ -81,8 +81,8 @@ extern "C" fn round_is_over(round: *mut c_void) {
     }
 }
 
-/// Has the end of the process wait for uses. Exit handlers run in reverse order, so call this after
-/// the library is loaded.
+/// Makes the exit of the process wait until the library is no longer in use. Exit handlers run in
+/// reverse order, so call this after the library is loaded.
 pub(crate) fn watch() -> Result<(), KerberosError> {
     let mut key = 0;
     // SAFETY: the functions are this program's, and have the types that are asked for.

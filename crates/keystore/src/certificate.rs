@@ -1,4 +1,4 @@
-//! What this server looks up in certificates. Whether one can be trusted is for TLS to say.
+//! The fields of certificates that this server needs. The crate `tls` decides on trust.
 
 use crate::der::{self, Malformed, Reader};
 use crate::host::Hosts;
@@ -14,7 +14,7 @@ const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 /// The tag of a certificate's extensions.
 const CONTEXT_3: u8 = 0xa3;
 
-/// An X.509 certificate that has been looked through.
+/// A parsed X.509 certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Certificate {
     der: Vec<u8>,
@@ -105,12 +105,12 @@ impl Certificate {
         self.version
     }
 
-    /// First second of its life, counted from 1970.
+    /// The start of its validity (`notBefore`), in seconds since 1970.
     pub fn not_before(&self) -> i64 {
         self.not_before
     }
 
-    /// Last second of its life, counted from 1970.
+    /// The end of its validity (`notAfter`), in seconds since 1970.
     pub fn not_after(&self) -> i64 {
         self.not_after
     }
@@ -121,7 +121,7 @@ impl Certificate {
         self.hosts.contain(host)
     }
 
-    /// What it says about its use.
+    /// Its key usage and extended key usage.
     pub fn usage(&self) -> Usage {
         self.usage
     }

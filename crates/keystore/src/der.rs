@@ -7,6 +7,12 @@ pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
 pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OID: u8 = 0x06;
+pub(crate) const UTF8_STRING: u8 = 0x0c;
+pub(crate) const PRINTABLE_STRING: u8 = 0x13;
+pub(crate) const T61_STRING: u8 = 0x14;
+pub(crate) const IA5_STRING: u8 = 0x16;
+pub(crate) const GENERAL_STRING: u8 = 0x1b;
+pub(crate) const BMP_STRING: u8 = 0x1e;
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const SET: u8 = 0x31;
 /// `[0]` and `[1]` around other elements.
@@ -109,7 +115,7 @@ pub(crate) fn joined(element: Element<'_>, deepest: u8) -> Result<Cow<'_, [u8]>,
 
 fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
     let [tag, first, ..] = *bytes else { return Err(Malformed) };
-    // Tags of several bytes are in none of these formats.
+    // None of these formats has multi-byte tags.
     if tag & 0x1f == 0x1f {
         return Err(Malformed);
     }
@@ -133,7 +139,7 @@ fn split(bytes: &[u8], deepest: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
     Ok((Element { tag, body: &bytes[start..end], whole: &bytes[..end] }, &bytes[end..]))
 }
 
-/// How long the elements are that end with two zeros.
+/// Returns the length of indefinite content, which ends with two zero bytes.
 fn indefinite(bytes: &[u8], deepest: u8) -> Result<usize, Malformed> {
     let deepest = deepest.checked_sub(1).ok_or(Malformed)?;
     let mut rest = bytes;
@@ -143,7 +149,7 @@ fn indefinite(bytes: &[u8], deepest: u8) -> Result<usize, Malformed> {
     Ok(bytes.len() - rest.len())
 }
 
-/// An element around these parts.
+/// Encodes an element whose body is these parts.
 pub(crate) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut bytes = vec![tag];

@@ -35,7 +35,7 @@ impl PrivateKey {
         if parameters.expect(der::OID)? != ELLIPTIC {
             return Ok(Self { der: bytes.to_vec() });
         }
-        // Curves by their parameters and not by name are for TLS to refuse.
+        // A curve that is given by parameters instead of a name is passed on, and TLS refuses it.
         let Some(curve) = parameters.optional(der::OID)? else {
             return Ok(Self { der: bytes.to_vec() });
         };

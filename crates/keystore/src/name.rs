@@ -3,7 +3,7 @@
 use crate::der::{self, Element, Malformed, Reader};
 use oxkeeper_proto::java_string;
 
-/// The attributes that have a name in RFC 2253; all others are written as numbers.
+/// The attributes that have a name in RFC 2253; all others are written as object identifiers.
 const NAMED: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -16,7 +16,7 @@ const NAMED: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
 ];
 
-/// Further names that Java reads, and does not write.
+/// Further attribute names that Java parses but never writes.
 const READ: [&str; 12] = [
     "S",
     "T",
@@ -30,6 +30,16 @@ const READ: [&str; 12] = [
     "EMAIL",
     "EMAILADDRESS",
     "SERIALNUMBER",
+];
+
+/// The types of values that Java writes as text. It writes all others in hexadecimal.
+const TEXT_TAGS: [u8; 6] = [
+    der::UTF8_STRING,
+    der::PRINTABLE_STRING,
+    der::T61_STRING,
+    der::IA5_STRING,
+    der::GENERAL_STRING,
+    der::BMP_STRING,
 ];
 
 /// A name in DER form as `X500Principal.getName()` writes it.
@@ -72,12 +82,10 @@ pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
 }
 
 fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
-    let name = NAMED.iter().find(|(number, _)| *number == kind).map(|(_, name)| *name);
+    let name = NAMED.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
     text.push_str(name.unwrap_or(kind));
     text.push('=');
-    // UTF8, Printable, T61, IA5, General and BMP.
-    let is_text = matches!(value.tag, 12 | 19 | 20 | 22 | 27 | 30);
-    if name.is_none() || !is_text {
+    if name.is_none() || !TEXT_TAGS.contains(&value.tag) {
         text.push('#');
         value.whole.iter().for_each(|byte| text.push_str(&format!("{byte:02x}")));
         return;
@@ -131,7 +139,7 @@ fn is_attribute(text: &str) -> bool {
     let kind = kind.trim_matches(|c| c <= ' ').to_uppercase();
     if !NAMED.iter().any(|(_, name)| *name == kind)
         && !READ.contains(&kind.as_str())
-        && !is_number(kind.strip_prefix("OID.").unwrap_or(&kind))
+        && !is_oid(kind.strip_prefix("OID.").unwrap_or(&kind))
     {
         return false;
     }
@@ -147,8 +155,8 @@ fn is_attribute(text: &str) -> bool {
     }
 }
 
-/// What is left from the first of the characters `ends` on that has no backslash before it; `None`
-/// after a wrong escape.
+/// Skips to the first unescaped character of `ends`, and returns the text from there. `None` if a
+/// backslash is followed by neither two hexadecimal digits nor a character of `special`.
 fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
     let mut rest = text.chars();
     loop {
@@ -169,8 +177,8 @@ fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
     }
 }
 
-/// An object identifier: `1.2.840`.
-fn is_number(text: &str) -> bool {
+/// Whether a text is an object identifier, such as `1.2.840`.
+fn is_oid(text: &str) -> bool {
     let mut arcs = text.split('.').map(|arc| {
         arc.parse::<u128>().ok().filter(|_| arc.starts_with(|c: char| c.is_ascii_digit()))
     });
@@ -178,7 +186,7 @@ fn is_number(text: &str) -> bool {
     (first < 2 && second < 40 || first == 2) && arcs.all(|arc| arc.is_some())
 }
 
-/// Hexadecimal digits of one DER element.
+/// Whether hexadecimal digits encode exactly one DER element.
 fn is_encoded(digits: &str) -> bool {
     if !digits.is_ascii() || !digits.len().is_multiple_of(2) {
         return false;

@@ -53,7 +53,7 @@ impl Password {
     }
 }
 
-/// Decrypts what stands beside this `AlgorithmIdentifier`.
+/// Decrypts data by the scheme in an `AlgorithmIdentifier`.
 pub(crate) fn decrypt(
     algorithm: &[u8],
     data: &[u8],

@@ -22,7 +22,7 @@ impl Mechanism for ClientLogin {
     fn step(&mut self, token: &[u8]) -> MechanismStep {
         let result = match self.acceptor.step(token) {
             Ok(Verdict::Continue(token)) => return MechanismStep::Continue(token),
-            // Java ignores whom a client wants to act as.
+            // Java ignores a client's authorization id.
             Ok(Verdict::Done(client)) => self
                 .scheme
                 .identities(&client.name)

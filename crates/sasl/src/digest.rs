@@ -46,7 +46,7 @@ pub struct DigestAcceptor {
     state: Turn,
 }
 
-/// Whose turn it is. One challenge is good for one response.
+/// The state of the exchange. A challenge is valid for one response only.
 enum Turn {
     Challenge,
     Response,
@@ -122,8 +122,7 @@ impl Acceptor for DigestAcceptor {
             Turn::Challenge if is_of_gssapi(token) => {
                 return Err(Refusal::OtherMechanism { theirs: KERBEROS, ours: DIGEST });
             }
-            // Whatever else comes first is ignored: a client may try to go on with an earlier
-            // login.
+            // Any other first token is ignored: a client may be trying to resume an earlier login.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
             Turn::Over => return Err(Refusal::Malformed("the login is over")),
@@ -359,7 +358,7 @@ impl Directives {
             let Some(end) =
                 rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_blank(*byte))
             else {
-                // Java takes a name at the very end for one with an empty value.
+                // Java treats a trailing name as a name with an empty value.
                 directives.set(rest, Vec::new())?;
                 break;
             };

@@ -1,5 +1,5 @@
-//! GSSAPI in SASL (RFC 4752): after Kerberos has made its context, both sides agree on what
-//! protects the rest. Here that is nothing.
+//! GSSAPI in SASL (RFC 4752). Once the Kerberos context is established, both sides negotiate a
+//! security layer. Only "no protection" is supported.
 
 use crate::mechanism::{DIGEST, KERBEROS};
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
@@ -30,14 +30,14 @@ pub trait GssContext: Send {
 pub struct GssStep {
     /// Token for the peer, if there is one.
     pub token: Option<Vec<u8>>,
-    /// Both sides know each other.
+    /// Whether the context is established, with both sides authenticated.
     pub is_open: bool,
 }
 
 #[derive(Clone, Copy)]
 enum State {
     Context,
-    /// The context is open, and the peer gets the last token of its making.
+    /// The context is established, and its last token has been sent to the peer.
     Opened,
     Layers,
     Over,
@@ -78,7 +78,7 @@ impl GssAcceptor {
 impl Acceptor for GssAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
-            // Clients with Kerberos have the first word, and those with DIGEST-MD5 wait for ours.
+            // Kerberos clients send the first token; DIGEST-MD5 clients wait for our challenge.
             State::Context if token.is_empty() => {
                 Err(Refusal::OtherMechanism { theirs: DIGEST, ours: KERBEROS })
             }
@@ -89,7 +89,8 @@ impl Acceptor for GssAcceptor {
                         self.state = if step.is_open { State::Opened } else { State::Context };
                         Ok(Verdict::Continue(answer))
                     }
-                    // A client that does not ask who we are gets the offer at once.
+                    // Without mutual authentication there is no last token, so the offer of
+                    // security layers is sent at once.
                     None if step.is_open => self.offer(),
                     // MIT's library says so of some tokens that are none of Kerberos.
                     None => Err(Refusal::Malformed("there is no answer to it")),
@@ -133,7 +134,7 @@ impl Initiator for GssInitiator {
                 if offer.len() != 4 || offer[0] & NO_LAYER == 0 {
                     return Err(Refusal::Malformed("the server wants to protect what follows"));
                 }
-                // Without a name we are taken for who we are.
+                // An empty authorization id stands for the authentication id.
                 self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(Initiative::SendLast)
             }
             State::Over => Err(Refusal::Malformed("the login is over")),

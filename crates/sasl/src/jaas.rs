@@ -362,14 +362,14 @@ impl fmt::Debug for Users {
     }
 }
 
-/// Where Kerberos finds who we are.
+/// Our Kerberos principal, and where its credentials are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KerberosLogin {
     /// `service/host@REALM` or `user@REALM`.
     pub principal: Option<String>,
     /// The file with its keys.
     pub keytab: Option<String>,
-    /// Take a ticket that `kinit` has got.
+    /// Whether to use a ticket from `kinit`.
     pub uses_ticket_cache: bool,
     /// The file with that ticket, if it is not the usual one.
     pub ticket_cache: Option<String>,
@@ -580,7 +580,7 @@ impl Parser<'_> {
         Place { line, section: self.section.clone() }
     }
 
-    /// The error that the next word is.
+    /// Returns the error for an unexpected next token.
     fn unexpected(&self, expected: &'static str) -> JaasError {
         let found = match &self.next {
             Word::End => return JaasError::End(expected),

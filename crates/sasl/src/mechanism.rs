@@ -1,30 +1,29 @@
-//! What all mechanisms have in common: tokens that go back and forth until one side knows who the
-//! other is.
+//! The interface of all mechanisms: both sides exchange tokens until the peer is authenticated.
 
 use std::fmt;
 
-/// The side that is dialled and finds out who the other one is. Nothing may be fed to it after
-/// `Done` or a refusal.
+/// The side that accepts the connection and authenticates the peer. It must not be called again
+/// after `Done` or a refusal.
 pub trait Acceptor: Send {
     /// Takes the peer's token.
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal>;
 }
 
-/// What an acceptor makes of a token.
+/// The result of an acceptor's step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Send this token; the peer has more to say.
+    /// Send this token, and wait for the peer's next one.
     Continue(Vec<u8>),
-    /// The peer is who it says.
+    /// The peer is authenticated.
     Done(Authenticated),
 }
 
 /// Who has logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authenticated {
-    /// The user or principal that the mechanism has proven.
+    /// The authentication id: the user or principal that the mechanism has verified.
     pub name: String,
-    /// Whom the peer wants to be taken for. Nobody may be, but for itself.
+    /// The authorization id. It must equal the authentication id.
     pub acts_as: Option<String>,
     /// Token of the last reply; `None` is a null buffer on the wire.
     pub token: Option<Vec<u8>>,
@@ -41,7 +40,7 @@ pub trait Initiator: Send {
 pub enum Initiative {
     /// Send this token, and wait for the next one.
     Send(Vec<u8>),
-    /// Send this token. The peer has proven itself, and has only to agree.
+    /// Send this last token. The peer is authenticated, and only its confirmation is outstanding.
     SendLast(Vec<u8>),
     /// The peer has proven itself, and there is nothing to send.
     Done,
@@ -61,16 +60,16 @@ pub enum Refusal {
     },
     /// There is no such user.
     UnknownUser(String),
-    /// The user's password is another one.
+    /// The password is wrong.
     WrongPassword(String),
-    /// The peer wants to be taken for somebody else.
+    /// The authorization id differs from the authentication id.
     ActsAsOther {
-        /// Who it is.
+        /// The authentication id.
         name: String,
-        /// Who it wants to be.
+        /// The authorization id.
         acts_as: String,
     },
-    /// The peer is known, and not one of those that may come.
+    /// The peer is authenticated, but not authorized.
     NotAdmitted(String),
     /// The server has not proven that it knows our password.
     UnprovenServer,

@@ -61,9 +61,9 @@ impl fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
-/// Who a principal is to which no rule applies.
+/// The id of a principal to which no rule applies.
 ///
-/// Java takes whom the client wants to be taken for, which anybody can abuse. With Java's own
+/// Java uses the authorization id, which the client chooses freely and can abuse. With Java's own
 /// clients that is the whole principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmapped {

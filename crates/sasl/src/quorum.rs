@@ -7,7 +7,7 @@
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 use std::fmt;
 
-/// What each packet begins with. Nothing that servers say without a login does.
+/// The magic number of every packet. No other message between servers begins with it.
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
 const HEAD: usize = 16;
 /// Tickets of users in many groups of a Windows domain are the largest tokens.
@@ -62,7 +62,7 @@ pub enum QuorumError {
     Malformed,
     /// The other side has refused us.
     RefusedByPeer,
-    /// Who the peer is cannot be proven, or it may not come.
+    /// The peer cannot be authenticated, or is not authorized.
     Refused(Refusal),
 }
 
@@ -104,8 +104,8 @@ pub enum Members {
 }
 
 impl Members {
-    /// A peer may act for nobody but itself, and a principal without a host is no member's
-    /// (CVE-2023-44981).
+    /// The authorization id must equal the authentication id, and a principal without a host is
+    /// never a member (CVE-2023-44981).
     fn admit(&self, peer: &Authenticated) -> Result<(), Refusal> {
         if let Some(acts_as) = peer.acts_as.as_ref().filter(|&acts_as| *acts_as != peer.name) {
             return Err(Refusal::ActsAsOther { name: peer.name.clone(), acts_as: acts_as.clone() });
@@ -230,7 +230,7 @@ impl QuorumInitiator {
                 self.is_proven = true;
                 token
             }
-            // The server has still to agree, and answers only to a packet.
+            // The server's confirmation is outstanding, and it only answers when it gets a packet.
             Initiative::Done => {
                 self.is_proven = true;
                 Vec::new()

@@ -1,5 +1,5 @@
-//! The schemes `sasl` and `x509`: who a client becomes, which ids ACLs may have, and whom they let
-//! in.
+//! The schemes `sasl` and `x509`: the identities that a client gets, the ids that are valid in
+//! ACLs, and how both are matched.
 
 use crate::principal::{NameError, Principal, PrincipalRules};
 use oxkeeper_auth::{Identity, ProvenScheme};

@@ -1,4 +1,4 @@
-//! Certificates and rules for one kind of port, which follow their files.
+//! The certificates and settings of one kind of port. They are reloaded when their files change.
 
 use crate::algorithms;
 use crate::error::{Cause, KEYS, OptionError};
@@ -33,10 +33,10 @@ pub enum Side {
     Both,
 }
 
-/// What has come of a look at the files.
+/// The result of checking the files for changes.
 #[derive(Debug)]
 pub enum Reload {
-    /// They are as they were.
+    /// The files have not changed.
     Unchanged,
     /// New connections use the new ones.
     Done,
@@ -49,7 +49,7 @@ pub enum Reload {
 struct Configurations {
     server: Option<Arc<ServerConfig>>,
     client: Option<Arc<ClientConfig>>,
-    /// What is shown to clients and to servers.
+    /// The certificates that are presented to clients and to servers.
     own: Arc<[Certificate]>,
     /// When another key of the store may be the right one.
     next_choice: Option<i64>,
@@ -87,7 +87,8 @@ impl Context {
     }
 
     fn open_at(options: Options, side: Side, now: i64) -> Result<Self, OptionError> {
-        // The marks first: a file that changes while it is read is read again.
+        // Record the state of the files before reading them, so that a change during the read is
+        // noticed by the next reload.
         let marks = Mutex::new(Marks::of(&options));
         let current = RwLock::new(build(&options, side, now)?);
         Ok(Self {
@@ -133,7 +134,7 @@ impl Context {
         Reload::Unchanged
     }
 
-    /// The last second of our own certificate's life, counted from 1970. `None` without a key
+    /// The end of our own certificate's validity, in seconds since 1970. `None` without a key
     /// store.
     pub fn not_after(&self) -> Option<i64> {
         self.current().own.iter().map(Certificate::not_after).min()
@@ -433,8 +434,8 @@ fn trusted(
     Trusted::new(certificates).map_err(|error| store.error(cause(error)))
 }
 
-/// The authorities that this system trusts: what a client without a trust store goes by. Nobody if
-/// there is no such file.
+/// The system's trusted authorities, which a client without a trust store uses. Empty if the system
+/// has no such file.
 fn system_authorities() -> Trusted {
     let file =
         SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok()).unwrap_or_default();

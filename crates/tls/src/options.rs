@@ -91,8 +91,8 @@ impl Texts<'_> {
         (self.lookup)(&format!("{}{name}", self.prefix)).filter(|value| !value.is_empty())
     }
 
-    /// Java takes every other word for false. That would take away the protection that "yes" asks
-    /// for.
+    /// Java reads any other value as false, which would silently drop the protection that "yes"
+    /// asks for.
     fn is_true(&self, name: &str, default: bool) -> Result<bool, OptionError> {
         match self.get(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
             None => Ok(default),

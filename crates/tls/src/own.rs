@@ -99,7 +99,7 @@ pub(crate) fn for_rustls(entry: &KeyEntry) -> PrivateKeyDer<'static> {
     PrivatePkcs8KeyDer::from(entry.key.pkcs8().to_vec()).into()
 }
 
-/// Why nobody would take the certificate.
+/// Why every peer would refuse the certificate.
 fn problem(leaf: &Certificate, now: i64) -> Option<Cause> {
     const DAY: i64 = 86_400;
     match leaf {

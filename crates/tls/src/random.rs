@@ -3,7 +3,7 @@
 /// Returns random bytes for a nonce or a key.
 ///
 /// # Panics
-/// If the system has none, which it always has after its start.
+/// If the system's generator fails, which does not happen once it has booted.
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];

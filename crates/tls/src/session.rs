@@ -158,7 +158,7 @@ impl Machine {
     }
 }
 
-/// What is left of a session when its handshake is over.
+/// The state of a session after its handshake.
 pub struct Established {
     /// Encrypts and decrypts from now on.
     pub records: Records,
@@ -248,7 +248,8 @@ impl Session {
         let before = (plain.len(), unsent.len());
         let result = self.take(received, plain, unsent);
         if let Err(error) = &result {
-            // Nothing counts of a peer that is refused, even if it came in the same packet.
+            // Discard all data of a refused peer, even what came in the same packet as its
+            // handshake.
             plain.truncate(before.0);
             if !matches!(error, SessionError::Protocol(_)) {
                 // There is no alert, and the rest would complete the handshake.
@@ -259,8 +260,7 @@ impl Session {
         result
     }
 
-    /// Ends the time in which the first bytes must show what the connection is: one that is still
-    /// unclear is plain.
+    /// Ends the detection of TLS: a connection that is still undecided is treated as plain.
     pub fn end_detection(&mut self, plain: &mut Vec<u8>) -> Result<Phase, SessionError> {
         if self.phase == Phase::Detecting
             && let Err(error) = self.become_plain(plain)
@@ -283,8 +283,8 @@ impl Session {
         self.write(size, unsent, |traffic, buffer| traffic.encrypt(data, buffer))
     }
 
-    /// Ends the part of the library, which is the handshake. Call it when the session is
-    /// [`Phase::Open`] and what was left in `unsent` is on its way.
+    /// Takes the connection over from rustls, which only does the handshake. Call it when the
+    /// session is [`Phase::Open`] and what was left in `unsent` is on its way.
     ///
     /// # Errors
     /// The session is not open.
@@ -382,7 +382,7 @@ impl Session {
         Ok(())
     }
 
-    /// What the library does not look at: hosts, and the dates of certificates in resumed sessions
+    /// Checks what rustls does not: host names, and the dates of certificates in resumed sessions
     /// and trust stores.
     fn check_peer(&self) -> Result<(), SessionError> {
         let Some(peer) = self.shown() else { return Ok(()) };

@@ -61,7 +61,7 @@ impl Trusted {
     }
 }
 
-/// Why a certificate is refused, where the library has no words for it.
+/// Reasons to refuse a certificate for which rustls has no error.
 #[derive(Debug)]
 enum Refusal {
     /// `extendedKeyUsage` has other purposes; the text is the missing one.

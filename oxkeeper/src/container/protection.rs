@@ -195,7 +195,7 @@ fn section_of(section: &str, entries: &[(String, String)]) -> String {
     )
 }
 
-/// Quotes a value for a JAAS file. Properties in it would be expanded, which nothing prevents.
+/// Quotes a value for a JAAS file. JAAS expands `${...}` in values, and has no escape for it.
 fn quoted(name: &str, value: &str) -> Result<String, Failure> {
     if value.contains("${") || value.contains(char::is_control) {
         return Err(Failure::usage(format!(

@@ -93,7 +93,7 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
         let value =
             names.iter().find_map(|name| variable(name)).or_else(|| default.map(str::to_owned));
         lines.extend(value.map(|value| match value.as_str() {
-            // Bitnami's words for true and false.
+            // Bitnami's spellings of true and false.
             "yes" => format!("{option}=true"),
             "no" => format!("{option}=false"),
             _ => format!("{option}={value}"),
