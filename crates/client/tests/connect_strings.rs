@@ -1,22 +1,11 @@
 //! Random connection strings: both parsers understand all usual spellings, and agree on every
 //! string that they accept.
 
+use fastrand::Rng;
 use oxkeeper_client::{ConnectString, HostError, HostPort};
 
-/// SplitMix64, so that runs are reproducible.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
-    }
-
-    fn one_of<'a>(&mut self, texts: &[&'a str]) -> &'a str {
-        texts[self.below(texts.len())]
-    }
+fn one_of<'a>(random: &mut Rng, texts: &[&'a str]) -> &'a str {
+    texts[random.usize(..texts.len())]
 }
 
 const HOSTS: [&str; 8] = [
@@ -38,34 +27,34 @@ fn prefix(chroot: &str) -> &[u8] {
 
 #[test]
 fn all_spellings_of_a_list_are_parsed() {
-    let mut random = Random(1);
+    let mut random = Rng::with_seed(1);
     for _ in 0..20_000 {
-        let hosts: Vec<HostPort> = (0..1 + random.below(4))
+        let hosts: Vec<HostPort> = (0..1 + random.usize(..4))
             .map(|_| HostPort {
-                host: random.one_of(&HOSTS).to_owned(),
-                port: 1 + random.below(65_535) as u16,
+                host: one_of(&mut random, &HOSTS).to_owned(),
+                port: 1 + random.usize(..65_535) as u16,
             })
             .collect();
-        let chroot = random.one_of(&CHROOTS);
+        let chroot = one_of(&mut random, &CHROOTS);
         let (mut like_c, mut like_java) = (String::new(), String::new());
         for HostPort { host, port } in &hosts {
             let bracketed = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-            let number = match random.below(4) {
+            let number = match random.usize(..4) {
                 0 => format!("0x{port:x}"),
                 1 => format!("0{port:o}"),
                 2 => format!("+{port}"),
                 _ => port.to_string(),
             };
-            let as_is = if random.below(2) == 0 { host } else { &bracketed };
+            let as_is = if random.usize(..2) == 0 { host } else { &bracketed };
             like_c += &format!(
                 "{}{as_is}:{number}{}",
-                random.one_of(&["", " ", "\t "]),
-                random.one_of(&[",", ",,"])
+                one_of(&mut random, &["", " ", "\t "]),
+                one_of(&mut random, &[",", ",,"])
             );
             like_java += &format!(
                 "{}{bracketed}:{port}{}",
-                random.one_of(&["", " "]),
-                random.one_of(&[",", " ,", ", ,"])
+                one_of(&mut random, &["", " "]),
+                one_of(&mut random, &[",", " ,", ", ,"])
             );
         }
         for (text, parsed) in [
@@ -85,10 +74,10 @@ fn accepted_strings_have_one_meaning() {
         "a", "zk1", ":", ":", "2181", "0", "09", "0x", "65536", "-1", ",", ",", "/", "//", " ",
         "\t", "[", "]", "::1", "%lo", "\0", "é",
     ];
-    let mut random = Random(2);
+    let mut random = Rng::with_seed(2);
     let mut accepted = 0;
     for _ in 0..50_000 {
-        let text: String = (0..random.below(9)).map(|_| random.one_of(&PIECES)).collect();
+        let text: String = (0..random.usize(..9)).map(|_| one_of(&mut random, &PIECES)).collect();
         let parsed =
             [ConnectString::parse_like_c(text.as_bytes()), ConnectString::parse_like_java(&text)];
         for parsed in parsed.into_iter().flatten().filter(|parsed| !parsed.hosts.is_empty()) {
@@ -117,7 +106,7 @@ fn accepted_strings_have_one_meaning() {
     assert!(accepted > 1000, "only {accepted}");
     // Invalid UTF-8 must not cause a panic either.
     for _ in 0..20_000 {
-        let bytes: Vec<u8> = (0..random.below(12)).map(|_| random.below(256) as u8).collect();
+        let bytes: Vec<u8> = (0..random.usize(..12)).map(|_| random.usize(..256) as u8).collect();
         let _ = ConnectString::parse_like_c(&bytes);
     }
 }

@@ -3,7 +3,8 @@
 
 mod common;
 
-use common::{Random, SESSION, Seen, World, connect_response, event, options, reply};
+use common::{SESSION, Seen, World, connect_response, event, options, reply};
+use fastrand::Rng;
 use oxkeeper_client::{
     Input, Operation, PendingRequests, RequestBatch, SaslStep, State, WatcherId, WatchesToRemove,
 };
@@ -77,15 +78,15 @@ struct Server {
 }
 
 impl Server {
-    fn answer(&mut self, random: &mut Random) -> Vec<u8> {
+    fn answer(&mut self, random: &mut Rng) -> Vec<u8> {
         let Some((xid, op)) = self.due.pop_front() else {
-            return event(random.below(6) as i32, "/a");
+            return event(random.u64(..6) as i32, "/a");
         };
-        let error = if random.below(5) == 0 { ErrorCode::NO_NODE } else { ErrorCode::OK };
+        let error = if random.u64(..5) == 0 { ErrorCode::NO_NODE } else { ErrorCode::OK };
         match op {
-            OpCode::AUTH if random.below(40) == 0 => reply(xid, 0, ErrorCode::AUTH_FAILED, b""),
+            OpCode::AUTH if random.u64(..40) == 0 => reply(xid, 0, ErrorCode::AUTH_FAILED, b""),
             OpCode::AUTH | OpCode::PING | OpCode::SASL => reply(xid, 0, ErrorCode::OK, b""),
-            _ => reply(xid, random.below(100) as i64, error, &vec![7; random.below(50) as usize]),
+            _ => reply(xid, random.u64(..100) as i64, error, &vec![7; random.u64(..50) as usize]),
         }
     }
 }
@@ -93,7 +94,7 @@ impl Server {
 /// A client whose inputs are drawn from a seed.
 struct Run {
     seed: u64,
-    random: Random,
+    random: Rng,
     world: World,
     ledger: Ledger,
     server: Server,
@@ -111,11 +112,18 @@ impl Run {
         options.sasl = seed.is_multiple_of(7);
         options.tls = seed.is_multiple_of(11);
         let (ledger, server, batch) = Default::default();
-        Self { seed, random: Random(seed), world: World::new(options), ledger, server, batch }
+        Self {
+            seed,
+            random: Rng::with_seed(seed),
+            world: World::new(options),
+            ledger,
+            server,
+            batch,
+        }
     }
 
     fn below(&mut self, bound: u64) -> u64 {
-        self.random.below(bound)
+        self.random.u64(..bound)
     }
 
     fn check_outputs(&mut self) {
@@ -265,8 +273,7 @@ impl Run {
     fn disturb(&mut self) {
         match self.below(12) {
             0 => {
-                let garbage: Vec<u8> =
-                    (0..self.below(40)).map(|_| self.random.next() as u8).collect();
+                let garbage: Vec<u8> = (0..self.below(40)).map(|_| self.random.u8(..)).collect();
                 self.world.input(Input::Received(&garbage));
             }
             1 => {
@@ -324,7 +331,7 @@ fn every_request_completes_exactly_once() {
 #[test]
 fn random_bytes_cause_no_panic() {
     for seed in 0..3000 {
-        let mut random = Random(seed);
+        let mut random = Rng::with_seed(seed);
         let mut world = World::new(options("127.0.0.1:1"));
         world.seen.clear();
         world.input(Input::LinkUp);
@@ -338,12 +345,12 @@ fn random_bytes_cause_no_panic() {
         }
         for _ in 0..20 {
             // Mostly whole frames, most of them with the xid of an expected reply.
-            let mut body: Vec<u8> = (0..random.below(64)).map(|_| random.next() as u8).collect();
-            if random.below(3) != 0 && body.len() >= 4 {
-                let xid = [-1, -2, -4, -8, 1, 2, 3, 0][random.below(8) as usize];
+            let mut body: Vec<u8> = (0..random.u64(..64)).map(|_| random.u8(..)).collect();
+            if random.u64(..3) != 0 && body.len() >= 4 {
+                let xid = [-1, -2, -4, -8, 1, 2, 3, 0][random.u64(..8) as usize];
                 body[..4].copy_from_slice(&i32::to_be_bytes(xid));
             }
-            let bytes = if random.below(8) == 0 { body } else { common::frame(&body) };
+            let bytes = if random.u64(..8) == 0 { body } else { common::frame(&body) };
             world.input(Input::Received(&bytes));
         }
         world.client.close(world.now_ms, PendingRequests::Fail);

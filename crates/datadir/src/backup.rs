@@ -702,9 +702,8 @@ mod tests {
     /// By default ZooKeeper purges nothing, so the source keeps what the target has deleted.
     #[test]
     fn what_is_not_retained_is_not_shipped_again() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-backup-{}", std::process::id()));
-        let (source, target) = (directory.join("source"), directory.join("target"));
+        let directory = tempfile::tempdir().unwrap();
+        let (source, target) = (directory.path().join("source"), directory.path().join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));
         let mut backup =
             Backup::open(Directories { log: source.clone(), data: source.clone() }, &target)
@@ -721,16 +720,12 @@ mod tests {
         let second = backup.pass(Some(3)).unwrap();
         assert_eq!((second.snapshots.len(), second.transactions), (0, 0), "{second:?}");
         assert_eq!(history(&target), kept);
-
-        drop(backup);
-        fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn older_snapshots_take_the_place_of_those_that_are_not_whole() {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-backup-not-whole-{}", std::process::id()));
-        let (source, target) = (directory.join("source"), directory.join("target"));
+        let directory = tempfile::tempdir().unwrap();
+        let (source, target) = (directory.path().join("source"), directory.path().join("target"));
         write_history(&source, (1..=5).map(|n| n * 0x10));
         let open = |name| {
             File::options()
@@ -749,7 +744,5 @@ mod tests {
         let pass = backup.pass(Some(3)).unwrap();
         assert_eq!(pass.snapshots, ["snapshot.30", "snapshot.20", "snapshot.10"]);
         assert_eq!((pass.transactions, pass.notes.len()), (5, 1), "{pass:?}");
-        drop(backup);
-        fs::remove_dir_all(&directory).unwrap();
     }
 }

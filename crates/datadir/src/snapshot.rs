@@ -328,24 +328,21 @@ mod tests {
 
     /// Verifies a snapshot of an empty tree with this digest, whose name has the zxid 0x57.
     fn snapshot_with(digest: SnapshotDigest) -> Verdict {
-        let directory = std::env::temp_dir().join(format!(
-            "oxkeeper-verify-{}-{}",
-            std::process::id(),
-            digest.zxid.0
-        ));
-        std::fs::create_dir_all(&directory).unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut tree = Tree::new(TreeOptions::default());
         let mut view = tree.begin_view().unwrap();
-        let mut writer =
-            SnapshotWriter::create(&RealDisk::shared(), &directory, Zxid(0x57), Compression::None)
-                .unwrap();
+        let mut writer = SnapshotWriter::create(
+            &RealDisk::shared(),
+            directory.path(),
+            Zxid(0x57),
+            Compression::None,
+        )
+        .unwrap();
         let mut chunk = Vec::new();
         while !view.next_chunk(&tree, &mut chunk, 1 << 20) {}
         writer.write_all(&chunk).unwrap();
         let end = SnapshotEnd { digest: Some(digest), last_zxid: None };
-        let verdict = verify(&directory.join(writer.finish(end).unwrap().name)).unwrap();
-        std::fs::remove_dir_all(&directory).unwrap();
-        verdict
+        verify(&directory.path().join(writer.finish(end).unwrap().name)).unwrap()
     }
 
     /// Java updates the last zxid before the digest, so a healthy snapshot may have the digest from

@@ -14,7 +14,6 @@ use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Prints times as numbers.
 struct Numbers;
@@ -28,32 +27,6 @@ impl Calendar for Numbers {
     }
     fn medium(&self, epoch_ms: i64) -> String {
         self.date(epoch_ms)
-    }
-}
-
-/// A temporary directory.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let path = std::env::temp_dir().join(format!(
-            "oxkeeper-datadir-{}-{}",
-            std::process::id(),
-            COUNT.fetch_add(1, Ordering::Relaxed)
-        ));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-
-    fn at(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -158,8 +131,9 @@ fn files(backup: &Path) -> Vec<String> {
 /// Follows the steps of `docs/backup.md` and continues the backup in the same directory.
 #[test]
 fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
-    let scratch = Scratch::new();
-    let (data, backup) = (Directories::one(scratch.at("data")), scratch.at("backup"));
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) =
+        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     for _ in 0..4 {
         server.create(25);
@@ -212,8 +186,9 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
 /// The AdminServer restores this way: the new state has the zxid of the last transaction.
 #[test]
 fn a_backup_follows_a_restore_in_place() {
-    let scratch = Scratch::new();
-    let (data, backup) = (Directories::one(scratch.at("data")), scratch.at("backup"));
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) =
+        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(50);
     server.snapshot();
@@ -248,8 +223,9 @@ fn a_backup_follows_a_restore_in_place() {
 /// A new leader truncates the log of a member.
 #[test]
 fn only_the_truncated_transactions_leave_the_backup() {
-    let scratch = Scratch::new();
-    let (data, backup) = (Directories::one(scratch.at("data")), scratch.at("backup"));
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) =
+        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(20);
     server.snapshot();
@@ -301,8 +277,9 @@ fn only_the_truncated_transactions_leave_the_backup() {
 /// Files that were purged while the backup was stopped leave a gap.
 #[test]
 fn a_purge_while_the_backup_is_stopped_starts_no_new_history() {
-    let scratch = Scratch::new();
-    let (data, backup) = (Directories::one(scratch.at("data")), scratch.at("backup"));
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) =
+        (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
     let mut server = Server::start(&data, 0);
     server.create(15);
     back_up(&data, &backup);
@@ -319,8 +296,8 @@ fn a_purge_while_the_backup_is_stopped_starts_no_new_history() {
 
 #[test]
 fn a_time_is_found_despite_a_wrong_clock() {
-    let scratch = Scratch::new();
-    let data = Directories::one(scratch.at("data"));
+    let scratch = tempfile::tempdir().unwrap();
+    let data = Directories::one(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
     server.create(20);
     server.clock_error_ms = 5 * 3_600_000;
@@ -349,8 +326,8 @@ fn a_time_is_found_despite_a_wrong_clock() {
 
 #[test]
 fn the_time_before_the_first_transaction_is_that_of_the_snapshot() {
-    let scratch = Scratch::new();
-    let data = Directories::one(scratch.at("data"));
+    let scratch = tempfile::tempdir().unwrap();
+    let data = Directories::one(scratch.path().join("data"));
     let mut server = Server::start(&data, 0);
     server.create(7);
     server.snapshot();
@@ -369,12 +346,12 @@ fn the_time_before_the_first_transaction_is_that_of_the_snapshot() {
 
 #[test]
 fn a_source_without_its_log_directory_is_refused() {
-    let scratch = Scratch::new();
-    let data = Directories { data: scratch.at("data"), log: scratch.at("logs") };
+    let scratch = tempfile::tempdir().unwrap();
+    let data = Directories { data: scratch.path().join("data"), log: scratch.path().join("logs") };
     let mut server = Server::start(&data, 0);
     server.create(5);
     server.snapshot();
-    let refused = Backup::open(Directories::one(&data.data), &scratch.at("backup"))
+    let refused = Backup::open(Directories::one(&data.data), &scratch.path().join("backup"))
         .err()
         .expect("its logs are elsewhere");
     assert!(
@@ -383,18 +360,18 @@ fn a_source_without_its_log_directory_is_refused() {
             && refused.message.contains("dataLogDir"),
         "{refused:?}"
     );
-    assert_eq!(back_up(&data, &scratch.at("backup")).transactions, 5);
+    assert_eq!(back_up(&data, &scratch.path().join("backup")).transactions, 5);
 }
 
 #[test]
 fn a_restore_handles_a_separate_log_directory() {
-    let scratch = Scratch::new();
-    let data = Directories { data: scratch.at("data"), log: scratch.at("logs") };
+    let scratch = tempfile::tempdir().unwrap();
+    let data = Directories { data: scratch.path().join("data"), log: scratch.path().join("logs") };
     let mut server = Server::start(&data, 0);
     server.create(40);
     drop(server);
-    back_up(&data, &scratch.at("backup"));
-    let mut restored = build(&scratch.at("backup"), Point::Zxid(Zxid(5))).unwrap();
+    back_up(&data, &scratch.path().join("backup"));
+    let mut restored = build(&scratch.path().join("backup"), Point::Zxid(Zxid(5))).unwrap();
     restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
     assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
     let set_aside = |directory: PathBuf, begin: &str| {
@@ -413,8 +390,8 @@ fn a_restore_handles_a_separate_log_directory() {
 #[test]
 fn compressed_snapshots_are_detected_by_content() {
     for compression in [Compression::Gz, Compression::Snappy] {
-        let scratch = Scratch::new();
-        let data = Directories::one(scratch.at("data"));
+        let scratch = tempfile::tempdir().unwrap();
+        let data = Directories::one(scratch.path().join("data"));
         let mut server = Server::start(&data, 0);
         server.create(9);
         let mut writer = server.store.snapshot_writer(Zxid(9), compression).unwrap();
@@ -424,11 +401,11 @@ fn compressed_snapshots_are_detected_by_content() {
         writer.write_all(&bytes).unwrap();
         let written =
             writer.finish(SnapshotEnd { digest: None, last_zxid: Some(Zxid(9)) }).unwrap();
-        let place = scratch.at("given/version-2");
+        let place = scratch.path().join("given/version-2");
         fs::create_dir_all(&place).unwrap();
         fs::copy(data.snapshots().join(written.name), place.join("snapshot.9")).unwrap();
         assert_eq!(
-            build(&scratch.at("given"), Point::End).unwrap().tree.node_count(),
+            build(&scratch.path().join("given"), Point::End).unwrap().tree.node_count(),
             server.nodes()
         );
     }

@@ -7,10 +7,9 @@ use oxkeeper_sasl::{Acceptor, DigestAcceptor, JaasFile, Login, Service, Verdict}
 use oxkeeper_tls::{Context, Family, Options, Phase, PortMode, Session, Side};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use tempfile::TempPath;
 
 /// A limit that only failing tests reach.
 const LONG: Duration = Duration::from_secs(30);
@@ -138,19 +137,21 @@ fn security(definitions: &[&str]) -> Security {
     Security::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Writes a JAAS file and returns the property that names it.
-fn jaas(password: &str) -> String {
-    static NUMBER: AtomicU32 = AtomicU32::new(0);
-    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
-        .join(format!("client-{}-{number}.conf", std::process::id()));
+/// Writes a file that exists until the result is dropped.
+fn temporary(text: &str) -> TempPath {
+    let file = tempfile::NamedTempFile::new().expect("a file").into_temp_path();
+    std::fs::write(&file, text).expect("a file");
+    file
+}
+
+/// Writes a JAAS file, and returns it with the property that names it.
+fn jaas(password: &str) -> (TempPath, String) {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-    std::fs::write(
-        &path,
-        format!("Client {{ {module} required username=\"bob\" password=\"{password}\"; }};"),
-    )
-    .expect("a file");
-    format!("java.security.auth.login.config={}", path.display())
+    let file = temporary(&format!(
+        "Client {{ {module} required username=\"bob\" password=\"{password}\"; }};"
+    ));
+    let property = format!("java.security.auth.login.config={}", file.display());
+    (file, property)
 }
 
 const TLS: [&str; 3] = [
@@ -162,7 +163,7 @@ const TLS: [&str; 3] = [
 #[test]
 fn clients_log_in_over_tls_and_without() {
     let server = start_server();
-    let secret = jaas("bobsecret");
+    let (_file, secret) = jaas("bobsecret");
     for definitions in [&TLS[..], &[secret.as_str()], &[TLS[0], TLS[1], TLS[2], &secret]] {
         let client = Builder::new(&format!("localhost:{}", server.port()), 10_000)
             .expect("a host")
@@ -181,7 +182,7 @@ fn clients_log_in_over_tls_and_without() {
 /// Java's option takes URLs, too.
 #[test]
 fn the_jaas_file_may_be_a_url() {
-    let plain = jaas("bobsecret");
+    let (_file, plain) = jaas("bobsecret");
     let (name, path) = plain.split_once('=').expect("a property");
     for form in ["", "=", "file:", "file://", "=file:"] {
         assert!(security(&[&format!("{name}={form}{path}")]).has_login(), "{form}");
@@ -191,7 +192,7 @@ fn the_jaas_file_may_be_a_url() {
 #[test]
 fn refusals_name_their_cause() {
     let server = start_server();
-    let wrong = jaas("guessed");
+    let (_file, wrong) = jaas("guessed");
     for (definitions, host, cause) in [
         (&[wrong.as_str()][..], "localhost", "the server refuses the user"),
         (&TLS[..2], "localhost", "the server refuses our certificate"),
@@ -222,34 +223,26 @@ fn a_silent_kdc_is_named() {
     const IS_CHILD: &str = "OXKEEPER_TEST_SILENT_KDC";
     if std::env::var_os(IS_CHILD).is_none() {
         let kdc = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
-            .join(format!("krb5-{}.conf", std::process::id()));
         let libdefaults = "default_realm=TEST.LOCAL\n dns_lookup_kdc=false\n \
                            dns_canonicalize_hostname=false\n udp_preference_limit=1";
         let kdc = kdc.local_addr().expect("it is bound");
-        std::fs::write(
-            &file,
-            format!(
-                "[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n"
-            ),
-        )
-        .expect("krb5.conf");
+        let file = temporary(&format!(
+            "[libdefaults]\n {libdefaults}\n[realms]\n TEST.LOCAL = {{\n  kdc={kdc}\n }}\n"
+        ));
         let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
         child
             .args(["--exact", "a_silent_kdc_is_named"])
-            .env(CONFIGURATION, file)
+            .env(CONFIGURATION, &file)
             .env(IS_CHILD, "yes");
         assert!(child.status().expect("a child").success());
         return;
     }
     let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../kerberos/tests/tickets/zookeeper.keytab");
     let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true";
-    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
-        .join(format!("kerberos-{}.conf", std::process::id()));
     let section = format!(
         "Client {{ {module} keyTab=\"{keytab}\" principal=\"zookeeper/localhost@TEST.LOCAL\"; }};"
     );
-    std::fs::write(&file, section).expect("a JAAS file");
+    let file = temporary(&section);
     let security = security(&[&format!("java.security.auth.login.config={}", file.display())]);
     let (told, lines) = std::sync::mpsc::channel();
     let builder = Builder::new(&format!("localhost:{}", start_server().port()), 1500)
@@ -285,7 +278,7 @@ fn words_are_asked_over_tls() {
 #[test]
 fn what_a_client_shows_has_no_password() {
     let mut properties = Properties::default();
-    let login = jaas("pLanTed");
+    let (_file, login) = jaas("pLanTed");
     for definition in [
         TLS[0],
         &login,
@@ -315,15 +308,10 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
         definition.split(' ').for_each(|definition| properties.define(definition));
         Security::from_properties(&properties).expect_err(definition).to_string()
     };
-    let no_user = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
-        .join(format!("server-{}.conf", std::process::id()));
     let tickets =
         "Tickets { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };";
-    std::fs::write(
-        &no_user,
-        format!("{USERS}\n{tickets}\nClient {{ {} }};", "some.OtherModule required;"),
-    )
-    .expect("a file");
+    let no_user =
+        temporary(&format!("{USERS}\n{tickets}\nClient {{ {} }};", "some.OtherModule required;"));
     let file = no_user.display().to_string();
     for (definition, parts) in [
         (
@@ -375,7 +363,7 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
 
 #[test]
 fn protection_that_is_asked_for_is_not_dropped() {
-    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/saved.properties");
+    let file = &temporary("");
     let text = "\u{feff}zookeeper.client.secure=true\r\n";
     let mut properties = Properties::default();
     std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())

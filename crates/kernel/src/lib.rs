@@ -66,11 +66,19 @@ pub fn return_freed_memory() {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::{Mutex, MutexGuard, PoisonError};
 
     const HUGE: usize = 2 << 20;
 
+    /// Keeps the tests that fill memory apart, since one of them measures the whole process.
+    fn alone() -> MutexGuard<'static, ()> {
+        static MEMORY: Mutex<()> = Mutex::new(());
+        MEMORY.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     #[test]
     fn what_memory_holds_stays() {
+        let _alone = alone();
         let bytes: Vec<u8> = (0..4 * HUGE).map(|at| (at % 251) as u8).collect();
         let start = bytes.as_ptr().addr().next_multiple_of(HUGE);
         // The machine may have no huge pages.
@@ -80,6 +88,7 @@ mod tests {
 
     #[test]
     fn freed_memory_below_something_in_use_is_returned() {
+        let _alone = alone();
         let resident = || {
             let pages = std::fs::read_to_string("/proc/self/statm").expect("Linux has it");
             pages.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok()).expect("a number")
@@ -96,6 +105,7 @@ mod tests {
 
     #[test]
     fn provided_pages_are_in_memory_and_empty() {
+        let _alone = alone();
         let resident = |memory: &[u8]| {
             let mut pages = vec![0_u8; memory.len() / 4096];
             let start = memory.as_ptr().addr().next_multiple_of(4096);
@@ -128,7 +138,8 @@ mod tests {
 
     #[test]
     fn another_handle_is_seen() {
-        let path = std::env::temp_dir().join(format!("oxkeeper-kernel-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
         let file = File::create(&path).unwrap();
         let other = File::open(&path).unwrap();
         assert!(!is_open_here_only(&file));

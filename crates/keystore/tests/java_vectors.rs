@@ -79,21 +79,17 @@ fn certificates_name_the_hosts_that_zookeeper_finds_in_them() {
 /// is refused.
 #[test]
 fn damaged_subjects_are_refused_or_are_names() {
-    // SplitMix64: the same damage in every run.
-    let mut state = 15_u64;
-    let mut below = |bound: usize| {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
-    };
+    let mut random = fastrand::Rng::with_seed(15);
     let (mut read, mut refused) = (0, 0);
     for (der, _) in lines("subject").into_iter().cycle().take(5_000) {
         let mut subject = bytes(der);
-        for _ in 0..=below(3) {
-            let at = below(subject.len());
-            subject[at] =
-                if below(2) == 0 { below(256) as u8 } else { subject[at] ^ 1 << below(8) };
+        for _ in 0..=random.usize(..3) {
+            let at = random.usize(..subject.len());
+            subject[at] = if random.usize(..2) == 0 {
+                random.usize(..256) as u8
+            } else {
+                subject[at] ^ 1 << random.usize(..8)
+            };
         }
         match Certificate::from_der(&certificate(&subject)) {
             Ok(certificate) => {

@@ -146,18 +146,6 @@ fn nothing_secret_is_shown() {
     assert!(shown.contains("PrivateKey(..)") && shown.contains("CN=client"), "{shown}");
 }
 
-/// SplitMix64: the same damage in every run.
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
-    }
-}
-
 /// Puts the right checksum under a damaged JKS store, so that what is behind it is read, too.
 fn signed_again(store: &mut [u8]) {
     if let Some((signed, checksum)) = store.split_last_chunk_mut::<20>() {
@@ -174,7 +162,7 @@ fn signed_again(store: &mut [u8]) {
 /// Stores that cost little to open.
 #[test]
 fn damaged_stores_are_refused_or_read_and_never_panic() {
-    let mut chance = Chance(15);
+    let mut random = fastrand::Rng::with_seed(15);
     let mut results = BTreeSet::new();
     for (name, bytes) in [
         store!("plain.p12"),
@@ -185,11 +173,11 @@ fn damaged_stores_are_refused_or_read_and_never_panic() {
     ] {
         for _ in 0..1500 {
             let mut damaged = bytes.to_vec();
-            for _ in 0..1 + chance.below(3) {
-                let at = chance.below(damaged.len());
-                match chance.below(4) {
-                    0 => damaged[at] = chance.below(256) as u8,
-                    1 => damaged[at] ^= 1 << chance.below(8),
+            for _ in 0..1 + random.usize(..3) {
+                let at = random.usize(..damaged.len());
+                match random.usize(..4) {
+                    0 => damaged[at] = random.usize(..256) as u8,
+                    1 => damaged[at] ^= 1 << random.usize(..8),
                     2 => damaged.truncate(at + 1),
                     _ => drop(damaged.remove(at)),
                 }

@@ -487,26 +487,14 @@ fn acls_of_certificates_and_of_logins_let_in_whom_they_name() {
     );
 }
 
-/// SplitMix64: the same numbers in every run.
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
-    }
-
-    fn damage(&mut self, bytes: &mut Vec<u8>) {
-        for _ in 0..1 + self.below(4) {
-            let at = self.below(bytes.len().max(1));
-            match self.below(4) {
-                0 if at < bytes.len() => bytes[at] = self.below(256) as u8,
-                1 if at < bytes.len() => drop(bytes.remove(at)),
-                2 => bytes.truncate(at),
-                _ => bytes.insert(at.min(bytes.len()), b"\",=\\ \xff\0-"[self.below(8)]),
-            }
+fn damage(random: &mut fastrand::Rng, bytes: &mut Vec<u8>) {
+    for _ in 0..1 + random.usize(..4) {
+        let at = random.usize(..bytes.len().max(1));
+        match random.usize(..4) {
+            0 if at < bytes.len() => bytes[at] = random.usize(..256) as u8,
+            1 if at < bytes.len() => drop(bytes.remove(at)),
+            2 => bytes.truncate(at),
+            _ => bytes.insert(at.min(bytes.len()), b"\",=\\ \xff\0-"[random.usize(..8)]),
         }
     }
 }
@@ -514,19 +502,19 @@ impl Chance {
 /// Whatever strangers send before they have logged in: no panic, no login, and little memory.
 #[test]
 fn damaged_tokens_and_packets_log_nobody_in() {
-    let mut chance = Chance(15);
+    let mut random = fastrand::Rng::with_seed(15);
     let (mut refused, mut waiting) = (0, 0);
     for _ in 0..4000 {
         let (mut server, mut client) = digest_pair("wrong", true);
         let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
         client.receive(&mut Vec::new(), &mut to_server).unwrap();
-        if chance.below(2) == 0 {
-            chance.damage(&mut to_server);
+        if random.usize(..2) == 0 {
+            damage(&mut random, &mut to_server);
         }
         if server.receive(&mut to_server, &mut to_client).is_ok()
             && client.receive(&mut to_client, &mut to_server).is_ok()
         {
-            chance.damage(&mut to_server);
+            damage(&mut random, &mut to_server);
         }
         match server.receive(&mut to_server, &mut to_client) {
             Ok(progress) => {
@@ -538,7 +526,7 @@ fn damaged_tokens_and_packets_log_nobody_in() {
         assert!(to_client.len() < 1000);
         // The other side is as careful.
         let mut challenge = b"realm=\"x\",nonce=\"y\",charset=utf-8,algorithm=md5-sess".to_vec();
-        chance.damage(&mut challenge);
+        damage(&mut random, &mut challenge);
         let mut client = DigestInitiator::new(Service::Clients, "bob", "x", None, [0; 30]);
         client.step(b"").unwrap();
         let _ = client.step(&challenge);
@@ -549,11 +537,11 @@ fn damaged_tokens_and_packets_log_nobody_in() {
 
 #[test]
 fn damaged_files_are_read_or_refused() {
-    let mut chance = Chance(15);
+    let mut random = fastrand::Rng::with_seed(15);
     let mut read = 0;
     for _ in 0..3000 {
         let mut bytes = FILE.as_bytes().to_vec();
-        chance.damage(&mut bytes);
+        damage(&mut random, &mut bytes);
         if let Ok(file) = JaasFile::parse(&oxkeeper_proto::java_string::decode(&bytes), &|_| None) {
             read += usize::from(file.section("Server").is_some());
         }

@@ -70,7 +70,7 @@ fn every_signature_that_java_takes_is_checked() {
 fn a_certificate_with_a_wrong_signature_is_refused() {
     for name in SIGNED {
         let own = with_first_certificate(&chain(name), |bytes| *bytes.last_mut().unwrap() ^= 1);
-        for result in meet(&own, name) {
+        for result in meet(own.path(), name) {
             assert!(
                 result.as_ref().is_err_and(|error| error.contains("BadSignature")),
                 "{name}: {result:?}"
@@ -120,9 +120,9 @@ fn what_is_not_supported_is_named_with_a_remedy() {
     }));
     // One that can be used makes the others a mere remark.
     let read = |name: &str| std::fs::read_to_string(format!("{STORES}{name}")).unwrap();
-    let both = concat!(env!("CARGO_TARGET_TMPDIR"), "/both.pem");
-    std::fs::write(both, read("chains/ed448-ca.pem") + &read("ca.pem")).unwrap();
-    let values = [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", both)];
+    let both = common::PemFile::new(&(read("chains/ed448-ca.pem") + &read("ca.pem")));
+    let values =
+        [("ssl.keyStore.location", "server.pem"), ("ssl.trustStore.location", both.path())];
     let remarks = context(Family::Client, Side::Server, &values).remarks();
     assert!(
         remarks.len() == 1
@@ -216,7 +216,7 @@ fn the_best_key_of_a_store_is_shown() {
         let values = [
             ("ssl.keyStore.location", store),
             ("ssl.keyStore.password", "changeit"),
-            ("ssl.trustStore.location", &trust),
+            ("ssl.trustStore.location", trust.path()),
         ];
         let (server, client) = (
             context(Family::Client, Side::Server, &values),

@@ -6,7 +6,6 @@ use common::{STORES, options, stores};
 use oxkeeper_tls::{ClientAuth, Context, Family, Reload, Side};
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
 
 fn open(values: &[(&str, &str)], side: Side) -> Result<Context, String> {
     let options =
@@ -153,7 +152,8 @@ fn the_port_for_metrics_needs_no_trust_store_by_default() {
 #[test]
 fn certificates_and_keys_are_checked_at_the_start() {
     let text = |name: &str| fs::read_to_string(format!("{STORES}{name}")).unwrap();
-    let mixed = directory("checked").join("mixed.pem");
+    let directory = tempfile::tempdir().unwrap();
+    let mixed = directory.path().join("mixed.pem");
     fs::write(&mixed, text("client.crt") + &text("server.key")).unwrap();
     for (store, expected) in [
         ("first-version.pem", "a certificate has version 1; make it with extensions"),
@@ -203,18 +203,11 @@ fn no_password_is_shown() {
     assert!(shown.contains("server.pem") && !shown.contains("hunter2"), "{shown}");
 }
 
-/// An empty directory of the test's own.
-fn directory(name: &str) -> PathBuf {
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let _ = fs::remove_dir_all(&path);
-    fs::create_dir_all(&path).unwrap();
-    path
-}
-
 /// Kubernetes keeps the files behind a symbolic link to a directory, and swaps it.
 #[test]
 fn changed_files_are_read_again_and_bad_ones_are_not_used() {
-    let root = directory("reloaded");
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
     let publish = |version: &str, store: &str| {
         fs::create_dir(root.join(version)).unwrap();
         fs::copy(format!("{STORES}{store}"), root.join(version).join("tls.pem")).unwrap();

@@ -2,7 +2,7 @@
 
 mod common;
 
-use common::{Chance, context, options, stores, talk};
+use common::{context, options, stores, talk};
 use oxkeeper_tls::{Context, Family, Phase, PortMode, Session, SessionError, Side};
 
 /// Encrypts on one side, and reads on the other.
@@ -74,7 +74,7 @@ fn every_store_of_keytool_and_openssl_serves() {
         // serves as trust store.
         let own = common::as_trust_store(store, password);
         let trust =
-            [("ssl.trustStore.location", own.as_str()), ("ssl.hostnameVerification", "false")];
+            [("ssl.trustStore.location", own.path()), ("ssl.hostnameVerification", "false")];
         let mut dialled = context(Family::Client, Side::Client, &trust).dial(&["zk1"]);
         talk(&mut accepted, &mut dialled, 4096).unwrap_or_else(|error| panic!("{store}: {error}"));
         assert_eq!(
@@ -325,26 +325,26 @@ fn strangers_cannot_break_a_session() {
     let context = server(&[]);
     let (mut hello, mut plain) = (Vec::new(), Vec::new());
     client(&[]).dial(&["localhost"]).receive(&mut [], &mut plain, &mut hello).unwrap();
-    let mut chance = Chance(15);
+    let mut random = fastrand::Rng::with_seed(15);
     let (mut refused, mut waiting) = (0, 0);
     for _ in 0..3000 {
-        let mut bytes = match chance.below(3) {
-            0 => (0..chance.below(600)).map(|_| chance.below(256) as u8).collect(),
+        let mut bytes = match random.usize(..3) {
+            0 => (0..random.usize(..600)).map(|_| random.usize(..256) as u8).collect(),
             _ => hello.clone(),
         };
-        for _ in 0..chance.below(4) {
-            let at = chance.below(bytes.len().max(1));
+        for _ in 0..random.usize(..4) {
+            let at = random.usize(..bytes.len().max(1));
             if let Some(byte) = bytes.get_mut(at) {
-                *byte = chance.below(256) as u8;
+                *byte = random.usize(..256) as u8;
             }
         }
-        if chance.below(2) == 0 {
+        if random.usize(..2) == 0 {
             // A record header before anything.
-            bytes.splice(..0, [0x16, 3, 1 + chance.below(3) as u8, 0, chance.below(256) as u8]);
+            bytes.splice(..0, [0x16, 3, 1 + random.usize(..3) as u8, 0, random.usize(..256) as u8]);
         }
         let mut session = context.accept(PortMode::Tls, &[]);
         let mut unsent = Vec::new();
-        let piece = 1 + chance.below(300);
+        let piece = 1 + random.usize(..300);
         let result = bytes
             .chunks_mut(piece)
             .try_for_each(|piece| session.receive(piece, &mut plain, &mut unsent).map(drop));

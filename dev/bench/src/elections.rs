@@ -8,7 +8,6 @@
 use crate::compare;
 use crate::ensemble::{Ensemble, MEMBERS, Mode, epoch_at, mode_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
-use crate::pool::Jitter;
 use crate::server::{self, BlockingSession, Kind, Scratch};
 use crate::trio;
 use rustix::process::Signal;
@@ -279,16 +278,16 @@ fn wait_for_leader(members: &[SocketAddr]) -> io::Result<SocketAddr> {
 
 /// Pauses one member after the other, each for a random time.
 fn pause_members(ensemble: &Ensemble, duration: Duration) -> io::Result<()> {
-    let mut random = Jitter::new(duration.as_secs());
+    let mut random = fastrand::Rng::with_seed(duration.as_secs());
     let begun = Instant::now();
     while begun.elapsed() < duration {
-        let member = random.below(MEMBERS as u64) as usize;
+        let member = random.u64(..MEMBERS as u64) as usize;
         ensemble.signal(member, Signal::STOP)?;
         std::thread::sleep(Duration::from_millis(
-            PAUSE_MS.0 + random.below(PAUSE_MS.1 - PAUSE_MS.0 + 1),
+            PAUSE_MS.0 + random.u64(..PAUSE_MS.1 - PAUSE_MS.0 + 1),
         ));
         ensemble.signal(member, Signal::CONT)?;
-        std::thread::sleep(Duration::from_millis(random.below(PAUSE_EVERY_MS)));
+        std::thread::sleep(Duration::from_millis(random.u64(..PAUSE_EVERY_MS)));
     }
     Ok(())
 }

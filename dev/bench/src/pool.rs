@@ -284,7 +284,7 @@ impl Pool {
         let mut waiting: BinaryHeap<(i64, usize)> =
             (0..opening.sessions).map(|index| (0, index)).collect();
         let (mut under_way, mut open, mut retries) = (0usize, 0usize, 0u64);
-        let mut jitter = Jitter::new(opening.sessions as u64);
+        let mut jitter = fastrand::Rng::with_seed(opening.sessions as u64);
         let mut swept = begin;
         while open < opening.sessions {
             let now = self.now_ns();
@@ -351,7 +351,7 @@ impl Pool {
                     _ => under_way -= 1,
                 }
                 retries += 1;
-                waiting.push((-((now + jitter.below(1_000_000_000)) as i64), index));
+                waiting.push((-((now + jitter.u64(..1_000_000_000)) as i64), index));
             }
             self.ping_if_due()?;
         }
@@ -737,21 +737,5 @@ pub fn own_cpu() -> Duration {
     match nanoseconds {
         Some(nanoseconds) => Duration::from_nanos(nanoseconds),
         None => crate::server::process_cpu(std::process::id()).unwrap_or_default(),
-    }
-}
-
-/// Xorshift generator for the delays of reconnecting clients.
-pub struct Jitter(u64);
-
-impl Jitter {
-    pub fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
-    }
-
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % bound
     }
 }

@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Longer than ext4's commit interval of 5 s.
@@ -160,28 +160,19 @@ fn class_path(version: &str, scratch: &Path) -> Result<String, String> {
         .map_err(|error| format!("{}: {error}", list.display()))
 }
 
-/// A temporary directory, removed when dropped.
-pub struct Scratch {
-    path: PathBuf,
-}
+/// A temporary directory, removed when its last clone is dropped.
+#[derive(Clone)]
+pub struct Scratch(Arc<tempfile::TempDir>);
 
 impl Scratch {
     pub fn new(parent: &Path) -> io::Result<Self> {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = parent.join(format!("oxkeeper-bench-{}-{number}", std::process::id()));
-        fs::create_dir_all(&path)?;
-        Ok(Self { path })
+        fs::create_dir_all(parent)?;
+        let directory = tempfile::Builder::new().prefix("oxkeeper-bench-").tempdir_in(parent)?;
+        Ok(Self(Arc::new(directory)))
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.path);
+        self.0.path()
     }
 }
 
@@ -292,7 +283,7 @@ impl Server {
     pub fn kill(mut self) -> io::Result<Scratch> {
         self.child.kill()?;
         self.child.wait()?;
-        self.take_directory()
+        Ok(self.directory.clone())
     }
 
     /// Stops the server with SIGTERM, or SIGKILL after 20 s, and returns its directory.
@@ -304,11 +295,7 @@ impl Server {
         while self.is_alive() && begin.elapsed() < Duration::from_secs(20) {
             std::thread::sleep(Duration::from_millis(5));
         }
-        self.take_directory()
-    }
-
-    fn take_directory(&mut self) -> io::Result<Scratch> {
-        Ok(std::mem::replace(&mut self.directory, Scratch { path: PathBuf::new() }))
+        Ok(self.directory.clone())
     }
 }
 

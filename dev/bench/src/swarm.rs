@@ -1,7 +1,7 @@
 //! Hostile sockets: each announces a large frame, sends a few bytes of it, and then stops.
 
 use crate::frame::MAX_FRAME;
-use crate::pool::{Jitter, connect_from, source_address};
+use crate::pool::{connect_from, source_address};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use std::collections::VecDeque;
@@ -81,7 +81,7 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
     let mut under_way = 0;
     let mut announcement = (MAX_FRAME as u32).to_be_bytes().to_vec();
     announcement.extend_from_slice(&[0; 12]);
-    let mut jitter = Jitter::new(sockets as u64);
+    let mut jitter = fastrand::Rng::with_seed(sockets as u64);
     let mut buffer = [0; 512];
     while !state.stop.load(Ordering::Relaxed) {
         // The queue is only roughly ordered by time, which is enough here.
@@ -121,7 +121,7 @@ fn swarm(server: SocketAddr, sockets: usize, addresses: usize, state: &State) ->
                         under_way -= 1;
                     }
                     waiting.push_back((
-                        Instant::now() + Duration::from_millis(jitter.below(1000)),
+                        Instant::now() + Duration::from_millis(jitter.u64(..1000)),
                         index,
                     ));
                 }

@@ -277,6 +277,7 @@ fn is_of_console(line: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use fastrand::Rng;
 
     #[test]
     fn owners_tell_the_kind() {
@@ -329,61 +330,48 @@ mod tests {
         }
     }
 
-    /// SplitMix64.
-    struct Random(u64);
+    fn random_text(random: &mut Rng) -> String {
+        const PIECES: [&str; 12] = [
+            "a",
+            "\"",
+            "\\",
+            "\n",
+            "\r\n",
+            "\u{feff}",
+            "ü",
+            "𝄞",
+            "{\"end\":1}",
+            " ",
+            "0000000007",
+            "\u{1}",
+        ];
+        (0..random.u64(..6)).map(|_| PIECES[random.u64(..12) as usize]).collect()
+    }
 
-    impl Random {
-        fn below(&mut self, bound: u64) -> u64 {
-            self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut z = self.0;
-            z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            (z ^ (z >> 31)) % bound
-        }
-
-        fn text(&mut self) -> String {
-            const PIECES: [&str; 12] = [
-                "a",
-                "\"",
-                "\\",
-                "\n",
-                "\r\n",
-                "\u{feff}",
-                "ü",
-                "𝄞",
-                "{\"end\":1}",
-                " ",
-                "0000000007",
-                "\u{1}",
-            ];
-            (0..self.below(6)).map(|_| PIECES[self.below(12) as usize]).collect()
-        }
-
-        fn node(&mut self) -> Node {
-            const NAMES: [&str; 6] = ["/a", "/ü €", "/\"", "/lock-0000000012", "/{}", "/a\\n"];
-            let data = match self.below(4) {
-                0 => None,
-                1 => Some((0..self.below(9)).map(|_| self.below(256) as u8).collect()),
-                _ => Some(self.text().into_bytes()),
-            };
-            let entry = |random: &mut Self| Acl {
-                perms: 1 + random.below(31) as i32,
-                scheme: random.text(),
-                id: random.text(),
-            };
-            let kind = match self.below(5) {
-                0 => Kind::Container,
-                1 => Kind::Ttl(1 + self.below(TTL_MASK as u64) as i64),
-                2 => Kind::Ephemeral(1 + self.below(1 << 50) as i64),
-                _ => Kind::Persistent,
-            };
-            Node {
-                path: (0..self.below(4)).map(|_| NAMES[self.below(6) as usize]).collect(),
-                data,
-                acl: (0..1 + self.below(3)).map(|_| entry(self)).collect(),
-                kind,
-                next_sequence: if self.below(2) == 0 { 0 } else { self.below(1 << 32) as u32 },
-            }
+    fn random_node(random: &mut Rng) -> Node {
+        const NAMES: [&str; 6] = ["/a", "/ü €", "/\"", "/lock-0000000012", "/{}", "/a\\n"];
+        let data = match random.u64(..4) {
+            0 => None,
+            1 => Some((0..random.u64(..9)).map(|_| random.u64(..256) as u8).collect()),
+            _ => Some(random_text(random).into_bytes()),
+        };
+        let entry = |random: &mut Rng| Acl {
+            perms: 1 + random.u64(..31) as i32,
+            scheme: random_text(random),
+            id: random_text(random),
+        };
+        let kind = match random.u64(..5) {
+            0 => Kind::Container,
+            1 => Kind::Ttl(1 + random.u64(..TTL_MASK as u64) as i64),
+            2 => Kind::Ephemeral(1 + random.u64(..1 << 50) as i64),
+            _ => Kind::Persistent,
+        };
+        Node {
+            path: (0..random.u64(..4)).map(|_| NAMES[random.u64(..6) as usize]).collect(),
+            data,
+            acl: (0..1 + random.u64(..3)).map(|_| entry(random)).collect(),
+            kind,
+            next_sequence: if random.u64(..2) == 0 { 0 } else { random.u64(..1 << 32) as u32 },
         }
     }
 
@@ -403,8 +391,8 @@ mod tests {
     #[test]
     fn whatever_was_exported_is_read_also_after_an_editor() {
         for seed in 0..300 {
-            let mut random = Random(seed);
-            let nodes: Vec<Node> = (0..random.below(6)).map(|_| random.node()).collect();
+            let mut random = Rng::with_seed(seed);
+            let nodes: Vec<Node> = (0..random.u64(..6)).map(|_| random_node(&mut random)).collect();
             let mut lines = vec![header("/r")];
             lines.extend(nodes.iter().map(Node::line));
             lines.push(end(nodes.len() as u64));
@@ -437,7 +425,7 @@ mod tests {
                 assert_eq!(read(&bytes).as_ref(), Ok(&nodes), "seed {seed}, {change}");
             }
             // No part of it passes for the whole, nor do two.
-            let cut = random.below(text.trim_end().len() as u64) as usize;
+            let cut = random.u64(..text.trim_end().len() as u64) as usize;
             assert!(read(&text.as_bytes()[..cut]).is_err(), "seed {seed}, cut at {cut}");
             assert!(
                 read(text.repeat(2).as_bytes())

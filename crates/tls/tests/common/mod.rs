@@ -35,18 +35,6 @@ pub fn talk(
     Ok(arrived)
 }
 
-/// SplitMix64: the same numbers in every run.
-pub struct Chance(pub u64);
-
-impl Chance {
-    pub fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ mixed >> 31) % bound as u64) as usize
-    }
-}
-
 /// Options whose stores are named without their directory.
 pub fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
     let full = |(name, value): &(&str, &str)| {
@@ -76,33 +64,40 @@ pub fn context(family: Family, side: Side, values: &[(&str, &str)]) -> Context {
     Context::open(options, side).unwrap_or_else(|error| panic!("{error}"))
 }
 
+/// A temporary file, removed when dropped.
+pub struct PemFile(tempfile::NamedTempFile);
+
+impl PemFile {
+    pub fn new(text: &str) -> Self {
+        let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
+        std::fs::write(&file, text).unwrap();
+        Self(file)
+    }
+
+    pub fn path(&self) -> &str {
+        self.0.path().to_str().unwrap()
+    }
+}
+
 /// A PEM file with the own certificates of a key store.
-pub fn as_trust_store(store: &str, password: &str) -> String {
+pub fn as_trust_store(store: &str, password: &str) -> PemFile {
     let contents = oxkeeper_keystore::read(
         &std::fs::read(format!("{STORES}{store}")).unwrap(),
         password,
         None,
     )
     .unwrap();
-    let path = format!("{}/{store}.pem", env!("CARGO_TARGET_TMPDIR"));
-    std::fs::write(
-        &path,
-        contents.keys.iter().map(|key| as_pem(key.chain[0].der())).collect::<String>(),
-    )
-    .unwrap();
-    path
+    PemFile::new(&contents.keys.iter().map(|key| as_pem(key.chain[0].der())).collect::<String>())
 }
 
 /// A copy of a PEM file with a key and one certificate, which is changed.
-pub fn with_first_certificate(store: &str, change: impl FnOnce(&mut Vec<u8>)) -> String {
+pub fn with_first_certificate(store: &str, change: impl FnOnce(&mut Vec<u8>)) -> PemFile {
     let text = std::fs::read_to_string(format!("{STORES}{store}")).unwrap();
     let mut certificate =
         oxkeeper_keystore::read(text.as_bytes(), "", None).unwrap().trusted[0].der().to_vec();
     change(&mut certificate);
     let key = text.split_once("-----BEGIN CERTIFICATE").unwrap().0;
-    let path = format!("{}/changed-{}", env!("CARGO_TARGET_TMPDIR"), store.replace('/', "-"));
-    std::fs::write(&path, format!("{key}{}", as_pem(&certificate))).unwrap();
-    path
+    PemFile::new(&format!("{key}{}", as_pem(&certificate)))
 }
 
 fn as_pem(certificate: &[u8]) -> String {
