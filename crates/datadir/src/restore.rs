@@ -474,7 +474,7 @@ fn list(
     Ok(found)
 }
 
-/// What the target of [`write`] may contain.
+/// What the target of [`write()`] may contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Epoch files of a member. They stay, so that the next leader's zxids are above all that
