@@ -218,7 +218,8 @@ fn refusals_name_their_cause() {
 /// The KDC's port is open, and nobody answers. The library reads the environment, so this runs in a
 /// process of its own.
 #[test]
-fn a_silent_kdc_is_named() {
+#[ignore = "needs libgssapi_krb5"]
+fn a_silent_kerberos_server_is_named() {
     const CONFIGURATION: &str = "KRB5_CONFIG";
     const IS_CHILD: &str = "OXKEEPER_TEST_SILENT_KDC";
     if std::env::var_os(IS_CHILD).is_none() {
@@ -231,7 +232,7 @@ fn a_silent_kdc_is_named() {
         ));
         let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
         child
-            .args(["--exact", "a_silent_kdc_is_named"])
+            .args(["--exact", "a_silent_kerberos_server_is_named", "--ignored"])
             .env(CONFIGURATION, &file)
             .env(IS_CHILD, "yes");
         assert!(child.status().expect("a child").success());

@@ -21,7 +21,7 @@ fn run(work: &str, configuration: &str) -> (Option<i32>, String) {
         .join(format!("krb5-{}-{work}.conf", std::process::id()));
     std::fs::write(&file, configuration).expect("krb5.conf");
     let child = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "child", "--nocapture"])
+        .args(["--exact", "child", "--ignored", "--nocapture"])
         .env("KRB5_CONFIG", &file)
         .env(WORK, work)
         .stdout(Stdio::null())
@@ -32,8 +32,9 @@ fn run(work: &str, configuration: &str) -> (Option<i32>, String) {
 
 /// Not a test by itself: ends with code 7 while its threads are at work.
 #[test]
+#[ignore = "the other tests run it as their child process"]
 fn child() {
-    let Ok(work) = std::env::var(WORK) else { return };
+    let work = std::env::var(WORK).expect("the parent names the work");
     let kerberos = Kerberos::load().expect("the library");
     let (ready, is_ready) = channel();
     match work.as_str() {
