@@ -86,7 +86,7 @@ fn run(
         my_id: config.my_id,
         file: operator.log_file.clone(),
         file_bytes: operator.log_file_bytes,
-        files_kept: operator.log_file_backups,
+        file_backups: operator.log_file_backups,
         json: operator.log_json,
     });
     let lost = [args::FILES_OF_SCRIPTS, &[args::FILE_OF_PACKAGES]]

@@ -222,7 +222,11 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
         edited.extend_from_slice(b"\n\n");
     }
     edited.extend_from_slice(
-        format!("dynamicConfigFile={}\n", escaped(&dynamic.to_string_lossy())).as_bytes(),
+        format!(
+            "dynamicConfigFile={}\n",
+            oxkeeper_java_text::properties::escape_value(&dynamic.to_string_lossy())
+        )
+        .as_bytes(),
     );
     edited
 }
@@ -241,16 +245,6 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
         lines.push(rest);
     }
     lines
-}
-
-/// Escapes a value for a properties file.
-fn escaped(value: &str) -> String {
-    let unit = |unit: u16| match unit {
-        0x5c => "\\\\".to_owned(),
-        0x20..=0x7e => char::from(unit as u8).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    value.encode_utf16().map(unit).collect()
 }
 
 /// Replaces a file durably and keeps its permissions.

@@ -1,6 +1,7 @@
 //! Writes JSON in the layout of Jackson's default pretty printer, which ZooKeeper's AdminServer
 //! uses: one member of an object a line, indented by two blanks, and arrays on one line.
 
+use oxkeeper_java_text::json::Escaped;
 use std::fmt::{self, Write as _};
 
 use crate::metrics::JavaDouble;
@@ -118,23 +119,7 @@ impl Json {
     }
 
     fn quote(&mut self, text: &str) {
-        self.text.push('"');
-        for character in text.chars() {
-            match character {
-                '"' => self.text.push_str("\\\""),
-                '\\' => self.text.push_str("\\\\"),
-                '\u{8}' => self.text.push_str("\\b"),
-                '\t' => self.text.push_str("\\t"),
-                '\n' => self.text.push_str("\\n"),
-                '\u{c}' => self.text.push_str("\\f"),
-                '\r' => self.text.push_str("\\r"),
-                control if control < ' ' => {
-                    let _ = write!(self.text, "\\u{:04X}", u32::from(control));
-                }
-                other => self.text.push(other),
-            }
-        }
-        self.text.push('"');
+        let _ = write!(self.text, "\"{}\"", Escaped(text));
     }
 }
 

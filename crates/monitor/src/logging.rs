@@ -29,7 +29,7 @@ pub struct LogOptions {
     /// Size at which the file is renamed and a new one begun.
     pub file_bytes: u64,
     /// Number of renamed files that are kept.
-    pub files_kept: u32,
+    pub file_backups: u32,
     /// Writes a JSON object a line in place of ZooKeeper's layout.
     pub json: bool,
 }
@@ -45,7 +45,7 @@ pub fn start(options: &LogOptions) {
     let appenders = Appenders::of(options.root_logger.as_deref());
     let mut problem = None;
     let file = (appenders != Appenders::Console)
-        .then(|| RollingFile::open(&options.file, options.file_bytes, options.files_kept));
+        .then(|| RollingFile::open(&options.file, options.file_bytes, options.file_backups));
     let file = file.and_then(|opened| opened.map_err(|error| problem = Some(error)).ok());
     let server_log = ServerLog {
         filter: builder.build(),

@@ -538,7 +538,7 @@ impl AdminServer {
                 return Err((
                     409,
                     "there is no leader, or a member does not understand this: it runs ZooKeeper \
-                     or release 1",
+                     or an Oxkeeper without hand-over",
                 ));
             }
             Ok(if wish == Wish::Lead { "this server" } else { "another server" })
