@@ -1,9 +1,26 @@
 //! Bugs of the past that can be put back, one at a time, to see whether the simulator finds them.
 //!
-//! Only in a build with debug assertions, and only in the thread that asks for it: elsewhere [`is`]
-//! is `false` at compile time and costs nothing. A mutant is the smallest change that brings its
-//! bug back, at the place where the rule stands that keeps it out. The table is read by the
-//! simulator's test.
+//! A mutant is the smallest change that brings its bug back. It stands beside the rule that keeps
+//! the bug out, as one use of [`mutant!`](crate::mutant!), and a reader of that rule can ignore it.
+//! Mutants exist only in builds with debug assertions, and only in the thread that selects one.
+//! The simulator's tests read the tables below.
+
+/// Returns whether a test has selected this [`Mutant`]. Without debug assertions it is the constant
+/// `false`, so the broken branch is not in the program.
+///
+/// ```
+/// # let (durable, last_logged) = (1, 2);
+/// use oxkeeper_proto::mutant;
+///
+/// let acknowledged = if mutant!(LogNotAwaited) { last_logged } else { durable };
+/// assert_eq!(acknowledged, durable);
+/// ```
+#[macro_export]
+macro_rules! mutant {
+    ($name:ident) => {
+        $crate::mutant::is($crate::Mutant::$name)
+    };
+}
 
 /// A bug that can be put back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

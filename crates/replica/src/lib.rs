@@ -27,9 +27,4 @@ mod overlay;
 pub mod prepare;
 pub mod read;
 pub mod request;
-#[cfg(not(debug_assertions))]
-mod rules;
-#[cfg(debug_assertions)]
-#[path = "mutants.rs"]
-mod rules;
 pub mod sessions;

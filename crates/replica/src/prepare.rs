@@ -1,9 +1,8 @@
 //! Checks a write against the tree and its pending changes, and writes its transaction. The order
 //! of the checks is part of the protocol, since it decides which error a client gets.
 
-use crate::overlay::{Overlay, Record};
+use crate::overlay::{Overlay, PendingOwner, Record};
 use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
-use crate::rules;
 use log::warn;
 use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
@@ -13,8 +12,8 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::txn;
 use oxkeeper_proto::{
-    ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, Write as _, WriteKind, Zxid, path,
-    perms,
+    ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, Write as _, WriteKind, Zxid, mutant,
+    path, perms,
 };
 use oxkeeper_tree::Tree;
 use oxkeeper_tree::{
@@ -22,6 +21,7 @@ use oxkeeper_tree::{
 };
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// Names of the two nodes of a quota: its limits, and the present usage of the subtree.
@@ -296,7 +296,12 @@ impl Preparation<'_> {
         }
         let idle_ms = self.time_ms.saturating_sub(node.stat.mtime);
         let kind = self.owner_kind(node.stat.ephemeral_owner);
-        if !rules::is_due(kind, node.stat.cversion, idle_ms, max_never_used_ms) {
+        // The node was found due in the committed tree. A write that was proposed since may have
+        // changed it, or replaced it with a new one, so ask again with the pending changes.
+        let is_due = kind.is_over(node.stat.cversion, idle_ms, max_never_used_ms)
+            || (mutant!(DueNotAskedAgain)
+                && matches!(kind, OwnerKind::Ttl(_) | OwnerKind::Container));
+        if !is_due {
             return Err(ErrorCode::BAD_VERSION);
         }
         let parent = self.record(parent_path)?;
@@ -494,7 +499,7 @@ impl Preparation<'_> {
     /// Writes the transaction that closes a session and deletes its ephemeral nodes, also those
     /// that are not applied yet. Older servers expect no list of them.
     pub fn close_session(&mut self, session: SessionId, lists_nodes: bool) {
-        let paths = rules::ephemerals(self.tree, self.overlay, session);
+        let paths = self.ephemerals(session);
         for name in &paths {
             let Some((parent_path, _)) = path::split(name) else { continue };
             let (node, parent) =
@@ -510,6 +515,24 @@ impl Preparation<'_> {
             }
             .write(self.out);
         }
+    }
+
+    /// Returns the ephemeral nodes that a session has once all proposals are applied.
+    fn ephemerals(&self, session: SessionId) -> Vec<String> {
+        let committed = self.tree.ephemerals(session).map(|path| path.to_string());
+        if mutant!(PendingEphemeralsOverlooked) {
+            return committed.collect();
+        }
+        // A create that is proposed and not applied would leave a node without a session. A node
+        // that is being deleted may belong to another session by the time this one is closed.
+        let is_still_owned = |path: &String| match self.overlay.owner(path) {
+            PendingOwner::Unchanged => true,
+            PendingOwner::Deleted => false,
+            PendingOwner::Session(owner) => owner == session,
+        };
+        let mut all: BTreeSet<String> = committed.filter(is_still_owned).collect();
+        all.extend(self.overlay.owned_by(session).map(str::to_owned));
+        all.into_iter().collect()
     }
 
     #[inline]

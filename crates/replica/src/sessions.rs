@@ -4,9 +4,8 @@
 //! when its timeout has passed since it was last heard from, and at most one tick later.
 
 use crate::request::ConnId;
-use crate::rules;
-use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
+use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_zab::lease::Whereabouts;
 use oxkeeper_zab::{LinkId, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -65,7 +64,9 @@ impl Reports {
 
     /// Counts a report, before its sessions are collected.
     pub fn begin(&self) {
-        rules::count_report(&self.0);
+        if !mutant!(HeardOnceATick) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -264,7 +265,10 @@ impl SessionTracker {
     /// again.
     pub fn postpone(&mut self, ms: u64) {
         for (deadline_ms, ids) in std::mem::take(&mut self.buckets) {
-            let later_ms = rules::postponed(deadline_ms, ms, self.tick_ms);
+            let mut later_ms = deadline_ms + ms;
+            if mutant!(PostponedByTicks) {
+                later_ms = later_ms.next_multiple_of(self.tick_ms);
+            }
             for id in &ids {
                 self.sessions
                     .get_mut(id)

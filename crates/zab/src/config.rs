@@ -4,9 +4,9 @@
 //! The text equals Java's to the byte, with the order of Java's hash tables. The caller decides
 //! which file to read, and whether this server can run with the result.
 
-use crate::quorum::{Quorum, Sid};
-use crate::rules;
+use crate::quorum::{Hierarchy, Quorum, Sid};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -266,9 +266,15 @@ impl Config {
         !self.groups.is_empty()
     }
 
-    /// Returns the rule for votes.
+    /// Returns the rule for votes: by groups and weights if there are groups, otherwise by
+    /// majority.
     pub fn quorum(&self) -> Quorum {
-        rules::quorum(self)
+        let voters = self.voters().collect();
+        if self.is_hierarchical() && !mutant!(WeightsIgnored) {
+            Quorum::Hierarchical(Hierarchy::new(voters, &self.groups, &self.weights))
+        } else {
+            Quorum::Majority(voters)
+        }
     }
 
     /// Whether the server has a vote.

@@ -8,11 +8,10 @@ use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Heartbeat, Packet, PacketKind, RequestData};
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
-use crate::rules;
 use crate::shared::{Shared, epoch_zxid};
 use bytes::Bytes;
 use log::info;
-use oxkeeper_proto::{OpCode, SessionId, Zxid};
+use oxkeeper_proto::{OpCode, SessionId, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The sender of a request whose answer the leader owes.
@@ -200,7 +199,10 @@ impl Feeding {
     }
 
     fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
-        let through = rules::fed_through(&shared.history);
+        // `only-committed-is-served`: the end of a follower's log may never be committed.
+        let history = &shared.history;
+        let through =
+            if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
         let target = SyncTarget { epoch: self.epoch, through, config: shared.config.to_text() };
         if let Some(observer) = self.observers.synchronise(now_ms, shared, at, target) {
             info!("Observer {} is fed from {through} on", observer.sid.0);

@@ -5,9 +5,8 @@
 //! carries out [`Output::Append`] and [`DiskStep::Truncate`].
 
 use crate::output::{DiskStep, Output};
-use crate::rules;
 use bytes::Bytes;
-use oxkeeper_proto::{Begins, Mark, Milestone, Zxid};
+use oxkeeper_proto::{Begins, Mark, Milestone, Zxid, mutant};
 use std::collections::VecDeque;
 
 /// The end of a history, from which it can be restored.
@@ -278,7 +277,11 @@ impl History {
         self.begins.cut(zxid);
         self.last_logged = zxid;
         self.last_committed = self.last_committed.min(zxid);
-        self.durable = rules::durable_after_truncation(self.durable, zxid);
+        // `roles-do-not-overlap`: what is appended behind the cut may have zxids that were durable
+        // before. It must not be acknowledged until the disk reports it again.
+        if !mutant!(StaleReportCounts) {
+            self.durable = self.durable.min(zxid);
+        }
     }
 
     /// Replaces the history by a snapshot of this zxid.

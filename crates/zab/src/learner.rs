@@ -10,12 +10,11 @@ use crate::packet::{
 };
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
-use crate::rules;
 use crate::shared::{Shared, epoch_of, epoch_zxid};
 use crate::sync::{self, Source};
 use bytes::Bytes;
 use log::warn;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Zxid, mutant};
 use std::ops::{Deref, DerefMut};
 
 const NUMBER_IS_TAKEN: &str = "another server with its number is connected and answers. If there \
@@ -211,8 +210,10 @@ impl Pings {
         self.confirming = None;
     }
 
+    /// Returns whether the learner has answered the PING of this round, or a later one. An earlier
+    /// answer proves nothing: the learner may have elected another leader since (`sync-confirmed`).
     pub fn has_confirmed(&self) -> bool {
-        rules::has_confirmed(self.confirming, self.answered)
+        self.confirming.is_some_and(|ping| self.answered >= ping) || mutant!(SyncNotConfirmed)
     }
 }
 

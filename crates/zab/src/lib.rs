@@ -28,11 +28,6 @@ pub mod packet;
 pub mod peer;
 mod quorum;
 mod reconfig;
-#[cfg(not(debug_assertions))]
-mod rules;
-#[cfg(debug_assertions)]
-#[path = "mutants.rs"]
-mod rules;
 mod shared;
 mod silence;
 mod sync;
@@ -57,7 +52,6 @@ pub use peer::{
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
-pub use rules::plan_from_log;
-pub use sync::{SyncJob, SyncPlan, committed_packets};
+pub use sync::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use vitals::Vitals;
 pub use vote::{PeerState, Vote};

@@ -21,13 +21,12 @@ use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
-use crate::rules;
 use crate::shared::{HANDED_OVER, NO_ANSWER, Reason, Shared};
 use crate::vitals::Vitals;
 use crate::vote::PeerState;
 use bytes::Bytes;
 use log::{info, warn};
-use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid};
+use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use silence::Doubts;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -226,7 +225,9 @@ impl Peer {
         {
             let history = &mut self.shared.history;
             history.synced(through);
-            return history.take_through(rules::acknowledged_by_leader(history), commits);
+            let durable =
+                if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
+            return history.take_through(durable, commits);
         }
         self.handle(now_ms, Input::LogSynced { through });
     }
@@ -668,7 +669,9 @@ impl Peer {
         self.state = State::Looking;
         self.shared.counts.lookings += 1;
         self.looking_since_ms.get_or_insert(now_ms);
-        let has_gap = !rules::has_vote(self.shared.standing);
+        // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
+        // contain. With its vote, a quorum could elect a leader that lacks them.
+        let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
         let candidate = Candidate {
             zxid: self.shared.history.last_logged().0,
             epoch: self.shared.current,

@@ -7,14 +7,13 @@ use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
 use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
-use crate::rules;
 use crate::silence::{Awake, Patience};
 use crate::vitals::Vitals;
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
-use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid};
+use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -374,7 +373,22 @@ impl Shared {
     /// Returns whether the promise of this server counts, or its own vote if it leads.
     /// `is_other_full`: the leader, or a follower of this leader, has been part of an ensemble.
     pub fn promise_counts(&self, is_other_full: bool) -> bool {
-        rules::promise_counts(self.standing, is_other_full, self.is_counted, &self.heard)
+        match self.standing {
+            Standing::Whole => true,
+            Standing::Gap if mutant!(GapVotes) => true,
+            Standing::New if mutant!(NewcomerCounts) => true,
+            // `gap-has-no-vote`: this server is known to have lost what it has acknowledged.
+            Standing::Gap => false,
+            // `newcomer-waits`: an empty directory may be that of a member whose disk was replaced.
+            // Suppose that A and B have committed a write, B is emptied, and A is down. B and C
+            // would be a quorum without that write. So B's promise counts only if no voter has
+            // offered a later history, and no voter can be missing that has one: the ensemble is
+            // new, too, or all voters were heard, or the operator has said so.
+            Standing::New => {
+                let is_nobody_missing = !is_other_full || self.heard.are_all || self.is_counted;
+                is_nobody_missing && !self.heard.is_outbid
+            }
+        }
     }
 
     /// Whether this server has been part of an ensemble: it has led, or was synchronised by a

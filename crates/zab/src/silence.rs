@@ -1,6 +1,6 @@
 //! When another server counts as silent (`silence-while-awake`, `one-link-elects-nobody`).
 
-use crate::rules;
+use oxkeeper_proto::mutant;
 
 /// The interval of beats, and of the ticks that measure silence, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
@@ -33,7 +33,10 @@ impl Awake {
 
     /// Returns for how long a server has been silent that was last heard at `heard_ms`.
     pub fn silence_ms(&self, heard_ms: u64, now_ms: u64) -> u64 {
-        rules::silence_ms(heard_ms, self.since_ms, now_ms)
+        // `silence-while-awake`: what arrived while this process stood still is unread, so that
+        // time says nothing about the other server.
+        let awake_since_ms = if mutant!(StandstillCounts) { 0 } else { self.since_ms };
+        now_ms.saturating_sub(heard_ms.max(awake_since_ms))
     }
 }
 

@@ -1,17 +1,17 @@
 //! How a learner is synchronised: with the transactions behind its history (DIFF), after truncating
-//! that (TRUNC), or with a snapshot (SNAP). `rules.rs` decides which.
+//! that (TRUNC), or with a snapshot (SNAP). The last transaction that both histories have decides
+//! which (`common-prefix-decides`).
 
-use crate::history::Lookup;
+use crate::history::{History, Lookup};
 use crate::learner::Learner;
 use crate::output::{Output, PeerStep};
 use crate::packet::{Packet, PacketKind, encode_milestones};
 use crate::peer::PeerOptions;
-use crate::rules;
 use crate::shared::Shared;
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::lineage::EpochBegin;
-use oxkeeper_proto::{Mark, Milestone, Zxid};
+use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 
 /// The synchronisation of a learner from the files, because the leader's memory does not reach back
 /// far enough.
@@ -101,10 +101,91 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
         }
         _ => Mark::UNKNOWN,
     };
-    match shared.options.force_snapshot_sync || rules::are_two_histories(ours, theirs) {
-        true => Some(SyncPlan::Snap),
-        false => rules::plan_from_memory(&shared.history, through, learner.last, learner.is_ours),
+    // `one-history`: the same zxid with another mark is another transaction. A DIFF would append
+    // this leader's history to a different one.
+    let is_other_history = ours.differs(theirs) && !mutant!(HistoriesMixed);
+    if shared.options.force_snapshot_sync || is_other_history {
+        return Some(SyncPlan::Snap);
     }
+    plan_from_memory(&shared.history, through, learner.last, learner.is_ours)
+}
+
+/// `common-prefix-decides`: plans the synchronisation of a learner by the transactions of the log,
+/// oldest first, which are read only as far as needed.
+///
+/// `is_ours`: the learner truncates its snapshots, too. A Java server may start from a snapshot
+/// that holds what was truncated (ZOOKEEPER-4837), so it gets TRUNC only where Java's own leader
+/// sends it: not once a later epoch has begun.
+pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zxid>) -> SyncPlan {
+    if !is_transaction(last) {
+        return SyncPlan::Snap;
+    }
+    let mut before = None;
+    for zxid in log {
+        if zxid == last {
+            return SyncPlan::Diff { after: zxid };
+        }
+        if zxid > last {
+            if zxid.epoch() > last.epoch() && !is_ours {
+                return SyncPlan::Snap;
+            }
+            break;
+        }
+        before = Some(zxid);
+    }
+    // The learner has a tail that the log lacks. Within one epoch the histories are equal up to
+    // there, since its leader proposed in order; across epochs nobody can tell.
+    match before {
+        Some(before) if before.epoch() == last.epoch() && is_transaction(before) => {
+            if mutant!(TailNotCut) {
+                return SyncPlan::Diff { after: before };
+            }
+            SyncPlan::Trunc { to: before }
+        }
+        _ => SyncPlan::Snap,
+    }
+}
+
+/// `common-prefix-decides`: plans the same by memory, for a committed history that ends with
+/// `through`; `None` if only the files can tell.
+fn plan_from_memory(
+    history: &History,
+    through: Zxid,
+    last: Zxid,
+    is_ours: bool,
+) -> Option<SyncPlan> {
+    if last == through {
+        return Some(SyncPlan::Diff { after: last });
+    }
+    if mutant!(EmptyGetsDiff) && last.counter() == 0 {
+        return Some(SyncPlan::Diff { after: history.base() });
+    }
+    if !is_transaction(last) {
+        return Some(SyncPlan::Snap);
+    }
+    if last < history.base() {
+        return None;
+    }
+    // A proposal of this leader that is not committed: what precedes it is common, whatever its
+    // epoch.
+    if last > through
+        && is_transaction(through)
+        && history.tail_after(through).any(|(zxid, _)| *zxid == last)
+    {
+        if mutant!(TailNotCut) {
+            return Some(SyncPlan::Diff { after: through });
+        }
+        return Some(SyncPlan::Trunc { to: through });
+    }
+    let zxids =
+        std::iter::once(history.base()).chain(history.known(through).map(|(zxid, _)| *zxid));
+    Some(plan_from_log(last, is_ours, zxids))
+}
+
+/// Returns whether a zxid identifies a history. Counter 0 stands for an epoch, and zxid 0 for an
+/// empty directory, which may have been filled otherwise before.
+fn is_transaction(zxid: Zxid) -> bool {
+    zxid.0 > 0 && zxid.counter() != 0
 }
 
 /// The mark of a learner's last transaction, if the learner has said it.
@@ -152,7 +233,13 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
         packet.data = Some(encode_milestones(&[Milestone { zxid, mark }]));
     }
     outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
-    for (zxid, payload) in rules::missing(history, after, through) {
+    // `only-committed-is-served`: each transaction goes out with its COMMIT, so the learner applies
+    // it at UPTODATE. A proposal among them could be read there and still be lost in an election.
+    let through = if mutant!(UncommittedServed) { history.last_logged() } else { through };
+    for (zxid, payload) in history.known(through).filter(|(zxid, _)| *zxid > after) {
+        if mutant!(HoleInMemory) && zxid.epoch() < through.epoch() {
+            continue;
+        }
         outputs.extend(
             committed_packets(*zxid, payload.clone())
                 .map(|packet| Output::Peer(PeerStep::Send { link, packet })),
@@ -163,4 +250,105 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
 /// Returns the packets by which a learner gets a committed transaction while it is synchronised.
 pub fn committed_packets(zxid: Zxid, payload: Bytes) -> [Packet; 2] {
     [Packet::with_data(PacketKind::PROPOSAL, zxid, payload), Packet::new(PacketKind::COMMIT, zxid)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::VecDeque;
+
+    const fn z(epoch: u32, counter: u32) -> Zxid {
+        Zxid::new(epoch, counter)
+    }
+
+    #[test]
+    fn the_log_decides_by_the_common_prefix() {
+        let log = [z(1, 3), z(1, 4), z(2, 1), z(2, 2), z(4, 1)];
+        for (peer, plan) in [
+            (z(1, 3), SyncPlan::Diff { after: z(1, 3) }),
+            (z(2, 2), SyncPlan::Diff { after: z(2, 2) }),
+            (z(4, 1), SyncPlan::Diff { after: z(4, 1) }),
+            // Its own tail, never committed.
+            (z(1, 5), SyncPlan::Trunc { to: z(1, 4) }),
+            (z(2, 9), SyncPlan::Trunc { to: z(2, 2) }),
+            (z(4, 2), SyncPlan::Trunc { to: z(4, 1) }),
+            // Of an epoch that we know nothing of.
+            (z(3, 1), SyncPlan::Snap),
+            (z(5, 1), SyncPlan::Snap),
+            // Before the log.
+            (z(1, 2), SyncPlan::Snap),
+            (z(0, 7), SyncPlan::Snap),
+            // No transactions.
+            (z(2, 0), SyncPlan::Snap),
+            (z(0, 0), SyncPlan::Snap),
+            (Zxid(-1), SyncPlan::Snap),
+        ] {
+            assert_eq!(plan_from_log(peer, true, log), plan, "{peer}");
+        }
+        assert_eq!(plan_from_log(z(1, 1), true, []), SyncPlan::Snap);
+        // Java's servers are cut until a later epoch has begun.
+        assert_eq!(plan_from_log(z(4, 2), false, log), SyncPlan::Trunc { to: z(4, 1) });
+        assert_eq!(plan_from_log(z(2, 9), false, log), SyncPlan::Snap);
+        assert_eq!(plan_from_log(z(2, 2), false, log), SyncPlan::Diff { after: z(2, 2) });
+    }
+
+    #[test]
+    fn memory_decides_where_it_reaches() {
+        let (mut history, mut outputs) = (History::new(z(1, 2), 3, 1000), VecDeque::new());
+        for zxid in [z(1, 3), z(1, 4), z(2, 1), z(2, 2), z(4, 1), z(4, 2)] {
+            history.append(zxid, Bytes::new(), &mut outputs);
+        }
+        history.commit_through(z(4, 1), &mut outputs);
+        // Base (1,4); committed (2,1) (2,2) (4,1); tail (4,2).
+        for (through, peer, plan) in [
+            (z(4, 1), z(4, 1), Some(SyncPlan::Diff { after: z(4, 1) })),
+            (z(4, 1), z(1, 4), Some(SyncPlan::Diff { after: z(1, 4) })),
+            (z(4, 1), z(2, 1), Some(SyncPlan::Diff { after: z(2, 1) })),
+            // A proposal that is not committed is not a common prefix yet.
+            (z(4, 1), z(4, 2), Some(SyncPlan::Trunc { to: z(4, 1) })),
+            // For a leader that is not established its whole log is the history.
+            (z(4, 2), z(4, 2), Some(SyncPlan::Diff { after: z(4, 2) })),
+            (z(4, 2), z(4, 1), Some(SyncPlan::Diff { after: z(4, 1) })),
+            (z(4, 1), z(1, 5), Some(SyncPlan::Trunc { to: z(1, 4) })),
+            (z(4, 1), z(2, 3), Some(SyncPlan::Trunc { to: z(2, 2) })),
+            (z(4, 1), z(3, 1), Some(SyncPlan::Snap)),
+            (z(4, 1), z(5, 1), Some(SyncPlan::Snap)),
+            (z(4, 1), z(4, 0), Some(SyncPlan::Snap)),
+            (z(4, 1), z(0, 0), Some(SyncPlan::Snap)),
+            (z(4, 1), z(1, 3), None),
+            (z(4, 1), z(0, 3), None),
+        ] {
+            assert_eq!(
+                plan_from_memory(&history, through, peer, true),
+                plan,
+                "{peer} against {through}"
+            );
+        }
+        history.append(z(5, 1), Bytes::new(), &mut outputs);
+        assert_eq!(
+            plan_from_memory(&history, z(4, 2), z(5, 1), true),
+            Some(SyncPlan::Trunc { to: z(4, 2) }),
+            "our own proposal"
+        );
+        let empty = History::new(z(0, 0), 3, 1000);
+        assert_eq!(
+            plan_from_memory(&empty, z(0, 0), z(0, 0), true),
+            Some(SyncPlan::Diff { after: z(0, 0) })
+        );
+        assert_eq!(
+            plan_from_memory(&empty, z(0, 0), z(0, 5), true),
+            Some(SyncPlan::Snap),
+            "nothing of ours to cut it to"
+        );
+        let from_java = History::new(z(3, 0), 3, 1000);
+        assert_eq!(
+            plan_from_memory(&from_java, z(3, 0), z(3, 0), true),
+            Some(SyncPlan::Diff { after: z(3, 0) })
+        );
+        assert_eq!(
+            plan_from_memory(&from_java, z(3, 0), z(3, 2), true),
+            Some(SyncPlan::Snap),
+            "(3,0) is in no log"
+        );
+    }
 }

@@ -19,6 +19,7 @@ use crate::lease::{Lease, UNLIMITED, Whereabouts};
 use crate::quorum::{Quorum, Sid};
 use crate::silence::HEARTBEAT_MS;
 use grants::Grants;
+use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -285,9 +286,15 @@ impl State {
                 }
                 self.note_unleased(now_ms, has_unleased);
                 self.confirm(now_ms);
-                let age_ms = crate::rules::age_of_grant(
-                    now_ms.saturating_sub(self.confirmed_ms(now_ms, from)?),
-                );
+                // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
+                // by a quorum. If it was cut off together with the learner, a successor may have
+                // been counting session timeouts since then.
+                let confirmed_ms = self.confirmed_ms(now_ms, from)?;
+                let age_ms = if mutant!(GrantWithoutQuorum) {
+                    0
+                } else {
+                    now_ms.saturating_sub(confirmed_ms)
+                };
                 let has_unleased =
                     self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
                 Meaning::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }

@@ -1,10 +1,9 @@
 //! Mutants that break a rule from outside of the product: by the order of a member's disk steps,
-//! and by disk operations that are lost. The others are in the file `mutants.rs` of each crate; see
-//! `docs/internals/testing.md`.
+//! and by disk operations that are lost. The others stand beside their rules, as uses of `mutant!`;
+//! see `docs/internals/testing.md`.
 
 use crate::member::Work;
-use oxkeeper_proto::Mutant;
-use oxkeeper_proto::mutant::is;
+use oxkeeper_proto::{Mutant, mutant};
 use oxkeeper_store::disk::{Entry, Lock, OpenMode};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{Disk, DiskFile, DiskRef, FileRef, names};
@@ -20,9 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
     let is_behind_epoch = matches!(queue.back(), Some(Work::Step(DiskStep::CommitEpoch(_))));
     let at = match step {
-        DiskStep::AnnounceEpoch(_) if is(Mutant::EpochNotAnnounced) => return,
-        DiskStep::Barrier(_) if is(Mutant::NewLeaderNotAwaited) && is_behind_epoch => 0,
-        _ if is(Mutant::LoggedAfterUpToDate) => {
+        DiskStep::AnnounceEpoch(_) if mutant!(EpochNotAnnounced) => return,
+        DiskStep::Barrier(_) if mutant!(NewLeaderNotAwaited) && is_behind_epoch => 0,
+        _ if mutant!(LoggedAfterUpToDate) => {
             queue.iter().position(is_append).unwrap_or(queue.len())
         }
         _ => queue.len(),
@@ -33,12 +32,12 @@ pub fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
 /// Returns whether the log thread leaves its work alone: a mutant logs nothing before the member
 /// serves.
 pub fn is_log_idle(queue: &VecDeque<Work>, is_serving: bool) -> bool {
-    is(Mutant::LoggedAfterUpToDate) && !is_serving && queue.front().is_some_and(is_append)
+    mutant!(LoggedAfterUpToDate) && !is_serving && queue.front().is_some_and(is_append)
 }
 
 /// Drops what was never logged because the role has ended before the member served.
 pub fn end_role(queue: &mut VecDeque<Work>, was_serving: bool) {
-    if is(Mutant::LoggedAfterUpToDate) && !was_serving {
+    if mutant!(LoggedAfterUpToDate) && !was_serving {
         queue.retain(|work| !is_append(work));
     }
 }
@@ -49,13 +48,13 @@ fn is_append(work: &Work) -> bool {
 
 /// Returns the step that a mutant takes when this packet comes in, before the member handles it.
 pub fn early_step(packet: PacketKind, epoch: i64) -> Option<DiskStep> {
-    (is(Mutant::EpochBeforeHistory) && packet == PacketKind::DIFF)
+    (mutant!(EpochBeforeHistory) && packet == PacketKind::DIFF)
         .then_some(DiskStep::CommitEpoch(epoch))
 }
 
 /// Returns whether the running tree stays although this step has made another one.
 pub fn keeps_tree(step: DiskStep) -> bool {
-    is(Mutant::SnapKeptInMemory) && step == DiskStep::AbandonSnapshot
+    mutant!(SnapKeptInMemory) && step == DiskStep::AbandonSnapshot
 }
 
 /// Returns the disk of a member, on which mutants lose operations.
@@ -68,7 +67,7 @@ pub fn disk(disk: &SimDisk) -> DiskRef {
         Mutant::PageCacheTrusted,
         Mutant::OldFilesStay,
     ];
-    match mutants.into_iter().any(is) {
+    match mutants.into_iter().any(mutant::is) {
         true => Arc::new(LossyDisk { disk: disk.clone(), has_synced_log: Arc::default() }),
         false => Arc::new(disk.clone()),
     }
@@ -109,7 +108,7 @@ impl Disk for LossyDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.has_synced_log.store(false, Relaxed);
-        let is_lost = is(Mutant::OldFilesStay) && name_of(to).starts_with(names::ASIDE_PREFIX);
+        let is_lost = mutant!(OldFilesStay) && name_of(to).starts_with(names::ASIDE_PREFIX);
         if is_lost { Ok(()) } else { self.disk.rename(from, to) }
     }
 
@@ -119,7 +118,7 @@ impl Disk for LossyDisk {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        let is_lost = self.has_synced_log.swap(false, Relaxed) && is(Mutant::LogNotNamed);
+        let is_lost = self.has_synced_log.swap(false, Relaxed) && mutant!(LogNotNamed);
         if is_lost { Ok(()) } else { self.disk.sync_directory(directory) }
     }
 
@@ -162,9 +161,9 @@ impl DiskFile for LossyFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let is_lost = (is(Mutant::SnapshotNotSynced) && self.is_snapshot)
-            || (is(Mutant::CutNotSynced) && self.is_log && self.is_truncated.load(Relaxed))
-            || (is(Mutant::PageCacheTrusted) && self.is_log && self.is_read_only);
+        let is_lost = (mutant!(SnapshotNotSynced) && self.is_snapshot)
+            || (mutant!(CutNotSynced) && self.is_log && self.is_truncated.load(Relaxed))
+            || (mutant!(PageCacheTrusted) && self.is_log && self.is_read_only);
         if is_lost {
             return Ok(());
         }
@@ -172,7 +171,7 @@ impl DiskFile for LossyFile {
         match self.file.sync_data() {
             // The first failure has marked the pages as clean, so the second attempt succeeds and
             // writes nothing.
-            Err(_) if is(Mutant::SyncRetried) && self.is_log => self.file.sync_data(),
+            Err(_) if mutant!(SyncRetried) && self.is_log => self.file.sync_data(),
             outcome => outcome,
         }
     }

@@ -10,8 +10,8 @@
 
 use super::Core;
 use crate::request::ConnId;
-use crate::rules;
 use oxkeeper_proto::collections::HashSet;
+use oxkeeper_proto::mutant;
 
 /// Bits of the counter in a cxid of our own.
 const COUNTER_BITS: u32 = 23;
@@ -38,10 +38,9 @@ impl Core {
     #[inline]
     pub(super) fn cxid_of(&mut self, connection: ConnId, xid: i32) -> i32 {
         let cxids = &mut self.cxids;
-        if !rules::needs_own_cxid(
-            cxids.is_handed_on,
-            !cxids.resumed.is_empty() && cxids.resumed.contains(&connection),
-        ) {
+        let is_resumed = !cxids.resumed.is_empty() && cxids.resumed.contains(&connection);
+        let needs_own_cxid = cxids.is_handed_on || (is_resumed && !mutant!(XidsShared));
+        if !needs_own_cxid {
             return xid;
         }
         cxids.counter = (cxids.counter + 1) % (1 << COUNTER_BITS);

@@ -8,17 +8,20 @@
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::{Item, Service};
+use crate::outcome;
 use crate::request::{ConnId, Now, Write};
-use crate::rules;
 use crate::sessions::{Ended, Owner, SessionTracker};
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
-use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::DiskStep;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use std::collections::BTreeMap;
+
+/// The largest request that goes to a second leader, with the identities of its client.
+const MOST_HANDED_ON_BYTES: usize = 64 << 10;
 
 /// A request that waits for a leader, or for the word that its client is still connected.
 enum Held {
@@ -86,7 +89,8 @@ impl Core {
             self.let_go(Service::None);
         }
         let is_in_vain = |_: &mut u64| {
-            rules::gives_up(self.zab.without_prospect_ms(now.mono_ms), self.keeping.patience_ms)
+            self.zab.without_prospect_ms(now.mono_ms) >= self.keeping.patience_ms
+                && !mutant!(WaitsWithoutProspect)
         };
         if self.keeping.until_ms.take_if(is_in_vain).is_some() {
             info!(
@@ -267,7 +271,15 @@ impl Core {
     /// Lets all kept clients go before a disk step that replaces the tree: transactions are
     /// skipped, and with them events and answers (`only-forward`).
     pub(super) fn check_step(&mut self, step: &DiskStep) {
-        if self.keeping.until_ms.is_some() && rules::replaces_tree(step, self.keeping.committed) {
+        let replaces_tree = match step {
+            DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
+            DiskStep::Truncate(to) => to.zxid < self.keeping.committed,
+            DiskStep::SaveAccepted(_)
+            | DiskStep::AnnounceEpoch(_)
+            | DiskStep::CommitEpoch(_)
+            | DiskStep::Barrier(_) => false,
+        };
+        if self.keeping.until_ms.is_some() && replaces_tree && !mutant!(KeptOverSnapshot) {
             self.let_go(Service::Waiting);
         }
     }
@@ -341,7 +353,13 @@ impl Core {
         let entry = &self.in_flight[at];
         let is_it = match entry.awaits {
             Awaits::Txn(proposed) => proposed == zxid,
-            _ => rules::is_outcome(entry.txn_id(), entry.op(), &entry.body, header, payload),
+            _ if mutant!(HandedOnThoughCommitted) => false,
+            // `own-answer`: session and cxid alone do not identify a request, since a client may
+            // count from 1 on each connection.
+            _ => {
+                entry.txn_id() == (SessionId(header.client_id), header.cxid)
+                    && outcome::fits(entry.op(), &entry.body, payload)
+            }
         };
         // Only the leader of that epoch can have made it.
         if !is_it || i64::from(zxid.epoch()) != self.keeping.epoch {
@@ -391,8 +409,14 @@ impl Core {
         self.keeping.epoch = self.zab.epoch();
     }
 
+    /// Returns whether the history here shows what became of every request in flight
+    /// (`settled-first`).
     fn is_settled(&self) -> bool {
-        rules::is_settled(self.keeping.epoch, self.zab.epoch(), self.zab.settles_requests())
+        // A request that went to the leader of epoch d can only become a transaction of d. Once a
+        // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
+        // the old leader may still carry the request out, and handing it on would do it twice.
+        let is_later_epoch = self.zab.epoch() > self.keeping.epoch;
+        (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
     }
 
     /// Goes on with the clients of the time before the election.
@@ -452,12 +476,13 @@ impl Core {
         if !self.is_here(session, connection) {
             return self.forget_write(connection);
         }
+        // `handed-on-once`: the request may be the reason why the last leader is gone, and a large
+        // one is the most likely to be. Handed on without a limit, it would end one leader after
+        // the other.
+        let was_handed_on = entry.was_handed_on && !mutant!(HandedOnAgain);
+        let may_hand_on = !was_handed_on && entry.bytes() <= MOST_HANDED_ON_BYTES;
         let held = match entry.awaits {
-            Awaits::Txn(_) | Awaits::Forwarded
-                if !rules::may_hand_on(entry.was_handed_on, entry.bytes()) =>
-            {
-                Held::Dropped
-            }
+            Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
                 Held::Write { write: entry.into_write(), is_again: true }
             }
@@ -495,8 +520,10 @@ impl Core {
             Held::Dropped => None,
         });
         let Some(session) = session else { return };
-        if !self.is_here(session, connection) || rules::has_left(self.clients.has_strayed(session))
-        {
+        // `newest-home`: during the election the client may have given up this connection, moved to
+        // another server and written there. Its older writes here would undo the newer ones.
+        let has_strayed = self.clients.has_strayed(session) && !mutant!(StrayedClientWrites);
+        if !self.is_here(session, connection) || has_strayed {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }

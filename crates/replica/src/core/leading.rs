@@ -7,7 +7,6 @@ use crate::prepare::Preparation;
 use crate::request::{
     BadMulti, ConnId, MultiRequest, Now, SpareWrites, Write, WriteRequest, read_multi_into,
 };
-use crate::rules;
 use crate::sessions::{Owner, SessionTracker};
 use bytes::Bytes;
 use log::{info, warn};
@@ -16,7 +15,7 @@ use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, SyncRequest, TxnHeader
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{
     ControlKind, ErrorCode, InternalKind, JuteError, OpCode, OpKind, Reader, Record as _,
-    SessionId, WriteKind, Zxid,
+    SessionId, WriteKind, Zxid, mutant,
 };
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Input as Zab;
@@ -689,7 +688,11 @@ impl Core {
         let Some(InFlight { origin, plan, opens, closes, .. }) = self.in_flight.pop_front() else {
             return;
         };
-        if let Some(session) = rules::opened(opens) {
+        // The timeout of a new session begins now, however long the commit has taken: its client
+        // could send nothing before.
+        if let Some(session) = opens
+            && !mutant!(OpeningCounts)
+        {
             let timeout_ms = self.sessions.get(session).map_or(0, |session| session.timeout_ms);
             self.sessions.touch(now.mono_ms, session, timeout_ms);
         }

@@ -52,13 +52,12 @@ use crate::inbox::Item;
 use crate::overlay::Overlay;
 use crate::prepare::{OverQuota, ephemeral_cost, refusal};
 use crate::request::{ConnId, Now, SpareWrites, Write};
-use crate::rules;
 use crate::sessions::{Ended, Session, SessionTracker};
 use bytes::Bytes;
 use log::info;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::collections::HashMap;
-use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, txn};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant, txn};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ClientEvent, ConfigStep, Peer, RoleChange, Sid};
 use std::collections::VecDeque;
@@ -298,8 +297,12 @@ impl Core {
                 self.clients.detach(session, connection);
                 self.drop_held(connection);
                 self.cxids.resumed.remove(&connection);
+                // The session's owner stays, so that an older write which is stuck at another
+                // server is still refused when it arrives.
                 self.sessions.leave(session, connection);
-                rules::connection_ended(&mut self.sessions, session);
+                if mutant!(OwnerForgotten) {
+                    self.sessions.attach(session, None);
+                }
             }
             Input::StillOpen { connection } => self.still_open(now, tree, connection),
             Input::LogSynced { through } => self.log_synced(now, through),

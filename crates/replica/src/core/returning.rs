@@ -4,8 +4,7 @@ use super::{Awaits, Core, InFlight, Output};
 use crate::apply::{Commit, Outcome};
 use crate::inbox::Item;
 use crate::request::ConnId;
-use crate::rules;
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
 
 impl Core {
@@ -21,8 +20,8 @@ impl Core {
     ) {
         self.note_resumed(connection);
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
-        let waits =
-            rules::waits_for_writes(last.is_some(), tree.last_zxid(), self.zab.last_committed());
+        let may_have_writes = last.is_some() || tree.last_zxid() < self.zab.last_committed();
+        let waits = may_have_writes && !mutant!(ReturnNotAwaited);
         let item = Item::Session { connection, session, timeout_ms, created_ms: None, waits };
         self.outputs.push_back(Output::Front { front: connection.front, item });
         match last {

@@ -7,10 +7,9 @@ use crate::frame;
 use crate::inbox::{Answered, Service};
 use crate::java_address::JavaAddress;
 use crate::request::{ConnId, Now};
-use crate::rules;
 use log::{debug, info, warn};
 use oxkeeper_proto::records::{ConnectRequest, ConnectResponse};
-use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _};
+use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _, mutant};
 
 /// The core's answer to a connect request.
 pub(super) struct SessionAnswer {
@@ -206,7 +205,8 @@ impl Front {
             connection.timeout_ms = timeout_ms;
             // The session's first deadline counts from an earlier time, so the first request has to
             // touch it.
-            connection.last_touch.valid_until_ms = rules::known_until_ms(now.mono_ms, tick_ms);
+            connection.last_touch.valid_until_ms =
+                if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outlets.resume(id.slot);
         } else {
             info!(

@@ -7,8 +7,8 @@
 use super::{Front, Outlets, Stage};
 use crate::inbox::Service;
 use crate::request::Now;
-use crate::rules;
 use log::warn;
+use oxkeeper_proto::mutant;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, UNLIMITED};
 use std::sync::Arc;
@@ -154,12 +154,18 @@ impl Front {
             // only the one in the log.
             let timeout_ms =
                 connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
-            if rules::has_run_out(age_ms.max(lapse_ms), timeout_ms) {
+            // A lease that has run out and was renewed before this look counts as run out: the
+            // leader may have ended the session in between.
+            let has_run_out = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
+            // Output stops earlier, since the close may never reach the client. The client then
+            // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
+            let must_fall_silent = age_ms >= lease::answer_ms(timeout_ms);
+            if has_run_out && !mutant!(ServedWithoutLease) {
                 (connection.stage, connection.is_ended, connection.is_held) =
                     (Stage::Closing, true, true);
                 outlets.close(slot);
                 closed += 1;
-            } else if rules::holds_output(age_ms, timeout_ms) {
+            } else if must_fall_silent && !mutant!(AnsweredUntilClose) {
                 connection.is_held = true;
             } else if std::mem::take(&mut connection.is_held) {
                 outlets.out(slot);

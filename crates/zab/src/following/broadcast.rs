@@ -6,11 +6,10 @@ use crate::config::Config;
 use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Heartbeat, Packet, PacketKind};
 use crate::quorum::Sid;
-use crate::rules;
 use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of, epoch_zxid};
 use bytes::Buf;
 use log::warn;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Zxid, mutant};
 
 /// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove
 /// that the tree is.
@@ -190,7 +189,11 @@ impl Following {
     /// Acknowledges each proposal of this epoch that is durable, committed meanwhile or not: Java's
     /// leader counts them one by one, and drops a follower that leaves one out.
     pub(super) fn acknowledge(&mut self, shared: &mut Shared) {
-        let durable = rules::acknowledged_by_follower(&shared.history);
+        // `durable-before-acknowledged`: the leader may commit on this ACK and answer its client,
+        // so the proposal has to survive a power cut here.
+        let history = &shared.history;
+        let durable =
+            if mutant!(LogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_observer
             || durable <= self.acknowledged
             || !matches!(self.stage, Stage::Settled | Stage::Serving)

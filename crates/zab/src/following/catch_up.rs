@@ -9,10 +9,9 @@ use crate::lineage::compare_epochs;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{self, Answer, Heartbeat, Packet, PacketKind};
 use crate::peer::LearnerPort;
-use crate::rules;
 use crate::shared::{Reason, Shared, epoch_zxid};
 use log::{info, warn};
-use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
+use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid, mutant};
 
 impl Following {
     /// Takes DIFF, TRUNC or SNAP.
@@ -60,8 +59,13 @@ impl Following {
                 {
                     self.check_committed(shared, Answer::Lacks)?;
                 }
-                let is_other = |at: &Milestone| matches!(shared.history.seek(at.zxid), Lookup::At(mark) if rules::are_two_histories(mark, at.mark));
-                if milestones().first().is_some_and(is_other) {
+                // `one-history`: if the transaction at the cut is not the leader's, neither is
+                // what precedes it.
+                let is_other = |cut: &Milestone| match shared.history.seek(cut.zxid) {
+                    Lookup::At(ours) => ours.differs(cut.mark),
+                    Lookup::Absent | Lookup::Beyond | Lookup::Earlier => false,
+                };
+                if milestones().first().is_some_and(is_other) && !mutant!(HistoriesMixed) {
                     warn!(
                         "The leader {} truncates another history than ours: a snapshot is needed",
                         self.upstream.sid.0
@@ -126,11 +130,13 @@ impl Following {
     pub(super) fn compare_tail(&mut self, shared: &mut Shared, zxid: Zxid, payload: &[u8]) {
         let Some(common) = self.common.filter(|common| *common < zxid) else { return };
         let ours = shared.history.tail_after(common).next();
-        match ours.is_some_and(|(at, ours)| {
-            *at == zxid && !rules::are_two_histories(Mark::of(ours), Mark::of(payload))
-        }) {
-            true => self.common = Some(zxid),
-            false => self.cut_tail(shared),
+        let is_same = ours.is_some_and(|(at, ours)| {
+            *at == zxid && (!Mark::of(ours).differs(Mark::of(payload)) || mutant!(HistoriesMixed))
+        });
+        if is_same {
+            self.common = Some(zxid);
+        } else {
+            self.cut_tail(shared);
         }
     }
 

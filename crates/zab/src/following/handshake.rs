@@ -4,11 +4,10 @@ use super::{Following, Stage};
 use crate::output::{Output, PeerStep};
 use crate::packet::{Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind};
 use crate::peer::LinkId;
-use crate::rules;
 use crate::shared::{LINK_BROKEN, Reason, Shared, epoch_of, epoch_zxid};
 use bytes::Bytes;
 use log::warn;
-use oxkeeper_proto::{Standing, Zxid};
+use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
 const DIAL_ATTEMPTS: u32 = 9;
@@ -103,7 +102,13 @@ impl Following {
             shared.must_pause = true;
             return Err("the leader's epoch is lower than one that was promised");
         }
-        if rules::is_unpromised(self.epoch, shared.accepted) {
+        // `epoch-promised-once`: two candidates can choose the same epoch. If this server has
+        // promised it already, perhaps to the other one and before a crash, it may follow, but its
+        // answer (-1) must not count towards a quorum. A new promise is answered only when it is
+        // durable, since a restart would otherwise forget it.
+        if self.epoch > shared.accepted
+            || (mutant!(PromiseCountedTwice) && self.epoch == shared.accepted)
+        {
             self.stage = Stage::Accepting { step: shared.accept(self.epoch) };
         } else {
             self.acknowledge_epoch(shared, -1);
@@ -117,7 +122,7 @@ impl Following {
         shared: &mut Shared,
         answer: Answer,
     ) -> Result<(), Reason> {
-        if rules::may_follow(answer) {
+        if answer != Answer::Lacks || mutant!(CommittedGivenUp) {
             return Ok(());
         }
         let at = shared.history.held().map_or(shared.history.last_logged(), |held| held.zxid);

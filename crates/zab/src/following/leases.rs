@@ -3,8 +3,8 @@
 use super::Following;
 use crate::beat::Beat;
 use crate::packet::{Heartbeat, Packet};
-use crate::rules;
 use crate::shared::Shared;
+use oxkeeper_proto::mutant;
 
 impl Following {
     /// Takes what the upstream says about leases, in UPTODATE or in a PING.
@@ -87,7 +87,10 @@ impl Following {
     /// itself, so its words count only where there are no beats.
     pub fn last_word_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms = if self.is_fed() && self.is_leased() { 0 } else { self.heard_ms };
-        rules::heard_ms(on_link_ms, shared.vitals.lock().heard_ms(self.leader))
+        // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
+        let by_beat_ms =
+            if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(self.leader) };
+        on_link_ms.max(by_beat_ms)
     }
 
     /// Returns whether a leader that grants leases has been silent for longer than is tolerated.

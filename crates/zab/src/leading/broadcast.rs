@@ -6,10 +6,9 @@ use crate::learner::{Learner, Stage};
 use crate::output::{ClientEvent, Output, PeerStep};
 use crate::packet::{Packet, PacketKind, RequestData};
 use crate::quorum::{Quorum, Sid};
-use crate::rules;
 use crate::shared::{Reason, Shared, epoch_of};
 use bytes::Bytes;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Zxid, mutant};
 
 /// A configuration that is proposed and not committed.
 pub(super) struct Reconfiguration {
@@ -28,7 +27,9 @@ impl Leading {
     ) -> Result<(), Reason> {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
-        if !self.is_standalone && rules::ends_epoch(zxid, shared.options.last_counter) {
+        // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
+        let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
+        if ends_epoch && !mutant!(CounterRunsOver) {
             return Err("the zxid's lower 32 bits have rolled over: a new epoch is needed");
         }
         if let Some(config) = shared.reconfiguration(&payload) {
@@ -114,7 +115,10 @@ impl Leading {
     /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
     /// too, if it comes later. The oracle speaks for the configuration in force only.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
-        let own = rules::acknowledged_by_leader(&shared.history);
+        // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
+        // power cut took the proposal from its log, less than a quorum would have it.
+        let history = &shared.history;
+        let own = if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_standalone {
             return own >= zxid;
         }

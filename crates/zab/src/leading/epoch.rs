@@ -4,12 +4,12 @@ use super::{Leading, Phase};
 use crate::config::Config;
 use crate::history::{History, Lookup};
 use crate::learner::{Learner, Stage, SyncTarget};
+use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{Packet, PacketKind};
-use crate::rules;
+use crate::packet::{Answer, Packet, PacketKind, Past};
 use crate::shared::{Reason, Shared, epoch_zxid};
 use log::info;
-use oxkeeper_proto::{Standing, Zxid};
+use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Epochs are the upper half of a zxid that is not negative.
 const MAX_EPOCH: i64 = i32::MAX as i64;
@@ -56,12 +56,16 @@ impl Leading {
         {
             return false;
         }
-        rules::resigns_for(
-            learner.past.as_ref(),
-            self.epoch,
-            self.is_established(),
-            &shared.history,
-        )
+        // `stranger-deposes-nobody`: a server with the files of another ensemble may have any
+        // epoch, and would stay outside after an election, too. So a leader that serves resigns
+        // only for a learner that has described its history, and whose history fits this one.
+        let is_of_this_history = |past: &Past| {
+            past.current <= self.epoch
+                && compare_histories(&shared.history, past, true) != Answer::Lacks
+        };
+        !self.is_established()
+            || learner.past.as_ref().is_some_and(is_of_this_history)
+            || mutant!(StrangerDeposes)
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected. All

@@ -11,9 +11,9 @@ use crate::input::Departure;
 use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
 use crate::quorum::Sid;
-use crate::rules;
 use crate::shared::{HANDED_OVER, Reason, Shared};
 use log::{info, warn};
+use oxkeeper_proto::mutant;
 
 /// How long a leader waits for its last commits, milliseconds.
 const LIMIT_MS: u64 = 1000;
@@ -80,7 +80,9 @@ impl Leading {
                 Ok(())
             };
         }
-        if rules::may_hand_over(shared.history.outstanding()) {
+        // `handed-over-complete`: wait until every proposal is committed, so that its client has
+        // the answer before the links close.
+        if shared.history.outstanding() == 0 || mutant!(HandedOverEarly) {
             if let Some(successor) = self.successor(shared, departure, to) {
                 info!(
                     "Server {successor} is to lead next: everything through {} is committed",

@@ -9,9 +9,9 @@ use super::Leading;
 use crate::beat::Beat;
 use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
-use crate::rules;
 use crate::shared::{NO_ANSWER, NOT_FOLLOWED, Reason, Shared};
 use crate::silence::HEARTBEAT_MS;
+use oxkeeper_proto::mutant;
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
@@ -96,9 +96,10 @@ impl Leading {
     fn is_answered(&self, now_ms: u64, shared: &Shared, since_ms: u64) -> bool {
         let patience_ms = shared.patience_ms(now_ms);
         self.is_quorum(shared, |learner| {
-            let heard_ms =
-                rules::heard_ms(learner.heard_ms(), shared.vitals.lock().heard_ms(learner.sid))
-                    .max(since_ms);
+            // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
+            let by_beat_ms =
+                if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(learner.sid) };
+            let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving
                     || shared.awake.silence_ms(heard_ms, now_ms) < patience_ms)
@@ -111,7 +112,7 @@ impl Leading {
     pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
         let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
         let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
-        if rules::resigns_at_once(is_left) { Err(NOT_FOLLOWED) } else { Ok(()) }
+        if is_left && !mutant!(LeadsWithoutLinks) { Err(NOT_FOLLOWED) } else { Ok(()) }
     }
 
     /// Answers a beat that has come over a link.

@@ -7,10 +7,10 @@
 use super::{Peer, State};
 use crate::notification::Doubt;
 use crate::quorum::Sid;
-use crate::rules;
 use crate::shared::LEADER_SILENT;
 use crate::silence::HEARTBEAT_MS;
 use log::info;
+use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
 /// How long the word of a voter counts, milliseconds. It is repeated as long as it holds.
@@ -39,7 +39,8 @@ impl Peer {
             return;
         }
         let (leader, epoch) = (following.leader(), following.epoch());
-        if rules::leaves_silent_leader(self.does_quorum_agree(now_ms, leader)) {
+        let does_quorum_agree = self.does_quorum_agree(now_ms, leader) || mutant!(LeftAlone);
+        if does_quorum_agree && !mutant!(SilenceTolerated) {
             // The others wait for this word.
             self.tell_voters(leader, Doubt { epoch, is_question: false });
             self.leave(now_ms, LEADER_SILENT);

@@ -7,7 +7,7 @@
 
 use crate::lease::{self, Whereabouts, member_bit};
 use crate::quorum::Sid;
-use crate::rules;
+use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Bound on the members that get leases in one term, and on their earlier stays. No more can be
@@ -103,11 +103,18 @@ impl Grants {
         self.holders.get(&sid).map_or(0, |holder| holder.confirmed_ms).max(self.elected_ms)
     }
 
+    /// Returns when all leases have run out under which a member may still be answering the client
+    /// of this session (`told-before-expiry`).
     pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
+        // A member may have the client if it has named the session in this term, and its reports do
+        // not yet cover the silence after which a client gives up. The report that names the
+        // session again may be stuck behind a large write, or be lost with the link. A member that
+        // has not reported at all may have kept any session over the election.
         let may_have_client = |holder: &&Holder| match holder.reported_ms {
             Some(reported_ms) => {
                 holder.carriers & session.members != 0
-                    && rules::may_hear_client(reported_ms, session.silent_ms)
+                    && reported_ms < session.silent_ms
+                    && !mutant!(LeaseNotAwaited)
             }
             None => true,
         };
