@@ -1,12 +1,16 @@
 //! Transactions as log records and PROPOSAL packets contain them: a `TxnHeader`, a body and an
 //! optional `TxnDigest`.
+//!
+//! Matches on [`Txn`] and [`Effect`] have no `_` arm, so that the compiler names each place that a
+//! new write needs.
 
 use crate::acl::ENCODED_OPEN;
 use crate::jute::{JuteError, Reader, Record, Write};
 use crate::op::{ControlKind, InternalKind, OpCode, OpKind, WriteKind};
 use crate::records::{
     Acl, CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,
-    CreateTxn, CreateTxnV0, DeleteTxn, ErrorTxn, SetAclTxn, SetDataTxn, TxnDigest, TxnHeader,
+    CreateTxn, CreateTxnV0, DeleteTxn, ErrorTxn, GetDataResponse, SetAclTxn, SetDataTxn, Stat,
+    TxnDigest, TxnHeader,
 };
 use std::fmt;
 
@@ -49,6 +53,18 @@ pub enum Txn<'a> {
     Error(ErrorTxn),
     /// `multi`
     Multi(Vec<Txn<'a>>),
+}
+
+/// What all transactions that create a node have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewNode<'a> {
+    /// Path, with the number of a sequential node.
+    pub path: &'a str,
+    /// Data.
+    pub data: Option<&'a [u8]>,
+    /// Whether the node is deleted with the session that has created it.
+    pub is_ephemeral: bool,
 }
 
 /// A decoded transaction.
@@ -107,6 +123,27 @@ impl Txn<'_> {
             Txn::Error(_) => OpCode::ERROR,
             Txn::Multi(_) => OpCode::MULTI,
         }
+    }
+
+    /// Returns the node that this transaction creates. A multi has none: ask its parts.
+    #[inline]
+    pub fn new_node(&self) -> Option<NewNode<'_>> {
+        let (path, data, is_ephemeral) = match self {
+            Txn::Create(t) | Txn::Create2(t) => (&t.path, t.data, t.ephemeral),
+            Txn::CreateTtl(t) => (&t.path, t.data, false),
+            Txn::CreateContainer(t) => (&t.path, t.data, false),
+            Txn::CreateSession(_)
+            | Txn::CloseSession(_)
+            | Txn::Delete(_)
+            | Txn::DeleteContainer(_)
+            | Txn::SetData(_)
+            | Txn::Reconfig(_)
+            | Txn::SetAcl(_)
+            | Txn::Check(_)
+            | Txn::Error(_)
+            | Txn::Multi(_) => return None,
+        };
+        Some(NewNode { path: path.as_deref().unwrap_or_default(), data, is_ephemeral })
     }
 
     /// Appends the encoded body.
@@ -203,6 +240,17 @@ pub enum Effect {
     Other,
 }
 
+impl Effect {
+    /// Returns whether ZooKeeper's metrics count this as a write to the node's namespace.
+    #[inline]
+    pub fn is_metered(self) -> bool {
+        match self {
+            Effect::Create | Effect::Delete | Effect::SetData => true,
+            Effect::Reconfig | Effect::SetAcl | Effect::Other => false,
+        }
+    }
+}
+
 /// What can be read of a transaction, or of a part of a multi, without decoding its strings and
 /// ACLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -289,6 +337,50 @@ impl<'a> Outline<'a> {
         let parent_c_version = r.int()?;
         let ttl = if self.op == OpCode::CREATE_TTL { r.long()? } else { 0 };
         Ok(Creation { acl, ephemeral, parent_c_version, ttl })
+    }
+
+    /// Appends the body of the reply to the request `op`: for `create` the path, for the other
+    /// creates path and Stat, for sets the Stat, and for `reconfig` the data and Stat of the
+    /// configuration.
+    ///
+    /// # Panics
+    /// The result of this transaction has no Stat.
+    #[inline]
+    pub fn write_reply(&self, out: &mut Vec<u8>, op: OpCode, stat: &Stat) {
+        match self.effect {
+            Effect::Create => {
+                out.buffer(Some(self.path));
+                if op != OpCode::CREATE {
+                    stat.append_to(out);
+                }
+            }
+            Effect::SetData | Effect::SetAcl => stat.append_to(out),
+            Effect::Reconfig => GetDataResponse { data: self.data, stat: *stat }.write(out),
+            Effect::Delete | Effect::Other => {
+                unreachable!("this transaction has no Stat as its result")
+            }
+        }
+    }
+
+    /// Appends the result of this part, which has succeeded, to the reply to its multi.
+    #[inline]
+    pub fn write_multi_reply(&self, out: &mut Vec<u8>, stat: Option<&Stat>) {
+        let kind = match self.effect {
+            Effect::Create if self.op != OpCode::CREATE => OpCode::CREATE2,
+            Effect::Delete => OpCode::DELETE,
+            Effect::Create
+            | Effect::SetData
+            | Effect::Reconfig
+            | Effect::SetAcl
+            | Effect::Other => self.op,
+        };
+        // A `MultiHeader` without an error.
+        let mut header = [0; 9];
+        header[..4].copy_from_slice(&kind.0.to_be_bytes());
+        out.extend_from_slice(&header);
+        if let Some(stat) = stat {
+            self.write_reply(out, kind, stat);
+        }
     }
 }
 

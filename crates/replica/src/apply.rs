@@ -11,8 +11,8 @@ use crate::read::{Reading, WatchesAccess};
 use crate::request::{ConnId, Parked};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
-use oxkeeper_proto::records::{GetDataResponse, MultiHeader, Stat, SyncRequest, SyncResponse};
-use oxkeeper_proto::txn::{self, Effect, LoggedTxn, Outline, Outlines, Txn};
+use oxkeeper_proto::records::{MultiHeader, Stat, SyncRequest, SyncResponse};
+use oxkeeper_proto::txn::{self, LoggedTxn, Outline, Outlines, Txn};
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Reader, Record, SessionId, Write, Zxid};
 use oxkeeper_tree::{Applied, Change, ChangeSink, DigestMismatch, OpResult, Plan, SubResult, Tree};
 use std::cell::RefCell;
@@ -165,9 +165,9 @@ impl ChangeSink for Fronts<'_> {
         let Some(Answer { front, op, is_multi, .. }) = self.answer else { return };
         let out = self.answers(front);
         if is_multi {
-            write_part(out, part, stat);
+            part.write_multi_reply(out, stat);
         } else if let Some(stat) = stat {
-            write_result(out, op, part, stat);
+            part.write_reply(out, op, stat);
         }
     }
 }
@@ -463,27 +463,9 @@ fn answer(
         OpResult::Nothing => frame::header(out, origin.xid, zxid.0, ErrorCode::OK),
         OpResult::Stat(stat) => frame::reply(out, origin.xid, zxid.0, |out| {
             let part = parts.next().expect("a transaction has a part").expect(READABLE);
-            write_result(out, origin.op, &part, stat);
+            part.write_reply(out, origin.op, stat);
         }),
     });
-}
-
-/// Writes the body of an answer: for `create` the path, for the other creates path and Stat, for
-/// sets the Stat, and for `reconfig` the data and Stat of the configuration.
-fn write_result(out: &mut Vec<u8>, op: OpCode, part: &Outline<'_>, stat: &Stat) {
-    match part.effect {
-        Effect::Create => {
-            out.buffer(Some(part.path));
-            if op != OpCode::CREATE {
-                stat.append_to(out);
-            }
-        }
-        Effect::SetData | Effect::SetAcl => stat.append_to(out),
-        Effect::Reconfig => GetDataResponse { data: part.data, stat: *stat }.write(out),
-        Effect::Delete | Effect::Other => {
-            unreachable!("this transaction has no Stat as its result")
-        }
-    }
 }
 
 /// Writes the answer to a multi. A failed one has an error for each part.
@@ -493,27 +475,10 @@ fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult]) {
             MultiHeader { kind: OpCode::ERROR.0, done: false, err: result.err.0 }.write(out);
             out.int(result.err.0);
         } else {
-            write_part(out, &part.expect(READABLE), result.stat.as_ref());
+            part.expect(READABLE).write_multi_reply(out, result.stat.as_ref());
         }
     }
     end_multi(out);
-}
-
-fn write_part(out: &mut Vec<u8>, part: &Outline<'_>, stat: Option<&Stat>) {
-    let kind = match part.effect {
-        Effect::Create if part.op != OpCode::CREATE => OpCode::CREATE2,
-        Effect::Delete => OpCode::DELETE,
-        Effect::Create | Effect::SetData | Effect::Reconfig | Effect::SetAcl | Effect::Other => {
-            part.op
-        }
-    };
-    // A `MultiHeader` without an error.
-    let mut header = [0; 9];
-    header[..4].copy_from_slice(&kind.0.to_be_bytes());
-    out.extend_from_slice(&header);
-    if let Some(stat) = stat {
-        write_result(out, kind, part, stat);
-    }
 }
 
 fn end_multi(out: &mut Vec<u8>) {

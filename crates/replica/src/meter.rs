@@ -1,7 +1,7 @@
 //! Collects what reads and commits report to the metrics. The server has the names of the metrics
 //! and their registry.
 
-use oxkeeper_proto::txn::{Effect, Outline, Outlines, Txn};
+use oxkeeper_proto::txn::{Outline, Outlines, Txn};
 use oxkeeper_proto::{EventType, SessionId, java_string};
 
 /// Receives reports of reads and commits. `()` ignores all of them.
@@ -260,11 +260,8 @@ pub(crate) fn note_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: Outlines<
 /// Reports a part of a transaction that was applied.
 #[inline]
 pub(crate) fn note_write(meter: &mut dyn Meter, part: &Outline<'_>) {
-    match part.effect {
-        Effect::Create | Effect::Delete | Effect::SetData => {
-            meter.written_encoded(part.path, part.data.map_or(0, <[u8]>::len))
-        }
-        Effect::Reconfig | Effect::SetAcl | Effect::Other => {}
+    if part.effect.is_metered() {
+        meter.written_encoded(part.path, part.data.map_or(0, <[u8]>::len));
     }
 }
 

@@ -1,4 +1,5 @@
-//! Requests of clients: how they are identified, and how writes and multis are decoded.
+//! Requests of clients: how they are identified, how writes and multis are decoded, and which
+//! transaction can be that of a write.
 
 use bytes::Bytes;
 use oxkeeper_auth::Identity;
@@ -7,6 +8,7 @@ use oxkeeper_proto::records::{
     Acl, CheckVersionRequest, DeleteRequest, GetChildrenRequest, GetDataRequest, MultiHeader,
     ReconfigRequest, SetAclRequest,
 };
+use oxkeeper_proto::txn::Txn;
 use oxkeeper_proto::{
     InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, SessionId, WriteKind,
 };
@@ -263,6 +265,52 @@ impl WriteRequest<'_> {
             WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => true,
         }
     }
+
+    fn is_ephemeral_create(&self) -> bool {
+        let WriteRequest::Create { op, request } = self else { return false };
+        matches!(op, CreateKind::Create | CreateKind::Create2)
+            && create_flags::is_ephemeral(request.flags)
+    }
+
+    /// Returns whether this request can have become this transaction, by kind, path and data. Any
+    /// request can have become an error.
+    ///
+    /// After an election this decides whether a request was carried out. One that is not recognised
+    /// goes to the next leader and is carried out twice (`done-once`). So each write has an arm of
+    /// its own here, and there must be no `_`.
+    pub(crate) fn can_become(&self, txn: &Txn<'_>) -> bool {
+        if matches!(txn, Txn::Error(_)) {
+            return true;
+        }
+        let is_same_data = |asked: Option<&[u8]>, logged: Option<&[u8]>| {
+            asked.unwrap_or_default() == logged.unwrap_or_default()
+        };
+        match self {
+            // Any kind of create will do: in a multi, ZooKeeper chooses it by the flags of the
+            // request. The name of a sequential node continues the requested path.
+            WriteRequest::Create { request, .. } => txn.new_node().is_some_and(|node| {
+                node.path.starts_with(request.path.as_deref().unwrap_or_default())
+                    && is_same_data(request.data, node.data)
+            }),
+            WriteRequest::Delete(request) => {
+                matches!(txn, Txn::Delete(t) if t.path == request.path)
+            }
+            WriteRequest::SetData(request) => {
+                let Txn::SetData(t) = txn else { return false };
+                t.path == request.path && is_same_data(request.data, t.data)
+            }
+            WriteRequest::SetAcl(request) => {
+                matches!(txn, Txn::SetAcl(t) if t.path == request.path)
+            }
+            WriteRequest::Check(request) => matches!(txn, Txn::Check(t) if t.path == request.path),
+            WriteRequest::Reconfig(_) => matches!(txn, Txn::Reconfig(_)),
+            WriteRequest::Multi(writes) => {
+                let Txn::Multi(parts) = txn else { return false };
+                writes.len() == parts.len()
+                    && writes.iter().zip(parts).all(|(write, part)| write.can_become(part))
+            }
+        }
+    }
 }
 
 /// The operations of a multi, which are either writes or reads.
@@ -427,6 +475,34 @@ fn read_create_of_multi<'a>(op: OpCode, r: &mut Reader<'a>) -> Result<WriteReque
         request.ttl = -1;
     }
     Ok(WriteRequest::Create { op, request })
+}
+
+/// Returns whether a write creates an ephemeral node. One that cannot be decoded is refused later.
+pub(crate) fn creates_ephemeral(op: OpCode, body: &[u8], max_length: i32) -> bool {
+    let mut r = Reader::with_max_length(body, max_length);
+    match op.kind() {
+        Some(OpKind::Write(WriteKind::Create | WriteKind::Create2)) => {
+            WriteRequest::read(op, &mut r).is_ok_and(|write| write.is_ephemeral_create())
+        }
+        Some(OpKind::Write(WriteKind::Multi)) => {
+            let Ok(MultiRequest::Writes(writes)) = read_multi(&mut r) else { return false };
+            writes.iter().any(WriteRequest::is_ephemeral_create)
+        }
+        Some(
+            OpKind::Write(
+                WriteKind::Delete
+                | WriteKind::SetData
+                | WriteKind::SetAcl
+                | WriteKind::Reconfig
+                | WriteKind::CreateContainer
+                | WriteKind::CreateTtl,
+            )
+            | OpKind::Read(_)
+            | OpKind::Control(_)
+            | OpKind::Internal(_),
+        )
+        | None => false,
+    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ fn main() {
         now_ms,
         Input::Propose {
             zxid,
-            payload: Bytes::from_static(b"any bytes: transactions are opaque here"),
+            payload: Bytes::from_static(b"any bytes: only a reconfig is decoded"),
         },
     );
     carry_out(&mut peer, now_ms);

@@ -1,4 +1,8 @@
-//! Consensus: how transactions, which are opaque bytes here, are ordered and committed.
+//! Consensus: how transactions are ordered and committed.
+//!
+//! This crate does not know what a transaction does to the tree. It looks into one for two reasons:
+//! it hashes the header to tell histories apart ([`oxkeeper_proto::Mark`]), and it decodes a
+//! `reconfig`, since that changes the quorums as soon as it is proposed.
 //!
 //! [`Peer`] is the state machine of one server. It elects a leader, leads or learns, and
 //! broadcasts; `docs/internals/consensus.md` describes the roles and names the rules. A standalone

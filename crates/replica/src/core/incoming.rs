@@ -4,7 +4,7 @@
 use super::{Core, Output};
 use crate::prepare::PrepareOptions;
 use log::warn;
-use oxkeeper_proto::txn::{LoggedTxn, Txn, TxnError};
+use oxkeeper_proto::txn::{LoggedTxn, NewNode, Txn, TxnError};
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_tree::OwnerKind;
 use oxkeeper_zab::Input as Zab;
@@ -75,17 +75,11 @@ fn check(zxid: Zxid, payload: &[u8], options: &PrepareOptions) -> Result<(), Unf
 /// Refuses nodes that a snapshot could not represent: an empty name looks like its end, and an
 /// owner of an unknown type cannot be read back.
 fn check_create(txn: &Txn<'_>, session: SessionId, options: &PrepareOptions) -> Result<(), Unfit> {
-    let (path, ephemeral) = match txn {
-        Txn::Create(t) | Txn::Create2(t) => (&t.path, t.ephemeral),
-        Txn::CreateTtl(t) => (&t.path, false),
-        Txn::CreateContainer(t) => (&t.path, false),
-        _ => return Ok(()),
-    };
-    let path = path.as_deref().unwrap_or_default();
+    let Some(NewNode { path, is_ephemeral, .. }) = txn.new_node() else { return Ok(()) };
     if !path.starts_with('/') || path.ends_with('/') || path.contains("//") {
         return Err(Unfit::BadPath(path.to_owned()));
     }
-    if ephemeral && OwnerKind::of(session.0, options.owner_options()).is_none() {
+    if is_ephemeral && OwnerKind::of(session.0, options.owner_options()).is_none() {
         return Err(Unfit::NoOwner(session));
     }
     Ok(())

@@ -5,13 +5,11 @@
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::Origin;
 use crate::inbox::Item;
-use crate::request::{
-    ConnId, CreateKind, MultiRequest, Now, WriteRequest, create_flags, read_multi,
-};
+use crate::request::{ConnId, Now, creates_ephemeral};
 use crate::sessions::Owner;
 use log::info;
 use oxkeeper_proto::records::CreateSessionTxn;
-use oxkeeper_proto::{ErrorCode, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind};
+use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId};
 use oxkeeper_tree::Tree;
 
 impl Core {
@@ -169,35 +167,4 @@ impl Core {
             ErrorCode::SESSION_EXPIRED
         })
     }
-}
-
-/// Returns whether a write creates an ephemeral node. One that cannot be decoded is refused later.
-fn creates_ephemeral(op: OpCode, body: &[u8], max_length: i32) -> bool {
-    let mut r = Reader::with_max_length(body, max_length);
-    match op.kind() {
-        Some(OpKind::Write(WriteKind::Create | WriteKind::Create2)) => {
-            WriteRequest::read(op, &mut r).is_ok_and(|write| is_ephemeral(&write))
-        }
-        Some(OpKind::Write(WriteKind::Multi)) => {
-            matches!(read_multi(&mut r), Ok(MultiRequest::Writes(writes)) if writes.iter().any(is_ephemeral))
-        }
-        Some(
-            OpKind::Write(
-                WriteKind::Delete
-                | WriteKind::SetData
-                | WriteKind::SetAcl
-                | WriteKind::Reconfig
-                | WriteKind::CreateContainer
-                | WriteKind::CreateTtl,
-            )
-            | OpKind::Read(_)
-            | OpKind::Control(_)
-            | OpKind::Internal(_),
-        )
-        | None => false,
-    }
-}
-
-fn is_ephemeral(write: &WriteRequest<'_>) -> bool {
-    matches!(write, WriteRequest::Create { op: CreateKind::Create | CreateKind::Create2, request } if create_flags::is_ephemeral(request.flags))
 }
