@@ -41,7 +41,7 @@ error_codes! {
     BAD_ARGUMENTS = -8, "BadArguments";
     /// The session is unknown.
     UNKNOWN_SESSION = -12, "UnknownSession";
-    /// The new configuration has no quorum of synchronised members.
+    /// The new configuration has no quorum of members that have caught up.
     NEW_CONFIG_NO_QUORUM = -13, "NewConfigNoQuorum";
     /// Another reconfiguration is in progress.
     RECONFIG_IN_PROGRESS = -14, "ReconfigInProgress";

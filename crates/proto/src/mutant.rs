@@ -27,15 +27,15 @@ macro_rules! mutant {
 pub enum Mutant {
     /// A learner with a tail of its own gets DIFF instead of TRUNC.
     TailNotCut,
-    /// A cut log's new end is not synced.
+    /// A cut log's new end is not fsynced.
     CutNotSynced,
-    /// The log gets ahead of `currentEpoch` without a word.
+    /// The log gets ahead of `currentEpoch` without an announcement.
     EpochNotAnnounced,
     /// A snapshot gets its name before its bytes are durable.
     SnapshotNotSynced,
     /// A promise of an epoch that was given to another leader counts again.
     PromiseCountedTwice,
-    /// What a SNAP brought stays in memory when the synchronisation ends early.
+    /// What a SNAP brought stays in memory when the catch-up ends early.
     SnapKeptInMemory,
     /// What a DIFF brought is logged only after UPTODATE.
     LoggedAfterUpToDate,
@@ -45,7 +45,7 @@ pub enum Mutant {
     EpochBeforeHistory,
     /// What the log has reported of an earlier role counts for what is written again after a cut.
     StaleReportCounts,
-    /// What is committed at the end of a synchronisation is left out of the memory for learners.
+    /// What is committed at the end of a catch-up is left out of the memory for learners.
     HoleInMemory,
     /// The tree stays ahead of a log that was cut.
     TreeNotCut,
@@ -59,15 +59,15 @@ pub enum Mutant {
     FailedCutIgnored,
     /// Old files stay beside a history that took their place.
     OldFilesStay,
-    /// A failed sync is tried again.
+    /// A failed fsync is tried again.
     SyncRetried,
     /// A start trusts what the page cache says.
     PageCacheTrusted,
     /// The name of a log is not made durable before its first acknowledgement.
     LogNotNamed,
-    /// A leader counts its own log before it is synced.
+    /// A leader counts its own log before it is durable.
     OwnLogNotAwaited,
-    /// A follower acknowledges before its log is synced.
+    /// A follower acknowledges before its log is durable.
     LogNotAwaited,
     /// A member goes on after the last counter of its epoch.
     CounterRunsOver,
@@ -81,7 +81,7 @@ pub enum Mutant {
     SyncNotConfirmed,
     /// A TTL node or container that was found due is reaped though it was set or made anew since.
     DueNotAskedAgain,
-    /// A new member's word counts whoever is missing (`newcomer-waits`).
+    /// A new member's promise counts whoever is missing (`newcomer-waits`).
     NewcomerCounts,
     /// A member whose history has a gap votes (`gap-has-no-vote`).
     GapVotes,
@@ -105,7 +105,7 @@ pub enum Mutant {
     StandstillCounts,
     /// A follower leaves a silent leader without asking the others.
     LeftAlone,
-    /// A silent leader is kept until syncLimit, although a quorum agrees.
+    /// A silent leader is followed until syncLimit, although a quorum agrees.
     SilenceTolerated,
     /// A leader hands over before its proposals are committed.
     HandedOverEarly,

@@ -220,11 +220,11 @@ fn shortened(users: &Arc<str>) -> Arc<str> {
     if users.len() <= MOST_REPEATED_USER_BYTES {
         return Arc::clone(users);
     }
-    let kept = users
+    let beginning = users
         .char_indices()
         .take_while(|(at, _)| *at < MOST_REPEATED_USER_BYTES)
         .map(|(_, character)| character);
-    kept.chain("...".chars()).collect::<String>().into()
+    beginning.chain("...".chars()).collect::<String>().into()
 }
 
 fn create_mode(flags: i32) -> Option<&'static str> {

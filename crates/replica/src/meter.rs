@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_are_kept_by_the_first_part_of_their_path() {
+    fn reads_are_grouped_by_the_first_part_of_their_path() {
         let mut log = ReadLog::default();
         log.read("/", 5);
         log.read("/app", 10);

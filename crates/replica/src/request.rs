@@ -361,7 +361,7 @@ impl SpareWrites {
 
     /// Drops the writes, and keeps their memory unless it is unusually much.
     #[inline]
-    pub fn keep(&mut self, writes: Vec<WriteRequest<'_>>) {
+    pub fn give_back(&mut self, writes: Vec<WriteRequest<'_>>) {
         if writes.capacity() <= MOST_RESERVED {
             self.0 = emptied(writes);
         }

@@ -95,7 +95,7 @@ pub enum ElectionOutput {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Waiting for [`Election::start`]. The last notification of each server is kept.
+    /// Waiting for [`Election::start`]. The last notification of each server is remembered.
     Idle,
     /// Exchanging votes.
     Voting,
@@ -132,8 +132,8 @@ pub struct Election {
     /// The round, which grows as long as the process lives.
     round: i64,
     candidate: Candidate,
-    /// The next leader by the word of the last one. Java's servers hold no election then, so that
-    /// word alone counts.
+    /// The next leader, if the last one has named it. Java's servers hold no election then, so this
+    /// alone decides.
     designated: Option<Sid>,
     proposal: Vote,
     /// The votes of this round, one for each voter.
@@ -243,7 +243,7 @@ impl Election {
         self.oracle = says;
     }
 
-    /// Sets the next leader by the word of the last one, for the next round.
+    /// Sets the successor that the last leader has named, for the next round.
     pub fn designate(&mut self, leader: Option<Sid>) {
         self.designated = leader;
     }
@@ -298,7 +298,7 @@ impl Election {
     }
 
     /// Refuses votes for the leader of the last decision while its history ends where it does: that
-    /// one lacks what is committed here (`committed-stays`). Once it is synchronised or repaired,
+    /// one lacks what is committed here (`committed-stays`). Once it has caught up or is repaired,
     /// it ends elsewhere.
     pub fn refuse(&mut self) {
         if let Phase::Settled { vote, .. } = self.phase {
@@ -750,7 +750,7 @@ impl Election {
         )
     }
 
-    /// Sends a word about a leader behind the vote.
+    /// Sends the vote with a doubt about a leader appended.
     pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Doubt) {
         let message = doubt.append_to(&self.encode(self.vote().election_epoch));
         self.outputs.push_back(ElectionOutput::Send { to, message });

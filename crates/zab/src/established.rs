@@ -21,7 +21,7 @@ impl Established {
         self.heard.clear();
     }
 
-    /// Notes a notification. Only the configuration of a leader is kept.
+    /// Notes a notification. Only the configuration of a leader is remembered.
     pub fn hear(&mut self, from: Sid, notification: &Notification) {
         let Some(state @ (PeerState::Leading | PeerState::Following)) = notification.state else {
             self.heard.remove(&from);

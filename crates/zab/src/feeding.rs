@@ -1,9 +1,9 @@
-//! An observer master (`observerMasterPort`): a follower that synchronises observers, forwards
+//! An observer master (`observerMasterPort`): a follower that lets observers catch up, forwards
 //! committed transactions to them, and relays their clients' requests to the leader. Observers see
 //! a leader in it, but it decides nothing.
 
 use crate::beat::{Beat, Meaning};
-use crate::learner::{Learners, Stage, SyncTarget};
+use crate::learner::{CatchUpTarget, Learners, Stage};
 use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Heartbeat, Packet, PacketKind, RequestData};
 use crate::peer::{LearnerView, LinkId};
@@ -73,7 +73,7 @@ impl Feeding {
     }
 
     pub fn views(&self) -> impl Iterator<Item = LearnerView> {
-        self.observers.views(Stage::Synchronising)
+        self.observers.views(Stage::CatchingUp)
     }
 
     pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
@@ -141,9 +141,9 @@ impl Feeding {
             }
             (Stage::Informed, PacketKind::ACKEPOCH) => {
                 self.observers[at].last = packet.zxid;
-                self.synchronise(now_ms, shared, at);
+                self.catch_up(now_ms, shared, at);
             }
-            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+            (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
                 self.observers.up_to_date(shared, at, terms(is_leased));
             }
             // The second acknowledgement of NEWLEADER.
@@ -198,13 +198,13 @@ impl Feeding {
         }
     }
 
-    fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         // `only-committed-is-served`: the end of a follower's log may never be committed.
         let history = &shared.history;
         let through =
             if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
-        let target = SyncTarget { epoch: self.epoch, through, config: shared.config.to_text() };
-        if let Some(observer) = self.observers.synchronise(now_ms, shared, at, target) {
+        let target = CatchUpTarget { epoch: self.epoch, through, config: shared.config.to_text() };
+        if let Some(observer) = self.observers.catch_up(now_ms, shared, at, target) {
             info!("Observer {} is fed from {through} on", observer.sid.0);
         }
     }

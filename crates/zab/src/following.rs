@@ -3,7 +3,7 @@
 //! commits what the leader proposes (`broadcast.rs`).
 //!
 //! Nothing is committed to the tree before UPTODATE, and nothing acknowledged before it is durable.
-//! So an interrupted synchronisation leaves at worst a log that the next leader truncates or
+//! So an interrupted catch-up leaves at worst a log that the next leader truncates or
 //! replaces (`staged-until-complete`).
 
 mod broadcast;
@@ -37,7 +37,7 @@ enum Stage {
     /// A snapshot is coming in.
     Receiving { zxid: Zxid },
     /// Transactions are coming in, until NEWLEADER.
-    Synchronising,
+    CatchingUp,
     /// The history is on its way to the disk.
     Settling { step: u64 },
     /// NEWLEADER is acknowledged; waiting for UPTODATE.
@@ -87,14 +87,15 @@ pub(crate) struct Following {
     /// Only a snapshot will do: the history is another one, or the log does not reach back to where
     /// it must be truncated.
     wants_snapshot: bool,
-    /// The first transaction of the epoch of what is held as committed, before a snapshot came in.
+    /// The first transaction of the epoch of the last committed one here. It is noted before the
+    /// catch-up, since a snapshot replaces the list of these.
     begin: Option<Milestone>,
     /// The first transactions of the epochs of the snapshot that is coming in.
     begins: Begins,
     /// The end of the history in ACKEPOCH.
     reported: Zxid,
-    /// The upstream was told of no proposal here that is not committed. The last transaction that
-    /// is found in both histories.
+    /// The last transaction that is known to be in both histories. Set only while this learner has
+    /// not told the upstream of its uncommitted tail (`may_hide_tail`).
     common: Option<Zxid>,
     /// The last transaction that the upstream has committed; at most the last one here.
     committed: Zxid,
@@ -256,7 +257,7 @@ impl Following {
             }
             Input::Progress { link } => self.feed(|feeding| feeding.progress(now_ms, link)),
             Input::LogSynced { through } => {
-                shared.history.synced(through);
+                shared.history.note_durable(through);
                 self.acknowledge(shared);
             }
             Input::Done { step } => {
@@ -303,8 +304,8 @@ impl Following {
         match self.stage {
             Stage::Registering => self.leader_info(shared, &packet),
             Stage::Deciding => self.decide(now_ms, shared, &packet),
-            Stage::Synchronising | Stage::Settling { .. } | Stage::Settled => {
-                self.synchronise(now_ms, shared, packet)
+            Stage::CatchingUp | Stage::Settling { .. } | Stage::Settled => {
+                self.catch_up(now_ms, shared, packet)
             }
             Stage::Serving => self.serve(now_ms, shared, packet),
             Stage::Dialling { .. }

@@ -44,7 +44,7 @@ pub(crate) struct History {
     /// The first transaction of each epoch.
     begins: Begins,
     /// The last transaction that was committed and durable here when `is_settled` was last true.
-    held: Option<Milestone>,
+    committed_on_disk: Option<Milestone>,
     /// Commits are final: the role is that of an established leader, or of a learner that is up to
     /// date.
     is_settled: bool,
@@ -67,7 +67,7 @@ impl History {
             base: last,
             base_mark: Mark::UNKNOWN,
             begins: Begins::default(),
-            held: None,
+            committed_on_disk: None,
             is_settled: false,
             tail: VecDeque::new(),
             last_logged: last,
@@ -146,21 +146,22 @@ impl History {
     }
 
     /// Sets the last committed transaction that the files name.
-    pub fn remember(&mut self, held: Option<Milestone>) {
-        self.held = held;
+    pub fn remember(&mut self, committed_on_disk: Option<Milestone>) {
+        self.committed_on_disk = committed_on_disk;
     }
 
-    /// The last transaction that is known to be committed and is durable here.
-    pub fn held(&self) -> Option<Milestone> {
+    /// The last transaction that is known to be committed and is durable here. The member records
+    /// it, and refuses a leader that lacks it (`committed-stays`).
+    pub fn last_committed_on_disk(&self) -> Option<Milestone> {
         if !self.is_settled {
-            return self.held;
+            return self.committed_on_disk;
         }
         let at = match self.committed.partition_point(|(zxid, _)| *zxid <= self.durable) {
             0 if self.base <= self.durable => Milestone { zxid: self.base, mark: self.base_mark },
-            0 => return self.held,
+            0 => return self.committed_on_disk,
             count => Milestone::of(self.committed[count - 1].0, &self.committed[count - 1].1),
         };
-        if at.zxid > Zxid::ZERO { Some(at) } else { self.held }
+        if at.zxid > Zxid::ZERO { Some(at) } else { self.committed_on_disk }
     }
 
     /// Makes commits final: a leader is established, or a learner up to date.
@@ -170,7 +171,7 @@ impl History {
 
     /// Ends that with the role: commits of the next one are not final before [`History::settle`].
     pub fn unsettle(&mut self) {
-        self.held = self.held();
+        self.committed_on_disk = self.last_committed_on_disk();
         self.is_settled = false;
     }
 
@@ -207,12 +208,12 @@ impl History {
 
     /// Notes that the log is durable up to a zxid. Reports about transactions that were truncated
     /// since are ignored.
-    pub fn synced(&mut self, through: Zxid) {
+    pub fn note_durable(&mut self, through: Zxid) {
         self.durable = self.durable.max(through.min(self.last_logged));
     }
 
     /// Notes that the whole log is durable.
-    pub fn all_synced(&mut self) {
+    pub fn note_all_durable(&mut self) {
         self.durable = self.last_logged;
     }
 
@@ -295,11 +296,11 @@ impl History {
     /// Replaces the history by another one, of which memory holds nothing. What is known to be
     /// committed stays known.
     pub fn reset(&mut self, end: &End) {
-        let held = self.held();
+        let committed_on_disk = self.last_committed_on_disk();
         *self = Self {
             base_mark: end.at.mark,
             begins: end.begins.clone(),
-            held,
+            committed_on_disk,
             ..Self::new(end.at.zxid, self.cache_entries, self.cache_bytes)
         };
     }
@@ -379,7 +380,7 @@ mod tests {
             (1, 1, vec![], 1),
         ] {
             let (mut history, mut outputs) = filled(3);
-            history.synced(Zxid::new(1, 8));
+            history.note_durable(Zxid::new(1, 8));
             history.truncate(Milestone::unmarked(Zxid::new(1, to)), &mut outputs);
             assert_eq!(
                 (history.base(), counters(&history)),
@@ -391,7 +392,7 @@ mod tests {
                 (history.last_logged(), history.durable()),
                 (Zxid::new(1, to), Zxid::new(1, to))
             );
-            history.synced(Zxid::new(1, 8));
+            history.note_durable(Zxid::new(1, 8));
             assert_eq!(history.durable(), Zxid::new(1, to), "an old report proves nothing");
         }
     }
@@ -421,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_settled_and_durable_is_held() {
+    fn only_what_is_settled_and_durable_counts_as_committed_on_disk() {
         let (mut history, mut outputs) = (History::new(Zxid::new(1, 2), 2, 1000), VecDeque::new());
         let payload = |counter: u32| Bytes::from(vec![counter as u8; 32]);
         let milestone =
@@ -432,16 +433,16 @@ mod tests {
             history.append(Zxid::new(1, counter), payload(counter), &mut outputs);
         }
         history.commit_through(Zxid::new(1, 7), &mut outputs);
-        assert_eq!(history.held(), earlier, "a leader may still give it up");
+        assert_eq!(history.last_committed_on_disk(), earlier, "a leader may still give it up");
         history.settle();
-        assert_eq!(history.held(), earlier, "nothing new is durable");
-        for (durable, held) in [(5, 5), (6, 6), (8, 7)] {
-            history.synced(Zxid::new(1, durable));
-            assert_eq!(history.held(), milestone(held));
+        assert_eq!(history.last_committed_on_disk(), earlier, "nothing new is durable");
+        for (durable, committed_on_disk) in [(5, 5), (6, 6), (8, 7)] {
+            history.note_durable(Zxid::new(1, durable));
+            assert_eq!(history.last_committed_on_disk(), milestone(committed_on_disk));
         }
         history.unsettle();
         history.reset(&End::default());
-        assert_eq!(history.held(), milestone(7), "whatever takes its place");
+        assert_eq!(history.last_committed_on_disk(), milestone(7), "whatever takes its place");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The leader's role. It agrees on a new epoch with a quorum and synchronises its learners
+//! The leader's role. It agrees on a new epoch with a quorum and lets its learners catch up
 //! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers syncs
 //! (`syncs.rs`), and may hand over (`hand_over.rs`).
 //!
@@ -32,9 +32,9 @@ enum Phase {
     Discovery,
     /// Waiting until a quorum has promised the new epoch, the leader among them.
     Promises,
-    /// Waiting until a quorum is synchronised. `own_step`: the leader's own epoch file is on its
+    /// Waiting until a quorum has caught up. `own_step`: the leader's own epoch file is on its
     /// way to the disk.
-    Synchronising { own_step: Option<u64> },
+    CatchingUp { own_step: Option<u64> },
     /// Proposing and committing transactions.
     Established,
 }
@@ -210,7 +210,7 @@ impl Leading {
     }
 
     pub fn views(&self) -> impl Iterator<Item = LearnerView> {
-        self.learners.views(Stage::Synchronised)
+        self.learners.views(Stage::CaughtUp)
     }
 
     /// # Errors
@@ -226,7 +226,7 @@ impl Leading {
         match input {
             Input::Propose { zxid, payload } => return self.propose(now_ms, shared, zxid, payload),
             Input::LogSynced { through } => {
-                shared.history.synced(through);
+                shared.history.note_durable(through);
                 self.commit(shared);
             }
             Input::LogRefused { from } => {
@@ -251,7 +251,7 @@ impl Leading {
             Input::Progress { link } => {
                 if let Some(at) = self.learners.find(link) {
                     self.learners[at].heard(now_ms);
-                    if let Phase::Synchronising { .. } = self.phase
+                    if let Phase::CatchingUp { .. } = self.phase
                         && shared.quorum.is_voter(self.learners[at].sid)
                     {
                         // Java gives up here, and never gets a large tree across
@@ -293,10 +293,10 @@ impl Leading {
             })
     }
 
-    /// Returns whether the synchronised followers are a quorum by this rule. Observers acknowledge
-    /// nothing, so they cannot be part of one.
+    /// Returns whether the followers that have caught up are a quorum by this rule. Observers
+    /// acknowledge nothing, so they cannot be part of one.
     pub fn is_led(&self, shared: &Shared, quorum: &Quorum) -> bool {
-        let follows = |l: &Learner| l.stage >= Stage::Synchronised && !l.is_observer;
+        let follows = |l: &Learner| l.stage >= Stage::CaughtUp && !l.is_observer;
         quorum.is_reached(|sid| {
             sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && follows(l))
         })
@@ -317,25 +317,25 @@ impl Leading {
             (Stage::Informed, PacketKind::ACKEPOCH) => {
                 return self.promised(now_ms, shared, at, &packet);
             }
-            // A Java follower may acknowledge the transactions that it is synchronised with before
+            // A Java follower may acknowledge the transactions of its catch-up before
             // it answers NEWLEADER.
-            (Stage::Synchronising, PacketKind::ACK)
+            (Stage::CatchingUp, PacketKind::ACK)
                 if epoch_of(packet.zxid) <= self.epoch
                     && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}
-            (Stage::Synchronising, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
-                self.synchronised(now_ms, shared, at)
+            (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+                self.caught_up(now_ms, shared, at)
             }
-            (Stage::Synchronised | Stage::Serving, PacketKind::ACK) => {
+            (Stage::CaughtUp | Stage::Serving, PacketKind::ACK) => {
                 self.acknowledged(shared, at, packet.zxid)
             }
-            (Stage::Synchronised | Stage::Serving, PacketKind::PING) => {
+            (Stage::CaughtUp | Stage::Serving, PacketKind::PING) => {
                 return self.pinged(now_ms, shared, at, &packet);
             }
             (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
-            (Stage::Synchronised | Stage::Serving, PacketKind::REQUEST) => {
+            (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
                 self.request(shared, at, packet)
             }
-            (Stage::Synchronised | Stage::Serving, PacketKind::REVALIDATE) => {
+            (Stage::CaughtUp | Stage::Serving, PacketKind::REVALIDATE) => {
                 match packet::decode_revalidate(packet.data.as_ref()) {
                     Some((session, timeout_ms)) => {
                         let link = self.learners[at].link;
@@ -349,7 +349,7 @@ impl Leading {
                     None => self.learners.close(shared, at, "a REVALIDATE that cannot be read"),
                 }
             }
-            (Stage::Synchronised | Stage::Serving, kind) => {
+            (Stage::CaughtUp | Stage::Serving, kind) => {
                 warn!(
                     "Learner {} sent {kind} {}, which is ignored",
                     self.learners[at].sid.0, packet.zxid
@@ -388,7 +388,7 @@ impl Leading {
         self.ping_rounds += 1;
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
         let is_late = |l: &Learner| {
-            l.stage >= Stage::Synchronised && l.unacknowledged.is_older_than(now_ms, limit_ms)
+            l.stage >= Stage::CaughtUp && l.unacknowledged.is_older_than(now_ms, limit_ms)
         };
         while let Some(at) = self.learners.iter().position(is_late) {
             self.learners.close(shared, at, "a proposal was not acknowledged in time");

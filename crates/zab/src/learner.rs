@@ -1,9 +1,10 @@
 //! The links with learners, as a leader and an observer master have them: handshake,
-//! synchronisation and time limits.
+//! catch-up and time limits.
 //!
 //! Both roles take a learner through the same stages. Only a leader lets it wait for a new epoch
 //! ([`Stage::Registered`]) and tracks what it acknowledges.
 
+use crate::catch_up::{self, Source};
 use crate::output::{Output, PeerStep};
 use crate::packet::{
     Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past,
@@ -11,7 +12,6 @@ use crate::packet::{
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
 use crate::shared::{Shared, epoch_of, epoch_zxid};
-use crate::sync::{self, Source};
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::{Zxid, mutant};
@@ -29,13 +29,13 @@ pub(crate) enum Stage {
     Registered,
     /// LEADERINFO is sent.
     Informed,
-    /// The learner has promised the epoch, and waits for its synchronisation.
+    /// The learner has promised the epoch, and waits for its catch-up.
     Promised,
     /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow behind
     /// them.
-    Synchronising,
+    CatchingUp,
     /// NEWLEADER is acknowledged.
-    Synchronised,
+    CaughtUp,
     /// UPTODATE is sent.
     Serving,
 }
@@ -55,9 +55,9 @@ pub(crate) struct Learner {
     pub past: Option<Past>,
     /// It holds a lease if the leader grants one.
     pub takes_leases: bool,
-    /// The last transaction that it had before it was synchronised.
+    /// The last transaction that it had before its catch-up.
     pub last: Zxid,
-    /// Where its synchronisation comes from.
+    /// Where its catch-up comes from.
     source: Source,
     heard_ms: u64,
     /// The epoch that it had promised when it connected.
@@ -66,10 +66,10 @@ pub(crate) struct Learner {
     pub has_promised: bool,
     /// It has been part of an ensemble.
     pub is_full: bool,
-    /// The end of the history that it was synchronised with.
-    synchronised: Zxid,
+    /// The end of the history that it has caught up with.
+    caught_up_to: Zxid,
     /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
-    /// synchronisation may have truncated what was acknowledged there.
+    /// catch-up may have truncated what was acknowledged there.
     pub durable: Zxid,
     pub unacknowledged: Unacknowledged,
     pub pings: Pings,
@@ -92,7 +92,7 @@ impl Learner {
             accepted: 0,
             has_promised: false,
             is_full: false,
-            synchronised: Zxid(-1),
+            caught_up_to: Zxid(-1),
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
             pings: Pings::default(),
@@ -101,7 +101,7 @@ impl Learner {
 
     /// Whether it gets what is broadcast.
     pub fn gets_broadcasts(&self) -> bool {
-        self.stage >= Stage::Synchronising
+        self.stage >= Stage::CatchingUp
     }
 
     /// Notes that something has come in on its link.
@@ -114,10 +114,9 @@ impl Learner {
         self.heard_ms
     }
 
-    /// Whether it has acknowledged the whole history up to this zxid, as a learner that was
-    /// synchronised.
+    /// Whether it has acknowledged the whole history up to this zxid, by its catch-up or since.
     pub fn has_all_through(&self, zxid: Zxid) -> bool {
-        self.durable.max(self.synchronised) >= zxid
+        self.durable.max(self.caught_up_to) >= zxid
     }
 
     /// When its link is closed unless something comes in. A learner that waits for its leader may
@@ -125,8 +124,8 @@ impl Learner {
     fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
         let limit = match self.stage {
             Stage::Registered | Stage::Promised => return None,
-            Stage::Synchronised | Stage::Serving => shared.options.sync_limit,
-            Stage::Connected | Stage::Informed | Stage::Synchronising => shared.options.init_limit,
+            Stage::CaughtUp | Stage::Serving => shared.options.sync_limit,
+            Stage::Connected | Stage::Informed | Stage::CatchingUp => shared.options.init_limit,
         };
         Some(self.heard_ms + shared.ticks_ms(limit))
     }
@@ -148,7 +147,7 @@ impl Unacknowledged {
         slot.get_or_insert((zxid, now_ms));
     }
 
-    /// Begins to count the time anew: until now the follower was busy with its synchronisation.
+    /// Begins to count the time anew: until now the follower was busy with its catch-up.
     pub fn restart(&mut self, now_ms: u64) {
         self.oldest.iter_mut().chain(&mut self.next).for_each(|(_, sent_ms)| *sent_ms = now_ms);
     }
@@ -218,7 +217,7 @@ impl Pings {
 }
 
 /// What a learner is brought to.
-pub(crate) struct SyncTarget {
+pub(crate) struct CatchUpTarget {
     /// The epoch in NEWLEADER.
     pub epoch: i64,
     /// The end of the committed history.
@@ -270,15 +269,15 @@ impl Learners {
         self.list.iter().map(|learner| learner.link)
     }
 
-    /// Describes the learners that have said who they are; from `synced` on they count as
-    /// synchronised.
-    pub fn views(&self, synced: Stage) -> impl Iterator<Item = LearnerView> {
+    /// Describes the learners that have said who they are; from this stage on they count as caught
+    /// up.
+    pub fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
         self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
             LearnerView {
                 link: learner.link,
                 sid: learner.sid,
                 is_observer: learner.is_observer,
-                is_synced: learner.stage >= synced,
+                is_synced: learner.stage >= caught_up,
                 heard_ms: learner.heard_ms,
                 acknowledged: learner.durable,
                 lags_since_ms: learner.unacknowledged.since_ms(),
@@ -393,12 +392,12 @@ impl Learners {
 
     /// Sends a learner what it lacks and NEWLEADER. Returns `None` if it is refused and its link
     /// closed.
-    pub fn synchronise(
+    pub fn catch_up(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
         at: usize,
-        target: SyncTarget,
+        target: CatchUpTarget,
     ) -> Option<&mut Learner> {
         let (link, sid) = (self.list[at].link, self.list[at].sid);
         // Acknowledgements on an older link would count for transactions that are about to be
@@ -411,16 +410,16 @@ impl Learners {
             self.close(shared, older, "a newer connection replaces it");
         }
         let at = self.find(link).expect("only older links were closed");
-        let plan = sync::plan(shared, &self.list[at], target.through);
+        let plan = catch_up::plan(shared, &self.list[at], target.through);
         let source = Source::of(plan);
         if self.list[at].is_observer
-            && self.count_synchronising(source) >= source.limit(&shared.options)
+            && self.count_catching_up(source) >= source.limit(&shared.options)
         {
             self.close(shared, at, "too many are being synchronised");
             return None;
         }
         let learner = &mut self.list[at];
-        sync::begin(shared, learner, plan, target.through);
+        catch_up::begin(shared, learner, plan, target.through);
         // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those
         // that come before it (ZOOKEEPER-4394), and must not acknowledge them first
         // (ZOOKEEPER-4685).
@@ -432,16 +431,16 @@ impl Learners {
                 Bytes::from(target.config),
             ),
         );
-        (learner.source, learner.stage) = (source, Stage::Synchronising);
-        (learner.heard_ms, learner.durable, learner.synchronised) =
+        (learner.source, learner.stage) = (source, Stage::CatchingUp);
+        (learner.heard_ms, learner.durable, learner.caught_up_to) =
             (now_ms, Zxid(-1), target.through);
         Some(learner)
     }
 
-    fn count_synchronising(&self, source: Source) -> usize {
+    fn count_catching_up(&self, source: Source) -> usize {
         self.list
             .iter()
-            .filter(|learner| learner.stage == Stage::Synchronising && learner.source == source)
+            .filter(|learner| learner.stage == Stage::CatchingUp && learner.source == source)
             .count()
     }
 

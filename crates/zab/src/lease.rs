@@ -59,7 +59,7 @@ impl Lease {
 
     /// Returns the base, and the greatest age that an earlier one has reached since the last call.
     ///
-    /// A reader that was held up may find a fresh base although the lease had run out in between.
+    /// A reader that was delayed may find a fresh base although the lease had run out in between.
     /// The leader may have ended sessions then, and their transactions may still be on the way, so
     /// these connections have to be closed all the same.
     pub fn read(&self) -> (u64, u64) {

@@ -11,15 +11,16 @@
 #![forbid(unsafe_code)]
 
 mod beat;
+mod catch_up;
 mod config;
+mod config_copy;
+mod config_files;
 mod election;
 mod established;
 mod feeding;
 mod following;
 mod history;
 mod input;
-mod kept;
-mod kept_copy;
 mod leading;
 mod learner;
 pub mod lease;
@@ -34,16 +35,16 @@ mod quorum;
 mod reconfig;
 mod shared;
 mod silence;
-mod sync;
 mod views;
 mod vitals;
 mod vote;
 
 pub use beat::Beat;
+pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
+pub use config_copy::{ConfigCopy, KnownConfigs};
+pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
-pub use kept::{ConfigFileStep, DynamicConfigFiles};
-pub use kept_copy::{ConfigCopy, KnownConfigs};
 pub use notification::{
     ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
     encode_notification,
@@ -56,6 +57,5 @@ pub use peer::{
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
-pub use sync::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use vitals::Vitals;
 pub use vote::{PeerState, Vote};

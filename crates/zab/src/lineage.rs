@@ -12,7 +12,7 @@ pub(crate) fn compare_histories(history: &History, past: &Past, is_established: 
     if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
         return Answer::Lacks;
     }
-    let Some(held) = past.held else {
+    let Some(last_committed) = past.last_committed else {
         // It has not seen anything committed, and may have acknowledged what was.
         return if begins_otherwise(history, past.begin, past.last.zxid) {
             Answer::Lacks
@@ -20,13 +20,13 @@ pub(crate) fn compare_histories(history: &History, past: &Past, is_established: 
             Answer::Unknown
         };
     };
-    match history.seek(held.zxid) {
-        Lookup::At(mark) if mark.differs(held.mark) => Answer::Lacks,
-        Lookup::At(mark) if mark.is_same(held.mark) => Answer::Holds,
+    match history.seek(last_committed.zxid) {
+        Lookup::At(mark) if mark.differs(last_committed.mark) => Answer::Lacks,
+        Lookup::At(mark) if mark.is_same(last_committed.mark) => Answer::Holds,
         Lookup::Absent => Answer::Lacks,
         Lookup::Beyond if is_established => Answer::Lacks,
         Lookup::Beyond => Answer::Unknown,
-        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, held.zxid),
+        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, last_committed.zxid),
     }
 }
 
@@ -41,16 +41,20 @@ fn begins_otherwise(history: &History, begin: Option<Milestone>, zxid: Zxid) -> 
 
 /// Returns the answer for a transaction before those in memory, by the first transaction of its
 /// epoch.
-pub(crate) fn compare_epochs(history: &History, begin: Option<Milestone>, held: Zxid) -> Answer {
-    match (history.begins().of_epoch(held.epoch()), begin) {
+pub(crate) fn compare_epochs(
+    history: &History,
+    begin: Option<Milestone>,
+    last_committed: Zxid,
+) -> Answer {
+    match (history.begins().of_epoch(last_committed.epoch()), begin) {
         (EpochBegin::Absent, _) => Answer::Lacks,
-        _ if begins_otherwise(history, begin, held) => Answer::Lacks,
+        _ if begins_otherwise(history, begin, last_committed) => Answer::Lacks,
         // An epoch has one leader and one order, so the history that begins alike and goes on
         // further holds the transaction.
         (EpochBegin::At(ours), Some(theirs))
             if ours.zxid == theirs.zxid
                 && ours.mark.is_same(theirs.mark)
-                && history.base().epoch() == held.epoch() =>
+                && history.base().epoch() == last_committed.epoch() =>
         {
             Answer::Holds
         }
@@ -94,7 +98,7 @@ mod tests {
             history.append(zxid, payload(zxid, 1), &mut outputs);
         }
         use Answer::{Holds, Lacks, Unknown};
-        for (case, last, held, expected) in [
+        for (case, last, last_committed, expected) in [
             ("the same", (z(5, 2), 1), Some((z(5, 2), 1)), [Holds, Holds]),
             ("behind", (z(3, 6), 1), Some((z(3, 5), 1)), [Holds, Holds]),
             ("with an end of its own", (z(3, 9), 1), Some((z(3, 6), 1)), [Holds, Holds]),
@@ -110,16 +114,16 @@ mod tests {
             ("before memory, nothing committed, another life", (z(2, 2), 2), None, [Lacks, Lacks]),
             ("nothing", (z(0, 0), 1), None, [Unknown, Unknown]),
         ] {
-            let held = held.map(|(zxid, life)| milestone(zxid, life));
+            let last_committed = last_committed.map(|(zxid, life)| milestone(zxid, life));
             let begin = milestone(
-                z(held.map_or(last.0, |held| held.zxid).epoch(), 1),
+                z(last_committed.map_or(last.0, |last_committed| last_committed.zxid).epoch(), 1),
                 if case.contains("another life") { 2 } else { 1 },
             );
             let past = Past {
                 is_full: true,
                 current: 5,
                 last: milestone(last.0, last.1),
-                held,
+                last_committed,
                 begin: Some(begin),
             };
             assert_eq!(

@@ -117,7 +117,7 @@ pub fn encode_notification(
     message.freeze()
 }
 
-/// A word about a leader that its sender does not hear. It stands behind the configuration in a
+/// Says that the sender does not hear a leader. It stands behind the configuration in a
 /// notification, where neither Java nor release 1 of Oxkeeper reads, so they take the message for
 /// the sender's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ pub struct Doubt {
 }
 
 impl Doubt {
-    /// Reads the word of a notification, if it has one.
+    /// Reads the doubt in a notification, if it has one.
     pub fn decode(notification: &[u8]) -> Option<Self> {
         let config_length =
             i32::from_be_bytes(notification.get(HEAD_BYTES - 4..HEAD_BYTES)?.try_into().ok()?);
@@ -142,7 +142,7 @@ impl Doubt {
         })
     }
 
-    /// Returns the notification with this word behind it.
+    /// Returns the notification with this doubt appended.
     pub fn append_to(self, notification: &[u8]) -> Bytes {
         Bytes::from(
             [notification, OURS, &[u8::from(self.is_question)], &self.epoch.to_be_bytes()].concat(),

@@ -23,7 +23,7 @@ pub struct PeerOptions {
     pub silence_ms: u64,
     /// `connectToLearnerMasterLimit`, ticks; 0 stands for `initLimit`.
     pub connect_limit: u32,
-    /// The number of committed transactions that are kept in memory for learners
+    /// The number of committed transactions that stay in memory for learners
     /// (`zookeeper.commitLogCount`).
     pub cache_entries: usize,
     /// Their bytes at most.
@@ -44,10 +44,10 @@ pub struct PeerOptions {
     pub dial_pause_ms: u64,
     /// `zookeeper.forceSnapshotSync`.
     pub force_snapshot_sync: bool,
-    /// The number of learners that are synchronised from the files at a time before an observer is
+    /// The number of learners that catch up from the files at a time before an observer is
     /// refused (`zookeeper.leader.maxConcurrentSnapSyncs`).
     pub max_snap_syncs: usize,
-    /// The same for learners that are synchronised from memory
+    /// The same for learners that catch up from memory
     /// (`zookeeper.leader.maxConcurrentDiffSyncs`).
     pub max_diff_syncs: usize,
     /// `zookeeper.fastleader.minNotificationInterval`, milliseconds.

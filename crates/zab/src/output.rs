@@ -4,11 +4,11 @@
 //! are, so a new one needs no code in between. [`RoleChange`] and [`ClientEvent`] end at the state
 //! machine that serves clients.
 
+use crate::catch_up::SyncJob;
 use crate::config::Config;
 use crate::packet::{AuthId, Packet};
 use crate::peer::{LearnerPort, LinkId};
 use crate::quorum::Sid;
-use crate::sync::SyncJob;
 use bytes::Bytes;
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 
@@ -16,7 +16,7 @@ use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Append a transaction to the log; answered by [`crate::Input::LogSynced`]. Many appends may
-    /// be synced at once, which is why this is no [`DiskStep`].
+    /// share one fsync, which is why this is no [`DiskStep`].
     Append {
         /// The transaction's zxid.
         zxid: Zxid,

@@ -235,7 +235,7 @@ pub(crate) const OURS: &[u8] = b"oxkeeper";
 /// What an Oxkeeper learner says about its history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// Whether the server has been part of an ensemble: it has led, or was synchronised by a
+    /// Whether the server has been part of an ensemble: it has led, or has caught up with a
     /// leader, in the epoch of its history.
     pub is_full: bool,
     /// The epoch of its history.
@@ -243,8 +243,8 @@ pub struct Past {
     /// Its last transaction.
     pub last: Milestone,
     /// The last transaction that it knows to be committed.
-    pub held: Option<Milestone>,
-    /// The first transaction in the epoch of `held`, or in that of `last` without one.
+    pub last_committed: Option<Milestone>,
+    /// The first transaction in the epoch of `last_committed`, or in that of `last` without one.
     pub begin: Option<Milestone>,
 }
 
@@ -379,10 +379,18 @@ impl Past {
 
     fn decode(data: &[u8]) -> Option<Self> {
         let current = i64::from_be_bytes(data.get(1..9)?.try_into().expect("eight bytes"));
-        let [last, held, begin, ..] = decode_milestones(data.get(9..))[..] else { return None };
+        let [last, last_committed, begin, ..] = decode_milestones(data.get(9..))[..] else {
+            return None;
+        };
         let known =
             |milestone: Milestone| Some(milestone).filter(|milestone| *milestone != NO_MILESTONE);
-        Some(Self { is_full: data[0] != 0, current, last, held: known(held), begin: known(begin) })
+        Some(Self {
+            is_full: data[0] != 0,
+            current,
+            last,
+            last_committed: known(last_committed),
+            begin: known(begin),
+        })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -390,7 +398,7 @@ impl Past {
         out.long(self.current);
         out.extend_from_slice(&encode_milestones(&[
             self.last,
-            self.held.unwrap_or(NO_MILESTONE),
+            self.last_committed.unwrap_or(NO_MILESTONE),
             self.begin.unwrap_or(NO_MILESTONE),
         ]));
     }

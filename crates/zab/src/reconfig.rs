@@ -154,7 +154,7 @@ fn is_everywhere(host: &str) -> bool {
             .is_ok_and(|address: IpAddr| address.is_loopback() || address.is_unspecified())
 }
 
-/// Splits like Java: trims blanks around a word and drops empty ones.
+/// Splits like Java: trims blanks around an item and drops empty ones.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
 }

@@ -355,7 +355,7 @@ impl Shared {
         if let Some((_, history)) = self.before_cut.take() {
             self.history = history;
             // The log was closed before.
-            self.history.all_synced();
+            self.history.note_all_durable();
         }
         self.committing = None;
         self.announced = self.announced.map(|_| 0);
@@ -391,7 +391,7 @@ impl Shared {
         }
     }
 
-    /// Whether this server has been part of an ensemble: it has led, or was synchronised by a
+    /// Whether this server has been part of an ensemble: it has led, or has caught up with a
     /// leader.
     pub fn is_full(&self) -> bool {
         self.standing == Standing::Whole && self.current > 0
@@ -399,12 +399,13 @@ impl Shared {
 
     /// Returns what this server tells a leader about its history.
     pub fn past(&self) -> Past {
-        let (last, held) = (self.history.end().at, self.history.held());
-        let begin = match self.history.begins().of_epoch(held.unwrap_or(last).zxid.epoch()) {
-            EpochBegin::At(begin) => Some(begin),
-            _ => None,
-        };
-        Past { is_full: self.is_full(), current: self.current, last, held, begin }
+        let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
+        let begin =
+            match self.history.begins().of_epoch(last_committed.unwrap_or(last).zxid.epoch()) {
+                EpochBegin::At(begin) => Some(begin),
+                _ => None,
+            };
+        Past { is_full: self.is_full(), current: self.current, last, last_committed, begin }
     }
 
     /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its

@@ -15,9 +15,9 @@ pub enum Role {
     Looking,
     /// Elected, and perhaps not established yet ([`crate::Peer::is_serving`]).
     Leading,
-    /// A follower, perhaps not synchronised yet.
+    /// A follower, perhaps still catching up.
     Following,
-    /// An observer, perhaps not synchronised yet.
+    /// An observer, perhaps still catching up.
     Observing,
 }
 
@@ -76,7 +76,7 @@ pub struct PeerCounts {
     pub commits_received: u64,
     /// Sessions that learners have asked this leader about.
     pub revalidations: u64,
-    /// Learners that were synchronised from memory.
+    /// Learners that have caught up from memory.
     pub diffs: u64,
     /// Searches for a leader that have begun.
     pub lookings: u64,
@@ -93,11 +93,11 @@ pub struct PeerCounts {
     pub last_leaderless_ms: u64,
     /// The cause of the last search.
     pub last_cause: ElectionCause,
-    /// Synchronisations completed as a follower.
+    /// Catch-ups completed as a follower.
     pub follower_syncs: u64,
-    /// Synchronisations completed as an observer.
+    /// Catch-ups completed as an observer.
     pub observer_syncs: u64,
-    /// Duration of the last synchronisation, from the first attempt to connect, milliseconds.
+    /// Duration of the last catch-up, from the first attempt to connect, milliseconds.
     pub last_sync_ms: u64,
 }
 

@@ -23,7 +23,7 @@ use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// An observer that takes no lease counts as present for so long after the last word of it,
+/// An observer that takes no lease counts as present for so long after it was last reported,
 /// milliseconds.
 const UNLEASED_MS: u64 = 1000;
 

@@ -13,6 +13,8 @@ mod lives;
 mod physics;
 mod quiet_time;
 mod report;
+mod sessions;
+mod setup;
 mod wires;
 
 pub use self::report::ClusterReport;
@@ -123,13 +125,13 @@ struct Host {
     is_full: bool,
     /// A fault for its next disk step.
     armed: Option<FaultKind>,
-    /// The ways of synchronisation during which the power is to fail, in this life or a later one.
+    /// The kinds of catch-up during which the power is to fail, in this life or a later one.
     awaited: BTreeSet<&'static str>,
     /// Whether the power is to fail after a truncation.
     awaited_after_cut: bool,
     /// A byte of its files was damaged, which may show much later.
     is_rotten: bool,
-    /// Its damaged directory was emptied, and no leader has synchronised it since.
+    /// Its damaged directory was emptied, and it has not caught up with a leader since.
     is_lost: bool,
     /// Its logs and snapshots were removed while the process runs.
     is_bare: bool,
@@ -149,7 +151,7 @@ struct Host {
     /// Whether it is a leader that was cut off.
     is_quiet: bool,
     /// The last answer of the ensemble's oracle.
-    word: Option<bool>,
+    oracle_answer: Option<bool>,
     /// The step until which it is paused, unless it lacks something that is committed.
     quiet_until_step: usize,
 }
@@ -187,7 +189,7 @@ impl Host {
             archive: None,
             is_javas_turn: false,
             is_quiet: false,
-            word: None,
+            oracle_answer: None,
             quiet_until_step: 0,
         }
     }
@@ -275,7 +277,7 @@ pub struct Cluster {
     /// The member that had the only vote that counts when the ensemble began.
     sole_voter: Option<usize>,
     /// The voter of two that an oracle lets go on alone now and then.
-    word_for: Option<usize>,
+    oracle_favours: Option<usize>,
     is_given: bool,
     /// The step at which an operator has last asked for another leader.
     asked_to_lead_at_step: usize,
@@ -284,182 +286,7 @@ pub struct Cluster {
     report: ClusterReport,
 }
 
-fn draw_options(
-    random: &mut Random,
-    reconfig_enabled: bool,
-    observer_masters: bool,
-) -> MemberOptions {
-    let mut options = MemberOptions {
-        tick_ms: 200 + random.below(1800),
-        init_limit: 10,
-        sync_limit: 5,
-        cache_entries: [1, 3, 20, 500][random.below(4) as usize],
-        last_counter: u32::MAX,
-        force_snapshot_sync: random.one_in(8),
-        reconfig_enabled,
-        observer_masters,
-        local_sessions: LocalSessions::Off,
-        outstanding_limit: [1000, 1000, 1000, 3][random.below(4) as usize],
-        read_only_after_ms: random.one_in(4).then(|| random.below(3000)),
-        keep_clients_ms: 0,
-        silence_ms: 700,
-    };
-    if random.one_in(6) {
-        options.local_sessions =
-            if random.one_in(2) { LocalSessions::On } else { LocalSessions::Upgraded };
-    }
-    options
-}
-
 impl Cluster {
-    /// Returns the ensemble of this seed, with these faults or drawn ones.
-    pub fn new(seed: u64, faults: Option<ClusterFaults>) -> Self {
-        let drawn = Scenario::new(seed);
-        Self::of(Scenario { faults: faults.or(drawn.faults), ..drawn })
-    }
-
-    /// Returns the ensemble of a scenario. Its members have empty directories, or ones near the end
-    /// of an epoch's counter.
-    pub fn of(scenario: Scenario) -> Self {
-        let mut random = Random::new(scenario.seed);
-        let drawn = ClusterFaults::draw(&mut random);
-        let mut members = if random.one_in(4) { 5 } else { 3 };
-        let mut faults = scenario.faults.unwrap_or(drawn);
-        let has_oracle = drawn.of(FaultKind::Reconfig) == 0
-            && random.one_in(8)
-            && faults.of(FaultKind::Reconfig) == 0;
-        if has_oracle {
-            members = 2;
-        }
-        // In some runs followers feed the observers.
-        let observer_masters = random.one_in(6);
-        let observers = if observer_masters {
-            1 + random.below(2) as usize
-        } else {
-            usize::from(random.one_in(4))
-        };
-        let reconfig_enabled = faults.of(FaultKind::Reconfig) > 0;
-        // Servers that may join later.
-        let spares = if reconfig_enabled { 2 } else { 0 };
-        let total = members + observers + spares;
-        let role =
-            |sid: usize| if sid > members { MemberRole::Observer } else { MemberRole::Participant };
-        let mut config =
-            Config::majority((1..=members + observers).map(|sid| member(sid, role(sid))).collect());
-        if random.one_in(5) && !has_oracle {
-            config = in_groups(&config, &mut random);
-        }
-        // The oracle always chooses the same server, since the other does not know what that one
-        // has decided alone.
-        let word_for = has_oracle.then(|| random.below(2) as usize);
-        if !any_can_be_spared(&config) && !reconfig_enabled {
-            // A member whose history is gone has no vote.
-            faults.0[FaultKind::Rot as usize] = 0;
-        }
-        let mut options = draw_options(&mut random, reconfig_enabled, observer_masters);
-        if keeps_clients(scenario.seed) {
-            options.keep_clients_ms = options.tick_ms * u64::from(options.sync_limit);
-        }
-        if Random::new(scenario.seed ^ 0x001e_a5e5).one_in(10) {
-            options.silence_ms = 0;
-        }
-        let mut told = Told::default();
-        told.is_off = options.silence_ms == 0 || has_oracle;
-        let physics = Physics::draw(scenario.seed);
-        // Truncations are rare, so in some runs the power fails after the first one of each member.
-        let awaited_after_cut = faults.of(FaultKind::PowerCutAt) > 0 && random.one_in(2);
-        let disk = || layout::empty_disk(has_separate_logs(scenario.seed));
-        let host = |clock| Host { disk: disk(), awaited_after_cut, clock, ..Host::new() };
-        let hosts: Vec<Host> = (0..total).map(|_| host(Clock::draw(&mut random))).collect();
-        let mut origin = Zxid::ZERO;
-        if random.one_in(6) {
-            // A new leader begins with counter 1, so its last counter must come early, too.
-            let left = random.below(20) as u32;
-            origin = Zxid::new(1, u32::MAX - 2 - left);
-            options.last_counter = 20 + left;
-            hosts.iter().for_each(|host| machine::begin_at(&host.disk, origin));
-        }
-        for (host, sid) in hosts.iter().zip(1..) {
-            ConfigFiles::write_first(
-                &host.disk,
-                &with_observer(&config, sid),
-                has_read_only_files(scenario.seed),
-            );
-        }
-        let last_counter = options.last_counter;
-        let has_earlier = !scenario.is_first
-            && !has_oracle
-            && origin == Zxid::ZERO
-            && faults.of(FaultKind::Files) > 0
-            && random.one_in(3);
-        let fails = [
-            FaultKind::Sync,
-            FaultKind::Write,
-            FaultKind::Space,
-            FaultKind::PowerCutInside,
-            FaultKind::PowerCutAt,
-        ];
-        let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
-        let mut cluster = Self {
-            chance: Random::new(random.bits()),
-            scenario,
-            faults,
-            fault_count: 0,
-            fault_log: None,
-            is_healing: false,
-            is_undecided: false,
-            disks_fail: fails.iter().any(|kind| faults.of(*kind) > 0),
-            clients: (0..CLIENTS)
-                .map(|index| {
-                    Client::new(
-                        index,
-                        total,
-                        random.bits(),
-                        options.read_only_after_ms.is_some() && index % 2 == 0,
-                    )
-                })
-                .collect(),
-            random,
-            options,
-            hosts,
-            election: BTreeMap::new(),
-            held_back: BTreeMap::new(),
-            beats: BTreeMap::new(),
-            are_beats_lost: false,
-            physics,
-            told,
-            forwarded: BTreeMap::new(),
-            had_java: false,
-            cuts: BTreeMap::new(),
-            links: BTreeMap::new(),
-            next_link: 1,
-            at: vec![0; CLIENTS],
-            was_global: [true; CLIENTS],
-            sockets: Vec::new(),
-            errand: None,
-            forgetting: None,
-            longest_timeout_ms: 0,
-            asked: Asked::default(),
-            lives: 0,
-            is_growing: false,
-            is_restored: false,
-            change: None,
-            isolation: false,
-            word_for,
-            sole_voter,
-            is_given: true,
-            asked_to_lead_at_step: 0,
-            oracle: ClusterOracle::new(total, config, word_for.map(sid_of), origin, last_counter),
-            now: Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 },
-            report: ClusterReport::default(),
-        };
-        cluster.oracle.shares_links = cluster.options.observer_masters;
-        if has_earlier {
-            cluster.begin_with_a_history();
-        }
-        cluster
-    }
-
     /// Records the faults of the run.
     #[must_use]
     pub fn with_fault_log(self, fault_log: &FaultLog) -> Self {
@@ -571,7 +398,7 @@ impl Cluster {
         }
         self.end_pause(host);
         self.pause_again(host);
-        if self.word_for.is_some() {
+        if self.oracle_favours.is_some() {
             // The oracle changes its answer now and then.
             if !self.is_healing && self.random.one_in(if self.is_given { 1000 } else { 300 }) {
                 self.is_given = !self.is_given;
@@ -698,41 +525,6 @@ impl Cluster {
         }
     }
 
-    /// Checks when a leader begins or ends a session.
-    fn judge_session(&mut self, host: usize, serves: bool, is_proposed: bool, payload: &Bytes) {
-        let is_leader = self.hosts[host]
-            .member
-            .as_ref()
-            .is_some_and(|member| member.peer().role() == Role::Leading);
-        if !serves || !is_leader {
-            return;
-        }
-        let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).expect("a transaction");
-        match txn {
-            Txn::CreateSession(created) => {
-                let awake_ms = self.awake_ms(host);
-                self.hosts[host].lifetimes.prolonged(
-                    header.client_id,
-                    awake_ms,
-                    created.time_out as u64,
-                );
-            }
-            Txn::CloseSession(_) if header.cxid == 0 && is_proposed => {
-                self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms);
-                self.told.proposed(self.now.mono_ms, header.zxid);
-            }
-            _ => {}
-        }
-    }
-
-    /// Notes a committed transaction that may be the expiry of a session.
-    fn note_expiry(&mut self, payload: &[u8]) {
-        let header = TxnHeader::read(&mut Reader::new(payload)).expect("a transaction");
-        if header.kind == OpCode::CLOSE_SESSION.0 && header.cxid == 0 {
-            self.told.expired(header.client_id, header.zxid);
-        }
-    }
-
     /// Ends a pause. The member notices how long it was.
     fn end_pause(&mut self, host: usize) {
         let Some(since_ms) = self.hosts[host].paused_since_ms.take() else { return };
@@ -774,50 +566,12 @@ impl Cluster {
         self.now.mono_ms - self.hosts[host].stood_ms
     }
 
-    /// Checks that a leader which has just looked at the clock has ended all silent sessions.
-    fn check_silent_sessions(&mut self, host: usize) {
-        let (awake_ms, now) = (self.awake_ms(host), self.local_now(host));
-        // A new leader waits for the leases of short sessions, and for observers that take none.
-        let unleased_ms = if self.had_java {
-            u64::from(self.options.sync_limit) * self.options.tick_ms
-        } else {
-            0
-        };
-        let Host { member: Some(member), lifetimes, .. } = &mut self.hosts[host] else { return };
-        // A session that a client asks for is touched when it is let in, which may wait for a
-        // leader or for earlier writes.
-        for client in
-            self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. }))
-        {
-            lifetimes.prolonged(client.session.0, awake_ms, client.timeout_ms());
-        }
-        if !member.is_serving || member.peer().role() != Role::Leading {
-            return;
-        }
-        // A leader that hands over leaves the expiry to the next one.
-        lifetimes.leaves(awake_ms, member.peer().is_handing_over());
-        if member.peer().is_handing_over() {
-            return;
-        }
-        for (session, timeout_ms) in member.living() {
-            if member.awaits_lease(now, session) {
-                lifetimes.prolonged(session.0, awake_ms, 0);
-            }
-            lifetimes.lives(
-                session.0,
-                awake_ms,
-                lease::expiry_ms(timeout_ms as u64) + unleased_ms,
-                self.options.tick_ms,
-            );
-        }
-    }
-
     /// Lets a member read the answer of the oracle.
     fn read_oracle(&mut self, host: usize) {
-        let Some(word_for) = self.word_for else { return };
-        let word = Some(word_for == host && self.is_given);
-        if std::mem::replace(&mut self.hosts[host].word, word) != word {
-            self.give(host, vec![Input::Oracle { says: word }]);
+        let Some(oracle_favours) = self.oracle_favours else { return };
+        let oracle_answer = Some(oracle_favours == host && self.is_given);
+        if std::mem::replace(&mut self.hosts[host].oracle_answer, oracle_answer) != oracle_answer {
+            self.give(host, vec![Input::Oracle { says: oracle_answer }]);
         }
     }
 
@@ -906,10 +660,10 @@ impl Cluster {
             if matches!(event, Event::EpochDurable) {
                 let host = &mut self.hosts[host];
                 // Another ensemble may lack what was committed here.
-                let is_kept = !host.is_stranger
+                let is_retained = !host.is_stranger
                     || !std::mem::take(&mut host.is_replaced)
                     || histories::has_set_aside(&host.disk);
-                assert!(is_kept, "the history of another ensemble is gone without a trace");
+                assert!(is_retained, "the history of another ensemble is gone without a trace");
                 (host.is_lost, host.is_stranger, host.is_odd) = (false, false, false);
             }
             self.report.fed += usize::from(

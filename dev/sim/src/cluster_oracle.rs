@@ -36,15 +36,15 @@ struct Known {
     installing: Option<Zxid>,
     /// The snapshots that Java has taken of a log with its uncommitted tail.
     dirty: BTreeSet<Zxid>,
-    /// The last durable transaction by the word of the disk. It must be there after any crash
+    /// The last transaction that the disk has reported as durable. It must be there after any crash
     /// (`first-sync-counts`).
     durable: Zxid,
-    /// Its files were exchanged, and do not count before a leader has synchronised it.
+    /// Its files were exchanged, and do not count before it has caught up with a leader.
     is_exchanged: bool,
     /// Its files were exchanged at some time, perhaps for a copy of a snapshot that Java has taken
     /// elsewhere.
     was_exchanged: bool,
-    /// What it held before its directory was emptied, since acknowledgements may still be in
+    /// What it had before its directory was emptied, since acknowledgements may still be in
     /// transit.
     emptied: Option<Box<Known>>,
     /// The transactions that a truncation has removed, in case it is refused.
@@ -63,7 +63,7 @@ pub struct ClusterOracle {
     /// The configuration in force at the end of the list.
     config: Config,
     /// The voter of two that the ensemble's oracle lets go on alone.
-    word_for: Option<Sid>,
+    oracle_favours: Option<Sid>,
     /// The number of committed configurations.
     pub reconfigurations: usize,
     /// The list of committed transactions.
@@ -109,7 +109,7 @@ pub struct ClusterOracle {
 
 impl Known {
     /// Checks that a start has found everything that was durable.
-    fn has_kept(&self, member: usize, begun: &Start) {
+    fn has_retained(&self, member: usize, begun: &Start) {
         if (self.is_adopting && self.old.is_some()) || begun.is_short {
             return;
         }
@@ -133,7 +133,7 @@ impl Known {
         }
     }
 
-    /// Returns whether a member has a transaction, durable or not. What it held before its
+    /// Returns whether a member has a transaction, durable or not. What it had before its
     /// directory was emptied counts, since it has no vote until it holds that again.
     fn has(&self, zxid: Zxid, payload: &Bytes) -> bool {
         let has_had = self.emptied.as_ref().is_some_and(|before| before.has(zxid, payload));
@@ -154,13 +154,13 @@ impl ClusterOracle {
     pub fn new(
         members: usize,
         config: Config,
-        word_for: Option<Sid>,
+        oracle_favours: Option<Sid>,
         origin: Zxid,
         last_counter: u32,
     ) -> Self {
         Self {
             config,
-            word_for,
+            oracle_favours,
             reconfigurations: 0,
             members: (0..members).map(|_| Known::default()).collect(),
             committed: BTreeMap::new(),
@@ -213,7 +213,7 @@ impl ClusterOracle {
         let last_committed = self.last_committed();
         let known = &mut self.members[member];
         if !known.is_exchanged {
-            known.has_kept(member, begun);
+            known.has_retained(member, begun);
         }
         let records = begun.records.iter().cloned();
         // It may have been adopted right before the end.
@@ -566,7 +566,7 @@ impl ClusterOracle {
     /// Returns whether the members in favour are a quorum of the configuration in force.
     fn decides(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         let are_two = self.config.voters().count() == 2;
-        self.word_for.is_some_and(|sid| are_two && in_favour(sid))
+        self.oracle_favours.is_some_and(|sid| are_two && in_favour(sid))
             || decide(&self.config, in_favour)
     }
 

@@ -19,7 +19,7 @@ const SNAPSHOTS: &str = "/data/version-2";
 /// The configuration files of a member.
 pub struct ConfigFiles {
     disk: DiskRef,
-    kept: DynamicConfigFiles,
+    dynamic: DynamicConfigFiles,
     copy: ConfigCopy,
     is_read_only: bool,
 }
@@ -70,12 +70,13 @@ impl ConfigFiles {
             .ok()
             .and_then(|bytes| ConfigCopy::parse(std::str::from_utf8(&bytes).ok()?).ok());
         let known = ConfigCopy::begin(me, config, last_seen, copy);
-        let (kept, at_once) =
+        let (dynamic, at_once) =
             DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
-        let mut files = Self { disk: disk.clone(), kept, copy: known.copy.clone(), is_read_only };
+        let mut files =
+            Self { disk: disk.clone(), dynamic, copy: known.copy.clone(), is_read_only };
         // An old file that remains does no harm.
-        let _ = at_once.map(|keep| files.keep(keep));
+        let _ = at_once.map(|step| files.carry_out(step));
         if known.is_from_copy && known.copy.was_in_force(&known.in_force) {
             let _ = files.activate_beside(&known.in_force);
         }
@@ -89,8 +90,8 @@ impl ConfigFiles {
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = self.write_copy();
-        let keep = self.kept.propose(config);
-        self.keep(keep).or(copied)
+        let step = self.dynamic.propose(config);
+        self.carry_out(step).or(copied)
     }
 
     /// Records the configuration in force.
@@ -104,15 +105,15 @@ impl ConfigFiles {
     }
 
     fn activate_beside(&mut self, config: &Config) -> io::Result<()> {
-        self.kept.activate(config).into_iter().try_for_each(|keep| self.keep(keep))?;
-        self.kept.activated(config).map_or(Ok(()), |keep| self.keep(keep))
+        self.dynamic.activate(config).into_iter().try_for_each(|step| self.carry_out(step))?;
+        self.dynamic.activated(config).map_or(Ok(()), |step| self.carry_out(step))
     }
 
     fn write_copy(&self) -> io::Result<()> {
         self.replace(&Path::new(SNAPSHOTS).join(ConfigCopy::NAME), &self.copy.to_text())
     }
 
-    fn keep(&self, step: ConfigFileStep) -> io::Result<()> {
+    fn carry_out(&self, step: ConfigFileStep) -> io::Result<()> {
         if self.is_read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }

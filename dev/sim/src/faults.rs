@@ -20,7 +20,7 @@ pub enum FaultKind {
     Cut,
     /// A link between two members is reset.
     Reset,
-    /// A later sync fails.
+    /// A later fsync fails.
     Sync,
     /// A later write fails.
     Write,
@@ -52,7 +52,7 @@ pub enum FaultKind {
 /// A moment at which the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// Between two operations of the disk during a synchronisation of this kind.
+    /// Between two operations of the disk during a catch-up of this kind.
     During(&'static str),
     /// From NEWLEADER on, after a truncation, once for each member.
     AfterCut,

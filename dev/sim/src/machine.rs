@@ -57,7 +57,7 @@ pub enum Death {
 pub struct Start {
     /// The zxid of the snapshot that was loaded.
     pub snapshot: Zxid,
-    /// The files show themselves that they have held more.
+    /// The files show themselves that they have contained more.
     pub is_short: bool,
     /// There are ephemerals without a session, which an exact snapshot with all of its log does not
     /// have.

@@ -35,7 +35,7 @@ pub struct MemberOptions {
     pub tick_ms: u64,
     pub init_limit: u32,
     pub sync_limit: u32,
-    /// The number of committed transactions that are kept in memory for learners.
+    /// The number of committed transactions that stay in memory for learners.
     pub cache_entries: usize,
     /// The counter at which a leader asks for a new epoch.
     pub last_counter: u32,
@@ -51,7 +51,7 @@ pub struct MemberOptions {
     pub outstanding_limit: usize,
     /// The time without a leader after which a member serves reads only.
     pub read_only_after_ms: Option<u64>,
-    /// How long clients are kept after the last word of a leader.
+    /// How long clients are kept after a leader was last heard.
     pub keep_clients_ms: u64,
     /// How long a leader may be silent; 0: as in ZooKeeper, without leases.
     pub silence_ms: u64,
@@ -209,13 +209,13 @@ impl Member {
         if options.reconfig_enabled {
             last_seen(sid, &mut known, &tree, durable.current);
         }
-        let (config, kept) = (known.in_force, known.last_seen);
+        let (config, last_seen) = (known.in_force, known.last_seen);
         let peer_options = PeerOptions {
             // Like Java, a server that the configuration does not name follows as long as the
             // leader takes it.
             is_observer: config.observers().any(|observer| observer == sid),
             seed,
-            last_seen: kept.clone().map(Box::new),
+            last_seen: last_seen.clone().map(Box::new),
             ..options.of_peer(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
@@ -259,7 +259,7 @@ impl Member {
             was_cut: false,
             files,
             members: config,
-            last_seen: kept,
+            last_seen,
             reconfig_enabled: options.reconfig_enabled,
             moment: "looking",
             events: Vec::new(),
@@ -504,7 +504,7 @@ impl Member {
         let mut entries = Vec::new();
         while !matches!(self.work.front(), None | Some(Work::Step(_))) {
             // A failure is logged and otherwise ignored, as in the server.
-            let kept = match self.work.pop_front().expect("looked at just now") {
+            let written = match self.work.pop_front().expect("looked at just now") {
                 Work::Append(entry) => {
                     entries.push(entry);
                     continue;
@@ -513,7 +513,7 @@ impl Member {
                 Work::Config(ConfigStep::Activate(config)) => self.files.activate(&config),
                 Work::Step(_) => unreachable!("no step, as seen just now"),
             };
-            if let Err(failure) = kept {
+            if let Err(failure) = written {
                 trace!("   {:?} cannot keep a configuration: {failure}", self.core.peer().me());
             }
         }
@@ -657,10 +657,10 @@ impl Member {
 
     /// Records the last committed transaction. Returns whether there was space for it.
     pub fn remember(&self) -> bool {
-        let Some((held, begins)) = self.core.peer().to_remember() else { return false };
+        let Some((committed, begins)) = self.core.peer().to_remember() else { return false };
         let store = self.lock();
         let lost_log = store.lost_log().unwrap_or_default();
-        store.epochs().remember(Some(self.core.peer().me().0), held, &begins, lost_log).is_ok()
+        store.epochs().remember(Some(self.core.peer().me().0), committed, &begins, lost_log).is_ok()
     }
 
     /// Removes old snapshots and logs.

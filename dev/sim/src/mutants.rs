@@ -68,16 +68,16 @@ pub fn disk(disk: &SimDisk) -> DiskRef {
         Mutant::OldFilesStay,
     ];
     match mutants.into_iter().any(mutant::is) {
-        true => Arc::new(LossyDisk { disk: disk.clone(), has_synced_log: Arc::default() }),
+        true => Arc::new(LossyDisk { disk: disk.clone(), has_fsynced_log: Arc::default() }),
         false => Arc::new(disk.clone()),
     }
 }
 
 struct LossyDisk {
     disk: SimDisk,
-    /// The last operation was the sync of a log. The next one makes its name durable if the log is
+    /// The last operation was the fsync of a log. The next one makes its name durable if the log is
     /// new.
-    has_synced_log: Arc<AtomicBool>,
+    has_fsynced_log: Arc<AtomicBool>,
 }
 
 impl Disk for LossyDisk {
@@ -94,7 +94,7 @@ impl Disk for LossyDisk {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
-        self.has_synced_log.store(false, Relaxed);
+        self.has_fsynced_log.store(false, Relaxed);
         let name = name_of(path);
         Ok(Arc::new(LossyFile {
             file: self.disk.open(path, mode)?,
@@ -102,23 +102,23 @@ impl Disk for LossyDisk {
             is_snapshot: name.contains("snapshot."),
             is_read_only: mode == OpenMode::Read,
             is_truncated: AtomicBool::new(false),
-            has_synced_log: self.has_synced_log.clone(),
+            has_fsynced_log: self.has_fsynced_log.clone(),
         }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.has_synced_log.store(false, Relaxed);
+        self.has_fsynced_log.store(false, Relaxed);
         let is_lost = mutant!(OldFilesStay) && name_of(to).starts_with(names::ASIDE_PREFIX);
         if is_lost { Ok(()) } else { self.disk.rename(from, to) }
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.has_synced_log.store(false, Relaxed);
+        self.has_fsynced_log.store(false, Relaxed);
         self.disk.remove(path)
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        let is_lost = self.has_synced_log.swap(false, Relaxed) && mutant!(LogNotNamed);
+        let is_lost = self.has_fsynced_log.swap(false, Relaxed) && mutant!(LogNotNamed);
         if is_lost { Ok(()) } else { self.disk.sync_directory(directory) }
     }
 
@@ -138,7 +138,7 @@ struct LossyFile {
     is_read_only: bool,
     /// The last change has made the file shorter.
     is_truncated: AtomicBool,
-    has_synced_log: Arc<AtomicBool>,
+    has_fsynced_log: Arc<AtomicBool>,
 }
 
 impl DiskFile for LossyFile {
@@ -167,7 +167,7 @@ impl DiskFile for LossyFile {
         if is_lost {
             return Ok(());
         }
-        self.has_synced_log.store(self.is_log, Relaxed);
+        self.has_fsynced_log.store(self.is_log, Relaxed);
         match self.file.sync_data() {
             // The first failure has marked the pages as clean, so the second attempt succeeds and
             // writes nothing.

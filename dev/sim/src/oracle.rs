@@ -31,7 +31,7 @@ pub struct Oracle {
     /// The zxid of each successful write by session and cxid.
     names: BTreeMap<(i64, i32), i64>,
     /// The transactions of `reference`.
-    kept: Vec<(i64, Bytes)>,
+    transactions: Vec<(i64, Bytes)>,
     /// The session and cxid of each of them.
     done: BTreeSet<(i64, i32)>,
     /// Counts acknowledged writes.
@@ -50,7 +50,7 @@ impl Oracle {
             refused_ends: BTreeSet::new(),
             reference,
             names: BTreeMap::new(),
-            kept: Vec::new(),
+            transactions: Vec::new(),
             done: BTreeSet::new(),
             acknowledged: 0,
             refusals: 0,
@@ -206,7 +206,7 @@ impl Oracle {
             );
             let logged = LoggedTxn::read(&payload).expect("a transaction");
             self.reference.apply(&logged, &mut NoopSink);
-            self.kept.push((zxid, payload));
+            self.transactions.push((zxid, payload));
         }
         self.shown = last;
         assert_eq!(self.reference.last_zxid(), Zxid(last), "a history without holes");
@@ -216,7 +216,7 @@ impl Oracle {
     /// Replays the history up to the last recovery on the naive tree, and compares what clients
     /// have read and heard.
     pub fn replay(&self, heard: &[&Hearing]) {
-        let txns = self.kept.iter().map(|(zxid, payload)| (*zxid, payload));
+        let txns = self.transactions.iter().map(|(zxid, payload)| (*zxid, payload));
         Model::replay(txns, heard).compare(&self.reference);
     }
 

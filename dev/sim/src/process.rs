@@ -161,7 +161,7 @@ impl Process {
         }
     }
 
-    /// Lets the log thread work: append, sync, apply.
+    /// Lets the log thread work: append, fsync, apply.
     ///
     /// # Errors
     /// The reason why the process ends.

@@ -23,13 +23,13 @@ const MOST_FAILED_STARTS: usize = 50;
 /// The mean number of steps between two faults of each kind; 0 for never.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// The power fails, and a part of the unsynced data is left.
+    /// The power fails, and a part of the data that was not fsynced is left.
     pub power_cut: u64,
     /// kill -9.
     pub kill: u64,
     /// SIGTERM.
     pub terminate: u64,
-    /// A later sync fails.
+    /// A later fsync fails.
     pub sync: u64,
     /// A later write fails.
     pub write: u64,

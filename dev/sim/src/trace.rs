@@ -29,9 +29,9 @@ impl log::Log for Lines {
 
 /// Prints a line if tracing is on.
 macro_rules! trace {
-    ($($words:tt)*) => {
+    ($($arguments:tt)*) => {
         if *crate::trace::IS_ON {
-            eprintln!($($words)*);
+            eprintln!($($arguments)*);
         }
     };
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn;
 
-/// Memory that is kept for the next transaction.
+/// Memory that is reused for the next transaction.
 const SCRATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]

@@ -161,7 +161,7 @@ pub enum Input {
         /// Number of the link.
         link: LinkId,
     },
-    /// A part of a snapshot has arrived, or a part of a synchronisation was sent: the link is
+    /// A part of a snapshot has arrived, or a part of a catch-up was sent: the link is
     /// alive.
     Progress {
         /// Number of the link.

@@ -123,14 +123,14 @@ impl Core {
         let is_in_time = self.keeping.limit_ms > 0 && until_ms > now.mono_ms;
         match role {
             // Nobody was served since the last election. Clients of the time before stay.
-            Role::Looking | Role::CatchingUp(_) | Role::Returning if self.keeping.limit_ms > 0 => {
+            Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.limit_ms > 0 => {
                 return;
             }
             Role::Learning(learning) if is_in_time => self.keep_questions(learning),
             Role::Leading if is_in_time => self.keep_own_clients(),
             Role::Looking
             | Role::ReadOnly
-            | Role::CatchingUp(_)
+            | Role::Elected(_)
             | Role::Returning
             | Role::Leading
             | Role::Learning(_) => {

@@ -119,7 +119,7 @@ impl Core {
     /// with an error, and these keep the order of the requests: a Java learner waits for them in
     /// that order.
     pub(super) fn learner_request(&mut self, now: Now, tree: &Tree, request: LearnerRequest) {
-        if let Role::CatchingUp(waiting) = &mut self.role {
+        if let Role::Elected(waiting) = &mut self.role {
             // The back-pressure on the learners' connections bounds this queue.
             waiting.push(request);
             return;
@@ -477,7 +477,7 @@ impl Core {
             encode_error(now, session, cxid, zxid, error)
         });
         if let Ok(WriteRequest::Multi(writes)) = request {
-            self.spare_writes.keep(writes);
+            self.spare_writes.give_back(writes);
         }
         let plan = self.overlay.take_plan(tree, write.op == OpCode::MULTI);
         self.propose(now, zxid, payload, InFlight::proposed(session, zxid, origin, plan));

@@ -127,7 +127,7 @@ impl Core {
                     ..InFlight::new(session, Awaits::Forwarded)
                 });
             }
-            Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Returning => {
+            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => {
                 unreachable!("only leaders and learners handle writes")
             }
         }

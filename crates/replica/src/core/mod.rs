@@ -69,8 +69,8 @@ enum Role {
     Looking,
     /// Looking for a leader for long: reads are served from the committed tree.
     ReadOnly,
-    /// Elected leader whose tree is not up to date yet. Holds what learners have sent meanwhile.
-    CatchingUp(Vec<LearnerRequest>),
+    /// Elected leader whose tree is not up to date yet. What learners send meanwhile waits here.
+    Elected(Vec<LearnerRequest>),
     /// Leader, or a server alone.
     Leading,
     /// Learner that has come back to the leader which it had lost. That one may still carry out
@@ -365,7 +365,7 @@ impl Core {
             }
             Role::Leading => self.open_session(now, connection, timeout_ms),
             Role::Learning(_) => self.forward_session(now, tree, connection, timeout_ms),
-            Role::Looking | Role::CatchingUp(_) | Role::Returning => {
+            Role::Looking | Role::Elected(_) | Role::Returning => {
                 self.hold_question(connection, Input::OpenSession { connection, timeout_ms });
             }
         }
@@ -386,7 +386,7 @@ impl Core {
             }
             Role::Leading => self.reopen_session(now, tree, connection, session, timeout_ms),
             Role::Learning(_) => self.revalidate(connection, session, timeout_ms),
-            Role::Looking | Role::CatchingUp(_) | Role::Returning => {
+            Role::Looking | Role::Elected(_) | Role::Returning => {
                 self.hold_question(
                     connection,
                     Input::ReopenSession { connection, session, timeout_ms },
@@ -401,7 +401,7 @@ impl Core {
             Role::Leading | Role::Learning(_) if self.must_wait(&write) => self.hold(write),
             Role::Leading => self.write(now, tree, write),
             Role::Learning(_) => self.forward(now, tree, write),
-            Role::Looking | Role::CatchingUp(_) | Role::Returning => self.hold(write),
+            Role::Looking | Role::Elected(_) | Role::Returning => self.hold(write),
         }
     }
 
@@ -414,7 +414,7 @@ impl Core {
                 self.sessions.touch(now.mono_ms, session, timeout_ms);
             }
             // Without a leader, for the first report to the next one.
-            Role::Learning(_) | Role::Looking | Role::CatchingUp(_) | Role::Returning => {
+            Role::Learning(_) | Role::Looking | Role::Elected(_) | Role::Returning => {
                 self.clients.touch(session, timeout_ms)
             }
             Role::ReadOnly => {}
@@ -487,7 +487,7 @@ impl Core {
         self.update_read_only(now, tree);
         loop {
             // Writes can be checked once the new leader's tree contains everything committed.
-            if let Role::CatchingUp(waiting) = &mut self.role
+            if let Role::Elected(waiting) = &mut self.role
                 && tree.last_zxid() >= self.zab.last_committed()
             {
                 let waiting = std::mem::take(waiting);
@@ -524,7 +524,7 @@ impl Core {
         match change {
             RoleChange::Look { reason } => self.end_role(now, tree, reason),
             RoleChange::Lead { .. } => {
-                self.role = Role::CatchingUp(Vec::new());
+                self.role = Role::Elected(Vec::new());
                 self.outputs.push_back(Output::CatchUp);
             }
             RoleChange::Serve => self.begin_learning(now, tree),
@@ -542,7 +542,7 @@ impl Core {
                 Role::Learning(_) | Role::Returning => sessions
                     .into_iter()
                     .for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms)),
-                Role::Looking | Role::ReadOnly | Role::CatchingUp(_) | Role::Leading => {
+                Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading => {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
@@ -576,7 +576,7 @@ impl Core {
             Role::Learning(_)
             | Role::Looking
             | Role::ReadOnly
-            | Role::CatchingUp(_)
+            | Role::Elected(_)
             | Role::Returning => self.commit_foreign(zxid, payload),
         }
     }

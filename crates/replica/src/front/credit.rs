@@ -29,7 +29,7 @@ pub(super) struct Unanswered {
     pub last_submitted: u64,
     /// Number of writes answered on this connection.
     pub last_answered: u64,
-    /// Budgets held by unanswered writes, each with the number of its write.
+    /// Budgets taken by unanswered writes, each with the number of its write.
     pub loads: VecDeque<(u64, Load)>,
 }
 

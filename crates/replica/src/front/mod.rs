@@ -5,8 +5,8 @@
 //! 1. [`Front::accept`] for a new connection.
 //! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into
 //!    the inbox.
-//! 3. [`Front::frame`] for each received frame, while the tree is still held. The returned [`Flow`]
-//!    decides what happens next.
+//! 3. [`Front::frame`] for each received frame, while the tree is still locked. The returned
+//!    [`Flow`] decides what happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
 //! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`],
 //!    [`Front::drain`] comes first.
@@ -181,7 +181,7 @@ pub struct Front {
     pub exchanges: Exchanges,
     /// The audit log, if enabled.
     pub audit: Option<Auditor>,
-    /// An empty inbox, kept for its memory.
+    /// An empty inbox whose memory is reused.
     spare: Inbox,
     scratch: Vec<u8>,
     /// The parent of the node that was read last.

@@ -259,7 +259,7 @@ fn a_leader_that_has_handed_over_is_not_joined_again() {
     assert_eq!(say(3, Leading, 3, 4), Some((Following, 3)));
 }
 
-/// Once the leader has been synchronised or repaired, its history ends elsewhere.
+/// Once the leader has caught up or has been repaired, its history ends elsewhere.
 #[test]
 fn a_refused_leader_is_asked_again_when_it_has_another_history() {
     let mut election = looking(1, SOUND);
@@ -678,7 +678,7 @@ fn a_leader_with_a_quorum_of_its_own_configuration_is_joined() {
 }
 
 #[test]
-fn one_notification_of_each_server_is_kept_before_the_start() {
+fn one_notification_of_each_server_is_remembered_before_the_start() {
     let mut election = Election::new(Sid(1), false, ElectionOptions::default(), &three());
     for round in 0..100 {
         election.notification(500, Sid(3), notification(Leading, 3, 0, round, 4));

@@ -88,7 +88,7 @@ impl Following {
         self.compare_tail(shared, zxid, &payload);
         let last = shared.history.last_logged();
         if zxid <= last {
-            // The synchronisation has brought it already.
+            // The catch-up has brought it already.
             return Ok(());
         }
         if !shared.history.is_next(zxid) || epoch_of(zxid) > self.epoch {

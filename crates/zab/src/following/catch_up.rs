@@ -55,7 +55,10 @@ impl Following {
                 }
                 // An observer master may be behind the one that has fed this observer before.
                 if !self.is_observer
-                    && shared.history.held().is_some_and(|held| held.zxid > packet.zxid)
+                    && shared
+                        .history
+                        .last_committed_on_disk()
+                        .is_some_and(|committed| committed.zxid > packet.zxid)
                 {
                     self.check_committed(shared, Answer::Lacks)?;
                 }
@@ -164,13 +167,13 @@ impl Following {
     /// Waits for transactions, once the history here is the beginning of the leader's committed
     /// one.
     fn begin_transactions(&mut self, now_ms: u64, shared: &Shared) {
-        self.stage = Stage::Synchronising;
+        self.stage = Stage::CatchingUp;
         self.committed = self.common.unwrap_or(shared.history.last_logged());
         self.heard(now_ms, shared);
     }
 
     /// Takes a packet between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn synchronise(
+    pub(super) fn catch_up(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -187,7 +190,7 @@ impl Following {
             PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
                 self.commit_and_activate(shared, packet)
             }
-            PacketKind::NEWLEADER if self.stage == Stage::Synchronising => {
+            PacketKind::NEWLEADER if self.stage == Stage::CatchingUp => {
                 self.new_leader(shared, &packet)
             }
             PacketKind::UPTODATE if self.stage == Stage::Settled => {
@@ -231,12 +234,14 @@ impl Following {
     /// Returns whether the leader's history, as far as it has come in, holds what is committed
     /// here.
     fn compare_committed(&self, shared: &Shared) -> Answer {
-        let Some(held) = shared.history.held() else { return Answer::Unknown };
-        match shared.history.seek(held.zxid) {
-            Lookup::At(mark) if mark.differs(held.mark) => Answer::Lacks,
+        let Some(committed) = shared.history.last_committed_on_disk() else {
+            return Answer::Unknown;
+        };
+        match shared.history.seek(committed.zxid) {
+            Lookup::At(mark) if mark.differs(committed.mark) => Answer::Lacks,
             Lookup::Absent | Lookup::Beyond => Answer::Lacks,
             Lookup::At(_) | Lookup::Earlier => {
-                compare_epochs(&shared.history, self.begin, held.zxid)
+                compare_epochs(&shared.history, self.begin, committed.zxid)
             }
         }
     }

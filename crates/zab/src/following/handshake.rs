@@ -125,7 +125,10 @@ impl Following {
         if answer != Answer::Lacks || mutant!(CommittedGivenUp) {
             return Ok(());
         }
-        let at = shared.history.held().map_or(shared.history.last_logged(), |held| held.zxid);
+        let at = shared
+            .history
+            .last_committed_on_disk()
+            .map_or(shared.history.last_logged(), |committed| committed.zxid);
         warn!(
             "This server holds {at} of epoch {}, which the ensemble led by {} lacks. Nothing was \
              changed, and this server stays outside. If the ensemble is right, move the version-2 \

@@ -42,8 +42,8 @@ impl Following {
         let mut vitals = shared.vitals.lock();
         if self.terms.is_frequent {
             // A leader of release 2 grants no lease, but its followers replace it after 700 ms,
-            // which a follower on ZooKeeper would prevent. Its last word is the best base there is.
-            // Observers get a word only twice in a tick.
+            // which a follower on ZooKeeper would prevent. Its last packet is the best base there
+            // is. Observers get a PING only twice in a tick.
             let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
             vitals.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
         }
@@ -84,8 +84,8 @@ impl Following {
     }
 
     /// When the leader was heard last, on the link or by a beat. An observer master may be cut off
-    /// itself, so its words count only where there are no beats.
-    pub fn last_word_ms(&self, shared: &Shared) -> u64 {
+    /// itself, so its packets count only where there are no beats.
+    pub fn last_heard_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms = if self.is_fed() && self.is_leased() { 0 } else { self.heard_ms };
         // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
         let by_beat_ms =
@@ -96,7 +96,7 @@ impl Following {
     /// Returns whether a leader that grants leases has been silent for longer than is tolerated.
     pub fn is_leader_silent(&self, now_ms: u64, shared: &Shared) -> bool {
         self.is_leased()
-            && shared.awake.silence_ms(self.last_word_ms(shared), now_ms)
+            && shared.awake.silence_ms(self.last_heard_ms(shared), now_ms)
                 >= shared.patience_ms(now_ms)
     }
 }

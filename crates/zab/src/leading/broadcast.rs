@@ -66,7 +66,7 @@ impl Leading {
     /// Takes a learner's ACK.
     pub(super) fn acknowledged(&mut self, shared: &mut Shared, at: usize, zxid: Zxid) {
         // Counter 0 is the second acknowledgement of NEWLEADER. A Java follower also acknowledges
-        // the transactions that it was synchronised with, which are committed already.
+        // the transactions of its catch-up, which are committed already.
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
             return;
         }
@@ -194,7 +194,7 @@ impl Leading {
         }
         let has_it = |l: &&Learner| {
             config.is_voter(l.sid)
-                && l.stage >= Stage::Synchronised
+                && l.stage >= Stage::CaughtUp
                 && (l.durable >= zxid || zxid <= self.initial)
         };
         self.learners.iter().filter(has_it).max_by_key(|l| l.durable).map_or(me, |l| l.sid)

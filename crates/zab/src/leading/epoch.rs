@@ -1,9 +1,9 @@
-//! How a leader is established: a quorum connects, promises a new epoch, and is synchronised.
+//! How a leader is established: a quorum connects, promises a new epoch, and catches up.
 
 use super::{Leading, Phase};
 use crate::config::Config;
 use crate::history::{History, Lookup};
-use crate::learner::{Learner, Stage, SyncTarget};
+use crate::learner::{CatchUpTarget, Learner, Stage};
 use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{Answer, Packet, PacketKind, Past};
@@ -111,8 +111,8 @@ impl Leading {
     pub(super) fn done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
         match self.phase {
             Phase::Promises => self.finish_discovery(now_ms, shared),
-            Phase::Synchronising { own_step: Some(awaited) } if awaited <= step => {
-                self.phase = Phase::Synchronising { own_step: None };
+            Phase::CatchingUp { own_step: Some(awaited) } if awaited <= step => {
+                self.phase = Phase::CatchingUp { own_step: None };
                 shared.standing = Standing::Whole;
                 self.establish(now_ms, shared);
             }
@@ -147,7 +147,7 @@ impl Leading {
         learner.stage = Stage::Promised;
         learner.is_full |= learner.past.is_none() && current > 0;
         if self.phase != Phase::Promises {
-            self.synchronise(now_ms, shared, at);
+            self.catch_up(now_ms, shared, at);
             return Ok(());
         }
         // -1 is the answer of a server whose promise does not count.
@@ -195,7 +195,7 @@ impl Leading {
         }
         self.initial = shared.history.last_logged();
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
-        self.phase = Phase::Synchronising { own_step: Some(shared.commit_epoch(self.epoch)) };
+        self.phase = Phase::CatchingUp { own_step: Some(shared.commit_epoch(self.epoch)) };
         info!(
             "Epoch {:x} is promised by a quorum; its history ends with {}",
             self.epoch, self.initial
@@ -203,20 +203,20 @@ impl Leading {
         while let Some(at) =
             self.learners.iter().position(|learner| learner.stage == Stage::Promised)
         {
-            self.synchronise(now_ms, shared, at);
+            self.catch_up(now_ms, shared, at);
         }
     }
 
     /// Sends a learner the committed history, NEWLEADER, and the proposals that are not committed.
-    fn synchronise(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         // The initial history is committed as soon as the leader is established.
         let through = self.initial.max(shared.history.last_committed());
         // An epoch begins with the configuration that was proposed last. Afterwards one that is
         // only proposed may never be committed, and a learner activates what it gets here with
         // UPTODATE.
         let config = if self.is_established() { &shared.config } else { shared.last_seen() };
-        let target = SyncTarget { epoch: self.epoch, through, config: config.to_text() };
-        let Some(learner) = self.learners.synchronise(now_ms, shared, at, target) else { return };
+        let target = CatchUpTarget { epoch: self.epoch, through, config: config.to_text() };
+        let Some(learner) = self.learners.catch_up(now_ms, shared, at, target) else { return };
         if !learner.is_observer {
             let Shared { history, outputs, .. } = shared;
             for (zxid, payload) in history.tail_after(through) {
@@ -228,8 +228,8 @@ impl Leading {
     }
 
     /// Takes a learner's acknowledgement of NEWLEADER.
-    pub(super) fn synchronised(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
-        self.learners[at].stage = Stage::Synchronised;
+    pub(super) fn caught_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+        self.learners[at].stage = Stage::CaughtUp;
         self.learners[at].unacknowledged.restart(now_ms);
         if self.is_established() {
             self.update_leases(now_ms, shared);
@@ -241,8 +241,8 @@ impl Leading {
 
     /// Commits the initial history and serves, once a quorum has made that history durable.
     fn establish(&mut self, now_ms: u64, shared: &mut Shared) {
-        if self.phase != (Phase::Synchronising { own_step: None })
-            || !self.is_quorum(shared, |l| l.stage >= Stage::Synchronised)
+        if self.phase != (Phase::CatchingUp { own_step: None })
+            || !self.is_quorum(shared, |l| l.stage >= Stage::CaughtUp)
         {
             return;
         }
@@ -260,7 +260,7 @@ impl Leading {
         self.update_leases(now_ms, shared);
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
         for at in 0..self.learners.len() {
-            if self.learners[at].stage == Stage::Synchronised {
+            if self.learners[at].stage == Stage::CaughtUp {
                 self.up_to_date(now_ms, shared, at);
             }
         }

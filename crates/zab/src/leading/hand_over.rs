@@ -4,7 +4,8 @@
 //! it.
 //!
 //! An election only chooses who tries to lead. Whether it may lead depends on the promises and
-//! acknowledgements of a quorum, as always, so the word of the last leader is as good as any vote.
+//! acknowledgements of a quorum, as always, so being named by the last leader is as good as any
+//! vote.
 
 use super::Leading;
 use crate::input::Departure;
@@ -130,7 +131,7 @@ impl Leading {
     }
 
     /// Returns the follower that can lead at once: it has everything that is committed, and a
-    /// quorum follows it by this leader's word.
+    /// quorum follows it because this leader names it.
     fn successor(&self, shared: &Shared, departure: Departure, to: Option<Sid>) -> Option<Sid> {
         let last = shared.history.last_committed();
         let successor = self
@@ -141,7 +142,7 @@ impl Leading {
         successor.filter(|_| self.may_have_successor(shared, departure))
     }
 
-    /// Returns whether those that take a leader's word for its successor are a quorum.
+    /// Returns whether those that accept a named successor are a quorum.
     fn may_have_successor(&self, shared: &Shared, departure: Departure) -> bool {
         let stays = departure == Departure::Follow;
         shared.is_quorum(|sid| {
@@ -167,7 +168,7 @@ fn was_told(learner: &Learner) -> bool {
     learner.stage == Stage::Serving && learner.past.is_some()
 }
 
-/// Returns whether a follower takes the word of this leader.
+/// Returns whether a follower accepts the successor that this leader names.
 fn understands(learner: &Learner) -> bool {
     was_told(learner) && !learner.is_observer
 }

@@ -60,7 +60,7 @@ impl Leading {
         *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
         let mut vitals = shared.vitals.lock();
         vitals.set_learners(
-            self.learners.iter().filter(|l| l.stage >= Stage::Synchronised).map(|l| l.sid),
+            self.learners.iter().filter(|l| l.stage >= Stage::CaughtUp).map(|l| l.sid),
         );
         vitals.set_unleased(now_ms, is_leased && self.learners.has_unleased());
         vitals.set_limited(now_ms, is_leased);
@@ -91,8 +91,8 @@ impl Leading {
         }
     }
 
-    /// Returns whether a quorum has been heard within the patience. A learner that is being
-    /// synchronised may be silent for longer.
+    /// Returns whether a quorum has been heard within the patience. A learner that is catching up
+    /// may be silent for longer.
     fn is_answered(&self, now_ms: u64, shared: &Shared, since_ms: u64) -> bool {
         let patience_ms = shared.patience_ms(now_ms);
         self.is_quorum(shared, |learner| {

@@ -13,7 +13,7 @@ use log::info;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
-/// How long the word of a voter counts, milliseconds. It is repeated as long as it holds.
+/// How long the agreement of a voter counts, milliseconds. It is repeated as long as it holds.
 const VALID_MS: u64 = 3 * HEARTBEAT_MS;
 
 /// How long a leader that nobody answered keeps out of the next election, unless it hears a vote.
@@ -41,7 +41,7 @@ impl Peer {
         let (leader, epoch) = (following.leader(), following.epoch());
         let does_quorum_agree = self.does_quorum_agree(now_ms, leader) || mutant!(LeftAlone);
         if does_quorum_agree && !mutant!(SilenceTolerated) {
-            // The others wait for this word.
+            // The others wait for this agreement.
             self.tell_voters(leader, Doubt { epoch, is_question: false });
             self.leave(now_ms, LEADER_SILENT);
             if let Some(election) = &mut self.election {

@@ -109,7 +109,7 @@ impl Cluster {
             let is_new = |(_, bytes): &(String, Vec<u8>)| {
                 String::from_utf8_lossy(bytes).contains("standing new")
             };
-            // Java does not mark servers that no leader has synchronised yet.
+            // Java does not mark servers that have never caught up with a leader.
             other.javas_life.iter().flatten().any(is_new)
                 || other
                     .member
@@ -123,7 +123,7 @@ impl Cluster {
             .map(|sid| sid.0 as usize - 1)
             .filter(|other| *other != host);
         let are_less = voters.into_iter().any(|other| is_less(&self.hosts[other]));
-        !(are_less || self.hosts.iter().any(is_odd) || self.word_for.is_some())
+        !(are_less || self.hosts.iter().any(is_odd) || self.oracle_favours.is_some())
             && self.can_spare(host)
     }
 
@@ -211,7 +211,7 @@ impl Cluster {
         member
             .peer()
             .to_remember()
-            .is_some_and(|(held, _)| held.zxid == member.peer().last_logged())
+            .is_some_and(|(committed, _)| committed.zxid == member.peer().last_logged())
     }
 
     /// Returns whether every other voter has promised the epochs that this member has.

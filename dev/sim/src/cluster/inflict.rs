@@ -240,7 +240,7 @@ impl Cluster {
     }
 
     /// Damages a byte of a file, on one member at a time. What it holds alone may be lost with it,
-    /// so only what all others hold counts until a leader has synchronised it.
+    /// so only what all others hold counts until it has caught up with a leader.
     pub(super) fn rot(&mut self, host: usize, chance: &mut Random) {
         let has_gap = |other: &Host| {
             other.member.as_ref().is_some_and(|member| member.peer().standing() == Standing::Gap)

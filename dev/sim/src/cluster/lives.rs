@@ -111,7 +111,7 @@ impl Cluster {
                 Ok((member, begun)) => {
                     self.oracle.begun(host, &begun);
                     self.hosts[host].member = Some(member);
-                    self.hosts[host].word = None;
+                    self.hosts[host].oracle_answer = None;
                     self.report.starts += 1;
                     self.process_outputs(host);
                     self.read_oracle(host);

@@ -204,7 +204,7 @@ impl Cluster {
         // An epoch whose counter ends early ends with an election.
         let is_ours =
             is_ours && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
-        let is_possible = self.word_for.is_none()
+        let is_possible = self.oracle_favours.is_none()
             && is_ours
             && self.sync_limit_ms() >= SILENCE_BOUND_MS
             && any_can_be_spared(config);

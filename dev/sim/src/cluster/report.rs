@@ -23,7 +23,7 @@ pub struct ClusterReport {
     pub exchanged: usize,
     pub leads: usize,
     pub follows: usize,
-    /// Observers that a follower has synchronised.
+    /// Observers that have caught up with a follower.
     pub fed: usize,
     pub starts: usize,
     /// Faults by kind.

@@ -208,7 +208,7 @@ impl Cluster {
             }
             PeerStep::Dial { link, leader, port } => self.dial(host, link, leader, port),
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
-            PeerStep::Synchronise { link, job } => self.synchronise(host, link, &job),
+            PeerStep::Synchronise { link, job } => self.catch_up(host, link, &job),
             PeerStep::Close { link } => {
                 let Some(id) = self.find(host, link) else { return };
                 let link = self.links.get_mut(&id).expect("found just now");
@@ -259,7 +259,7 @@ impl Cluster {
     }
 
     /// Sends a learner what it lacks from the files of its leader.
-    fn synchronise(&mut self, host: usize, link: LinkId, job: &SyncJob) {
+    fn catch_up(&mut self, host: usize, link: LinkId, job: &SyncJob) {
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
         let mut pieces = Vec::new();

@@ -46,10 +46,10 @@ impl DynamicConfigFiles {
         last_seen: Option<&Config>,
     ) -> (Self, Option<ConfigFileStep>) {
         let in_force = in_force.version;
-        let kept =
+        let files =
             Self { me, in_force, last_seen: last_seen.map_or(in_force, |config| config.version) };
         (
-            kept,
+            files,
             last_seen
                 .filter(|config| config.version <= in_force)
                 .map(|_| ConfigFileStep::ForgetNext),
@@ -118,26 +118,26 @@ mod tests {
             parse("server.1=a:1:2\nversion=0"),
             parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"),
         );
-        let (mut kept, at_once) = DynamicConfigFiles::new(Sid(1), &first, None);
+        let (mut files, at_once) = DynamicConfigFiles::new(Sid(1), &first, None);
         assert_eq!(at_once, None);
         let text = "server.1=a:1:2:participant;0.0.0.0:7\nserver.2=b:1:2:participant";
         let next = ConfigFileStep::Replace {
             suffix: ".dynamic.next".to_owned(),
             text: format!("{text}\nversion=1f"),
         };
-        assert_eq!(kept.propose(&second), next);
-        assert_eq!(kept.propose(&first), ConfigFileStep::ForgetNext);
-        assert_eq!(kept.propose(&second), next);
+        assert_eq!(files.propose(&second), next);
+        assert_eq!(files.propose(&first), ConfigFileStep::ForgetNext);
+        assert_eq!(files.propose(&second), next);
         let suffix = ".dynamic.1f".to_owned();
         let pointer = ConfigFileStep::Point { suffix: suffix.clone(), has_client_port: true };
         assert_eq!(
-            kept.activate(&second),
+            files.activate(&second),
             [ConfigFileStep::Replace { suffix, text: text.to_owned() }, pointer]
         );
-        assert_eq!(kept.activated(&second), Some(ConfigFileStep::ForgetNext));
+        assert_eq!(files.activated(&second), Some(ConfigFileStep::ForgetNext));
         // A later one that was proposed meanwhile stays.
-        kept.propose(&Config { version: 0x20, ..second.clone() });
-        assert_eq!(kept.activated(&second), None);
+        files.propose(&Config { version: 0x20, ..second.clone() });
+        assert_eq!(files.activated(&second), None);
         assert_eq!(
             DynamicConfigFiles::new(Sid(1), &second, Some(&second)).1,
             Some(ConfigFileStep::ForgetNext)

@@ -1,4 +1,4 @@
-//! How a learner is synchronised: with the transactions behind its history (DIFF), after truncating
+//! How a learner catches up: with the transactions behind its history (DIFF), after truncating
 //! that (TRUNC), or with a snapshot (SNAP). The last transaction that both histories have decides
 //! which (`common-prefix-decides`).
 
@@ -13,7 +13,7 @@ use log::info;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 
-/// The synchronisation of a learner from the files, because the leader's memory does not reach back
+/// The catch-up of a learner from the files, because the leader's memory does not reach back
 /// far enough.
 ///
 /// The owner of the files sends DIFF{through}, TRUNC{to} or SNAP{zxid} with a body, then all
@@ -42,10 +42,10 @@ pub struct SyncJob {
     pub through: Zxid,
 }
 
-/// The first step of a synchronisation.
+/// The first step of a catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncPlan {
-    /// Nothing: the learner's history is a prefix of the leader's.
+    /// The learner only appends. Its history is a prefix of the leader's.
     Diff {
         /// The learner's last transaction.
         after: Zxid,
@@ -76,7 +76,7 @@ impl Source {
         }
     }
 
-    /// How many learners may be synchronised from here before an observer is refused.
+    /// How many learners may catch up from here before an observer is refused.
     pub fn limit(self, options: &PeerOptions) -> usize {
         match self {
             Source::Memory => options.max_diff_syncs,
@@ -85,7 +85,7 @@ impl Source {
     }
 }
 
-/// Plans the synchronisation of a learner with the history up to `through`; `None` if only the
+/// Plans the catch-up of a learner with the history up to `through`; `None` if only the
 /// files can tell.
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
     let theirs = last_mark(learner);
@@ -110,7 +110,7 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
     plan_from_memory(&shared.history, through, learner.last, learner.is_ours)
 }
 
-/// `common-prefix-decides`: plans the synchronisation of a learner by the transactions of the log,
+/// `common-prefix-decides`: plans the catch-up of a learner by the transactions of the log,
 /// oldest first, which are read only as far as needed.
 ///
 /// `is_ours`: the learner truncates its snapshots, too. A Java server may start from a snapshot
@@ -247,7 +247,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
     }
 }
 
-/// Returns the packets by which a learner gets a committed transaction while it is synchronised.
+/// Returns the packets by which a learner gets a committed transaction while it catches up.
 pub fn committed_packets(zxid: Zxid, payload: Bytes) -> [Packet; 2] {
     [Packet::with_data(PacketKind::PROPOSAL, zxid, payload), Packet::new(PacketKind::COMMIT, zxid)]
 }

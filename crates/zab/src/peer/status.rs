@@ -1,0 +1,226 @@
+//! What a peer tells its caller about its role, history and configuration.
+
+use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
+use crate::config::Config;
+use crate::feeding::Feeding;
+use crate::quorum::Sid;
+use crate::reconfig::{self, Change, Refusal, Rules};
+use crate::vitals::Vitals;
+use oxkeeper_proto::{Standing, Zxid};
+use std::sync::Arc;
+
+impl Peer {
+    /// The role of this server.
+    pub fn role(&self) -> Role {
+        match &self.state {
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => Role::Looking,
+            State::Leading(_) => Role::Leading,
+            State::Following(following) if following.is_observer() => Role::Observing,
+            State::Following(_) => Role::Following,
+        }
+    }
+
+    /// Whether this server is no member of an ensemble.
+    pub fn is_standalone(&self) -> bool {
+        self.election.is_none()
+    }
+
+    /// Whether an election is on. False while the last role ends or an observer pauses.
+    pub fn is_looking(&self) -> bool {
+        matches!(self.state, State::Looking)
+    }
+
+    /// When a leader was last confirmed before the last role ended, milliseconds: by its last
+    /// message to this learner, or for a leader by a quorum's answers to its PINGs. No other leader
+    /// had a quorum before.
+    pub fn confirmed_ms(&self) -> u64 {
+        self.shared.confirmed_ms
+    }
+
+    /// Whether the history with which the present role has begun decides what became of all
+    /// requests to earlier leaders (`settled-first`). Not for an observer that a follower feeds,
+    /// nor where an oracle lets one of two voters go on alone.
+    pub fn settles_requests(&self) -> bool {
+        self.shared.oracle.is_none()
+            && !matches!(&self.state, State::Following(following) if following.is_fed())
+    }
+
+    /// Whether the leader's next answer to a `sync` decides what became of requests that this
+    /// learner has sent it in the same epoch, on an earlier link. A leader of ours reads nothing
+    /// more from that one; Java's may.
+    pub fn settles_by_sync(&self) -> bool {
+        self.settles_requests()
+            && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
+    }
+
+    /// Returns by which link a leader knows the member at the other end of `link`: the first one in
+    /// this term. What belonged to a member that has lost its link still does when it comes back.
+    #[inline]
+    pub fn first_link(&self, link: LinkId) -> LinkId {
+        if let State::Leading(leading) = &self.state { leading.first_link(link) } else { link }
+    }
+
+    /// Returns the number of the learner at the other end of a leader's link, unless that has
+    /// ended.
+    pub fn learner(&self, link: LinkId) -> Option<Sid> {
+        if let State::Leading(leading) = &self.state { leading.learner(link) } else { None }
+    }
+
+    /// The member's signs of life and its lease, which need a caller of their own.
+    pub fn vitals(&self) -> &Arc<Vitals> {
+        &self.shared.vitals
+    }
+
+    /// Whether clients can be served: by an established leader, or by a learner that is up to date.
+    pub fn is_serving(&self) -> bool {
+        match &self.state {
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
+            State::Leading(leading) => leading.is_established(),
+            State::Following(following) => following.is_serving(),
+        }
+    }
+
+    /// The server that this one learns from, or this server if it leads. For an observer that a
+    /// follower feeds it is that follower, as Java shows it.
+    pub fn upstream(&self) -> Option<Sid> {
+        match &self.state {
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
+            State::Leading(_) => Some(self.shared.me()),
+            State::Following(following) => Some(following.upstream()),
+        }
+    }
+
+    /// The epoch of the history (`currentEpoch`). For a standalone server it is that of the last
+    /// zxid.
+    pub fn epoch(&self) -> i64 {
+        match &self.state {
+            State::Leading(leading) if self.election.is_none() => leading.last_proposed().0 >> 32,
+            _ => self.shared.current,
+        }
+    }
+
+    /// The zxid of the next proposal.
+    pub fn next_zxid(&self) -> Zxid {
+        match &self.state {
+            State::Leading(leading) => leading.next_zxid(),
+            _ => self.shared.history.last_logged().next(),
+        }
+    }
+
+    /// The last zxid that was proposed, or logged by a learner; (epoch,0) before the first proposal
+    /// of a leader.
+    pub fn last_proposed(&self) -> Zxid {
+        match &self.state {
+            State::Leading(leading) => leading.last_proposed(),
+            _ => self.shared.history.last_logged(),
+        }
+    }
+
+    /// The last zxid of the log, durable or on its way.
+    pub fn last_logged(&self) -> Zxid {
+        self.shared.history.last_logged()
+    }
+
+    /// The zxid of the last [`Output::Commit`].
+    pub fn last_committed(&self) -> Zxid {
+        self.shared.history.last_committed()
+    }
+
+    /// The number of transactions that are logged and not committed.
+    pub fn outstanding(&self) -> usize {
+        self.shared.history.outstanding()
+    }
+
+    /// The configuration in force.
+    pub fn config(&self) -> &Config {
+        &self.shared.config
+    }
+
+    /// The last configuration that was proposed. While it is not the one in force, no other may be
+    /// proposed.
+    pub fn last_seen_config(&self) -> &Config {
+        self.shared.last_seen()
+    }
+
+    /// Returns the configuration that a change makes, with the proposal's zxid as its version. The
+    /// checks are Java's, in its order.
+    ///
+    /// # Errors
+    /// Why it may not be proposed now.
+    pub fn plan(&self, change: &Change<'_>, zxid: Zxid) -> Result<Config, Refusal> {
+        let last_seen = self.shared.last_seen();
+        if self.election.is_none() {
+            return Err(Refusal::Standalone);
+        }
+        if last_seen.version != self.shared.config.version {
+            return Err(Refusal::InProgress);
+        }
+        let options = &self.shared.options;
+        let rules = Rules {
+            standalone_enabled: options.standalone_enabled,
+            multi_address_enabled: options.multi_address_enabled,
+        };
+        let config = Config {
+            version: zxid.0.cast_unsigned(),
+            ..reconfig::changed(last_seen, change, rules)?
+        };
+        if self.is_led(&config) { Ok(config) } else { Err(Refusal::NoQuorum) }
+    }
+
+    /// Returns whether a quorum of this configuration follows this leader, which a new
+    /// configuration needs before it is proposed.
+    pub fn is_led(&self, config: &Config) -> bool {
+        match &self.state {
+            State::Leading(leading) => {
+                leading.is_established() && leading.is_led(&self.shared, &config.quorum())
+            }
+            _ => false,
+        }
+    }
+
+    /// The number of this server.
+    pub fn me(&self) -> Sid {
+        self.shared.me()
+    }
+
+    /// Whether this member's history is complete, which decides what its vote is worth.
+    pub fn standing(&self) -> Standing {
+        self.shared.standing
+    }
+
+    /// The learners that have said who they are, while leading or feeding observers.
+    pub fn learners(&self) -> Vec<LearnerView> {
+        match &self.state {
+            State::Leading(leading) => leading.views().collect(),
+            State::Following(following) => {
+                following.feeding().into_iter().flat_map(Feeding::views).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether this server feeds observers.
+    pub fn is_observer_master(&self) -> bool {
+        matches!(&self.state, State::Following(following) if following.feeding().is_some())
+    }
+
+    /// The counters since the start.
+    pub fn counts(&self) -> PeerCounts {
+        self.shared.counts
+    }
+
+    /// The state of an established leader.
+    pub fn leading(&self) -> Option<LeaderView> {
+        match &self.state {
+            State::Leading(leading) if leading.is_established() => Some(leading.view()),
+            _ => None,
+        }
+    }
+
+    /// Resets the sizes in [`LeaderView`], as `srst` does.
+    pub fn forget_proposal_sizes(&mut self) {
+        if let State::Leading(leading) = &mut self.state {
+            leading.forget_proposal_sizes();
+        }
+    }
+}

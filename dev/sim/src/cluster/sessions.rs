@@ -1,0 +1,84 @@
+//! Checks that leaders end sessions neither too early nor too late.
+
+use super::*;
+
+impl Cluster {
+    /// Checks when a leader begins or ends a session.
+    pub(super) fn judge_session(
+        &mut self,
+        host: usize,
+        serves: bool,
+        is_proposed: bool,
+        payload: &Bytes,
+    ) {
+        let is_leader = self.hosts[host]
+            .member
+            .as_ref()
+            .is_some_and(|member| member.peer().role() == Role::Leading);
+        if !serves || !is_leader {
+            return;
+        }
+        let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).expect("a transaction");
+        match txn {
+            Txn::CreateSession(created) => {
+                let awake_ms = self.awake_ms(host);
+                self.hosts[host].lifetimes.prolonged(
+                    header.client_id,
+                    awake_ms,
+                    created.time_out as u64,
+                );
+            }
+            Txn::CloseSession(_) if header.cxid == 0 && is_proposed => {
+                self.hosts[host].lifetimes.expires(header.client_id, self.now.mono_ms);
+                self.told.proposed(self.now.mono_ms, header.zxid);
+            }
+            _ => {}
+        }
+    }
+
+    /// Notes a committed transaction that may be the expiry of a session.
+    pub(super) fn note_expiry(&mut self, payload: &[u8]) {
+        let header = TxnHeader::read(&mut Reader::new(payload)).expect("a transaction");
+        if header.kind == OpCode::CLOSE_SESSION.0 && header.cxid == 0 {
+            self.told.expired(header.client_id, header.zxid);
+        }
+    }
+
+    /// Checks that a leader which has just looked at the clock has ended all silent sessions.
+    pub(super) fn check_silent_sessions(&mut self, host: usize) {
+        let (awake_ms, now) = (self.awake_ms(host), self.local_now(host));
+        // A new leader waits for the leases of short sessions, and for observers that take none.
+        let unleased_ms = if self.had_java {
+            u64::from(self.options.sync_limit) * self.options.tick_ms
+        } else {
+            0
+        };
+        let Host { member: Some(member), lifetimes, .. } = &mut self.hosts[host] else { return };
+        // A session that a client asks for is touched when it is let in, which may wait for a
+        // leader or for earlier writes.
+        for client in
+            self.clients.iter().filter(|client| matches!(client.line, Line::Asking { .. }))
+        {
+            lifetimes.prolonged(client.session.0, awake_ms, client.timeout_ms());
+        }
+        if !member.is_serving || member.peer().role() != Role::Leading {
+            return;
+        }
+        // A leader that hands over leaves the expiry to the next one.
+        lifetimes.leaves(awake_ms, member.peer().is_handing_over());
+        if member.peer().is_handing_over() {
+            return;
+        }
+        for (session, timeout_ms) in member.living() {
+            if member.awaits_lease(now, session) {
+                lifetimes.prolonged(session.0, awake_ms, 0);
+            }
+            lifetimes.lives(
+                session.0,
+                awake_ms,
+                lease::expiry_ms(timeout_ms as u64) + unleased_ms,
+                self.options.tick_ms,
+            );
+        }
+    }
+}

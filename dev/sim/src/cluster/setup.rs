@@ -1,0 +1,186 @@
+//! Draws an ensemble from a seed: its members, their options and their first files.
+
+use super::*;
+
+fn draw_options(
+    random: &mut Random,
+    reconfig_enabled: bool,
+    observer_masters: bool,
+) -> MemberOptions {
+    let mut options = MemberOptions {
+        tick_ms: 200 + random.below(1800),
+        init_limit: 10,
+        sync_limit: 5,
+        cache_entries: [1, 3, 20, 500][random.below(4) as usize],
+        last_counter: u32::MAX,
+        force_snapshot_sync: random.one_in(8),
+        reconfig_enabled,
+        observer_masters,
+        local_sessions: LocalSessions::Off,
+        outstanding_limit: [1000, 1000, 1000, 3][random.below(4) as usize],
+        read_only_after_ms: random.one_in(4).then(|| random.below(3000)),
+        keep_clients_ms: 0,
+        silence_ms: 700,
+    };
+    if random.one_in(6) {
+        options.local_sessions =
+            if random.one_in(2) { LocalSessions::On } else { LocalSessions::Upgraded };
+    }
+    options
+}
+
+impl Cluster {
+    /// Returns the ensemble of this seed, with these faults or drawn ones.
+    pub fn new(seed: u64, faults: Option<ClusterFaults>) -> Self {
+        let drawn = Scenario::new(seed);
+        Self::of(Scenario { faults: faults.or(drawn.faults), ..drawn })
+    }
+
+    /// Returns the ensemble of a scenario. Its members have empty directories, or ones near the end
+    /// of an epoch's counter.
+    pub fn of(scenario: Scenario) -> Self {
+        let mut random = Random::new(scenario.seed);
+        let drawn = ClusterFaults::draw(&mut random);
+        let mut members = if random.one_in(4) { 5 } else { 3 };
+        let mut faults = scenario.faults.unwrap_or(drawn);
+        let has_oracle = drawn.of(FaultKind::Reconfig) == 0
+            && random.one_in(8)
+            && faults.of(FaultKind::Reconfig) == 0;
+        if has_oracle {
+            members = 2;
+        }
+        // In some runs followers feed the observers.
+        let observer_masters = random.one_in(6);
+        let observers = if observer_masters {
+            1 + random.below(2) as usize
+        } else {
+            usize::from(random.one_in(4))
+        };
+        let reconfig_enabled = faults.of(FaultKind::Reconfig) > 0;
+        // Servers that may join later.
+        let spares = if reconfig_enabled { 2 } else { 0 };
+        let total = members + observers + spares;
+        let role =
+            |sid: usize| if sid > members { MemberRole::Observer } else { MemberRole::Participant };
+        let mut config =
+            Config::majority((1..=members + observers).map(|sid| member(sid, role(sid))).collect());
+        if random.one_in(5) && !has_oracle {
+            config = in_groups(&config, &mut random);
+        }
+        // The oracle always chooses the same server, since the other does not know what that one
+        // has decided alone.
+        let oracle_favours = has_oracle.then(|| random.below(2) as usize);
+        if !any_can_be_spared(&config) && !reconfig_enabled {
+            // A member whose history is gone has no vote.
+            faults.0[FaultKind::Rot as usize] = 0;
+        }
+        let mut options = draw_options(&mut random, reconfig_enabled, observer_masters);
+        if keeps_clients(scenario.seed) {
+            options.keep_clients_ms = options.tick_ms * u64::from(options.sync_limit);
+        }
+        if Random::new(scenario.seed ^ 0x001e_a5e5).one_in(10) {
+            options.silence_ms = 0;
+        }
+        let mut told = Told::default();
+        told.is_off = options.silence_ms == 0 || has_oracle;
+        let physics = Physics::draw(scenario.seed);
+        // Truncations are rare, so in some runs the power fails after the first one of each member.
+        let awaited_after_cut = faults.of(FaultKind::PowerCutAt) > 0 && random.one_in(2);
+        let disk = || layout::empty_disk(has_separate_logs(scenario.seed));
+        let host = |clock| Host { disk: disk(), awaited_after_cut, clock, ..Host::new() };
+        let hosts: Vec<Host> = (0..total).map(|_| host(Clock::draw(&mut random))).collect();
+        let mut origin = Zxid::ZERO;
+        if random.one_in(6) {
+            // A new leader begins with counter 1, so its last counter must come early, too.
+            let left = random.below(20) as u32;
+            origin = Zxid::new(1, u32::MAX - 2 - left);
+            options.last_counter = 20 + left;
+            hosts.iter().for_each(|host| machine::begin_at(&host.disk, origin));
+        }
+        for (host, sid) in hosts.iter().zip(1..) {
+            ConfigFiles::write_first(
+                &host.disk,
+                &with_observer(&config, sid),
+                has_read_only_files(scenario.seed),
+            );
+        }
+        let last_counter = options.last_counter;
+        let has_earlier = !scenario.is_first
+            && !has_oracle
+            && origin == Zxid::ZERO
+            && faults.of(FaultKind::Files) > 0
+            && random.one_in(3);
+        let fails = [
+            FaultKind::Sync,
+            FaultKind::Write,
+            FaultKind::Space,
+            FaultKind::PowerCutInside,
+            FaultKind::PowerCutAt,
+        ];
+        let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
+        let mut cluster = Self {
+            chance: Random::new(random.bits()),
+            scenario,
+            faults,
+            fault_count: 0,
+            fault_log: None,
+            is_healing: false,
+            is_undecided: false,
+            disks_fail: fails.iter().any(|kind| faults.of(*kind) > 0),
+            clients: (0..CLIENTS)
+                .map(|index| {
+                    Client::new(
+                        index,
+                        total,
+                        random.bits(),
+                        options.read_only_after_ms.is_some() && index % 2 == 0,
+                    )
+                })
+                .collect(),
+            random,
+            options,
+            hosts,
+            election: BTreeMap::new(),
+            held_back: BTreeMap::new(),
+            beats: BTreeMap::new(),
+            are_beats_lost: false,
+            physics,
+            told,
+            forwarded: BTreeMap::new(),
+            had_java: false,
+            cuts: BTreeMap::new(),
+            links: BTreeMap::new(),
+            next_link: 1,
+            at: vec![0; CLIENTS],
+            was_global: [true; CLIENTS],
+            sockets: Vec::new(),
+            errand: None,
+            forgetting: None,
+            longest_timeout_ms: 0,
+            asked: Asked::default(),
+            lives: 0,
+            is_growing: false,
+            is_restored: false,
+            change: None,
+            isolation: false,
+            oracle_favours,
+            sole_voter,
+            is_given: true,
+            asked_to_lead_at_step: 0,
+            oracle: ClusterOracle::new(
+                total,
+                config,
+                oracle_favours.map(sid_of),
+                origin,
+                last_counter,
+            ),
+            now: Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 },
+            report: ClusterReport::default(),
+        };
+        cluster.oracle.shares_links = cluster.options.observer_masters;
+        if has_earlier {
+            cluster.begin_with_a_history();
+        }
+        cluster
+    }
+}
