@@ -1,8 +1,11 @@
-//! Distinguishes histories by marks of their transactions, and describes what a member may have
-//! forgotten.
+//! Tells histories apart by fingerprints of their transactions, and describes what a member may
+//! have forgotten.
 //!
-//! No epoch has two leaders, so a zxid identifies a transaction within one history. Equal zxids
-//! with different marks mean two histories. See `docs/internals/consensus.md`.
+//! No epoch has two leaders, so within one ensemble a zxid identifies a transaction and everything
+//! before it. That stops being true when an operator restores a backup, or copies a directory from
+//! another ensemble: both histories then count through the same zxids. So members also compare a
+//! hash of the transaction, its [`Mark`]. Equal zxids with different marks mean two histories. See
+//! `docs/internals/consensus.md`.
 
 use crate::txn::HEADER_LENGTH;
 use crate::zxid::Zxid;
@@ -65,17 +68,23 @@ impl Milestone {
 /// What a member may have forgotten, which decides whether its vote counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// It has forgotten nothing, and votes.
+    /// As far as it can tell it has forgotten nothing, so it votes.
     #[default]
     Whole,
-    /// Its files are empty or restored, or the server has run alone. It votes by the rule
-    /// `newcomer-waits`.
+    /// Its files are empty or restored, or the server has run alone. It may be a member that has
+    /// lost its disk, so its vote counts only if no voter with a later history can be missing
+    /// (`newcomer-waits`).
     New,
-    /// Its files have contained more than they do now. It has no vote (`gap-has-no-vote`).
+    /// Its files prove that transactions are missing from them. It has no vote until it has caught
+    /// up with a leader (`gap-has-no-vote`).
     Gap,
 }
 
 /// The first transaction of each epoch from some epoch on, oldest first.
+///
+/// Logs are purged, and this list is not. Two members can therefore compare their histories in an
+/// epoch of which one of them has only a snapshot. An entry with zxid 0 says that the history began
+/// empty, so that no epoch is missing from the list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Begins(Vec<Milestone>);
 
@@ -112,9 +121,11 @@ impl Begins {
 
     /// Adds a transaction that follows `last`, if it is the first of its epoch.
     pub fn note(&mut self, last: Zxid, zxid: Zxid, payload: &[u8]) {
-        if zxid.epoch() != last.epoch()
-            || (last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last))
-        {
+        // A standalone server begins in epoch 0, where no change of the epoch shows its first
+        // transaction.
+        let is_very_first =
+            || last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last);
+        if zxid.epoch() != last.epoch() || is_very_first() {
             if self.0.len() >= Self::MOST {
                 self.0.remove(0);
             }
@@ -122,15 +133,21 @@ impl Begins {
         }
     }
 
-    /// Combines this list up to a snapshot with that of the log behind it. If this list does not
-    /// reach the epoch of the snapshot, other software has written the epochs in between, and only
-    /// the log's list counts.
+    /// Combines this recorded list, up to a snapshot, with the list that was read from the log
+    /// after that snapshot.
     #[must_use]
     pub fn joined(mut self, snapshot: Zxid, log: Self) -> Self {
         self.cut(snapshot);
         let is_origin = |begin: &Milestone| begin.zxid == Zxid::ZERO;
-        let reaches = |last: &Milestone| last.zxid.epoch() == snapshot.epoch() && !is_origin(last);
-        if log.0.first().is_some_and(is_origin) || !self.0.last().is_some_and(reaches) {
+        let is_log_complete = log.0.first().is_some_and(is_origin);
+        // If the record ends before the snapshot's epoch, other software has written the epochs in
+        // between. A joined list would report them as absent, and a leader would turn away every
+        // learner that has one of them.
+        let reaches_snapshot = self
+            .0
+            .last()
+            .is_some_and(|last| last.zxid.epoch() == snapshot.epoch() && !is_origin(last));
+        if is_log_complete || !reaches_snapshot {
             return log;
         }
         self.extended(&log)
@@ -139,14 +156,13 @@ impl Begins {
     /// Returns the first transaction of this list, up to `through`, that the log behind a snapshot
     /// should contain and does not. A log file is missing then.
     pub fn missing_in(&self, snapshot: Zxid, log: &Self, through: Zxid) -> Option<Zxid> {
-        let known = self
-            .0
-            .iter()
-            .map(|begin| begin.zxid)
-            .filter(|zxid| *zxid > snapshot && *zxid <= through);
-        let is_missing = |zxid: &Zxid| log.0.iter().all(|begin| begin.zxid != *zxid);
-        // A full list of the log may have lost its oldest epochs.
-        known.into_iter().find(is_missing).filter(|_| log.0.len() < Self::MOST)
+        // A full list of the log may have lost its oldest epochs, so it proves nothing.
+        if log.0.len() >= Self::MOST {
+            return None;
+        }
+        let is_expected = |zxid: Zxid| zxid > snapshot && zxid <= through;
+        let is_in_log = |zxid: Zxid| log.0.iter().any(|begin| begin.zxid == zxid);
+        self.0.iter().map(|begin| begin.zxid).find(|zxid| is_expected(*zxid) && !is_in_log(*zxid))
     }
 
     /// Adds the epochs of another list that are later than all here.

@@ -88,6 +88,7 @@ impl Source {
 /// Plans the catch-up of a learner with the history up to `through`; `None` if only the
 /// files can tell.
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
+    // Find the mark that this history has at the learner's last zxid.
     let theirs = last_mark(learner);
     let ours = match (
         shared.history.seek(learner.last),
@@ -133,8 +134,9 @@ pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zx
         }
         before = Some(zxid);
     }
-    // The learner has a tail that the log lacks. Within one epoch the histories are equal up to
-    // there, since its leader proposed in order; across epochs nobody can tell.
+    // The learner has a tail that the log lacks. If `before` is of the tail's epoch, the learner
+    // has it, too, since that epoch's leader proposed in order. If it is of an earlier epoch, the
+    // learner may never have logged it, and would be left with a hole.
     match before {
         Some(before) if before.epoch() == last.epoch() && is_transaction(before) => {
             if mutant!(TailNotCut) {
@@ -166,8 +168,8 @@ fn plan_from_memory(
     if last < history.base() {
         return None;
     }
-    // A proposal of this leader that is not committed: what precedes it is common, whatever its
-    // epoch.
+    // The learner ends with a proposal of this leader that is not committed yet. So it has all that
+    // precedes it, whatever the epoch, and gets the proposal again after NEWLEADER.
     if last > through
         && is_transaction(through)
         && history.tail_after(through).any(|(zxid, _)| *zxid == last)

@@ -9,8 +9,11 @@
 //! The copy also keeps the real hosts of members whose lines have a wildcard, since the files
 //! beside zoo.cfg lose them.
 
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::quorum::Sid;
+use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
 
 /// The most earlier files that are remembered.
 const MOST_SUPERSEDED: usize = 64;
@@ -47,6 +50,67 @@ pub struct KnownConfigs {
     pub is_from_copy: bool,
 }
 
+/// Why the text of a [`ConfigCopy`] cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DamagedCopy {
+    /// It ends before its checksum.
+    Truncated,
+    /// Its checksum does not match.
+    WrongChecksum,
+    /// The list of superseded files is missing.
+    NoFileList,
+    /// An entry of that list is no number.
+    BadFileList(ParseIntError),
+    /// A configuration in it is invalid.
+    BadConfig(ConfigError),
+}
+
+impl fmt::Display for DamagedCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Truncated => f.write_str("it breaks off"),
+            Self::WrongChecksum => f.write_str("its checksum is wrong"),
+            Self::NoFileList => f.write_str("it has no list of files"),
+            Self::BadFileList(error) => error.fmt(f),
+            Self::BadConfig(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for DamagedCopy {}
+
+/// Reads what [`ConfigCopy::to_text`] has written.
+impl FromStr for ConfigCopy {
+    type Err = DamagedCopy;
+
+    fn from_str(text: &str) -> Result<Self, DamagedCopy> {
+        let (text, checksum) = text.rsplit_once(CHECKSUM).ok_or(DamagedCopy::Truncated)?;
+        if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
+            return Err(DamagedCopy::WrongChecksum);
+        }
+        let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
+        let (head, configs) = rest.split_once('\n').ok_or(DamagedCopy::NoFileList)?;
+        let reached: Vec<&str> =
+            before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
+        let superseded = head
+            .split_terminator(',')
+            .map(|sum| u64::from_str_radix(sum, 16))
+            .collect::<Result<_, _>>();
+        let (in_force, proposed) = configs
+            .split_once(PROPOSED)
+            .map_or((configs, None), |(first, second)| (first, Some(second)));
+        let config = |text: &str| Config::parse(text).map_err(DamagedCopy::BadConfig);
+        let in_force = config(in_force)?;
+        Ok(Self {
+            superseded: superseded.map_err(DamagedCopy::BadFileList)?,
+            reached: in_force.with_hosts_from(&[&config(&reached.join("\n"))?]),
+            in_force,
+            proposed: proposed.map(config).transpose()?,
+        })
+    }
+}
+
 impl ConfigCopy {
     /// The name of the file in the directory of the snapshots.
     pub const NAME: &str = "oxkeeper.members";
@@ -61,34 +125,12 @@ impl ConfigCopy {
         config.with_hosts_from(&[&self.reached])
     }
 
-    /// Reads what [`Self::to_text`] has written.
+    /// Does the same as [`str::parse`], with the error as a message.
     ///
     /// # Errors
-    /// When the text is damaged.
+    /// The text of a [`DamagedCopy`].
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (text, checksum) = text.rsplit_once(CHECKSUM).ok_or("it breaks off")?;
-        if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
-            return Err("its checksum is wrong".to_owned());
-        }
-        let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
-        let (head, configs) = rest.split_once('\n').ok_or("it has no list of files")?;
-        let reached: Vec<&str> =
-            before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
-        let superseded = head
-            .split_terminator(',')
-            .map(|sum| u64::from_str_radix(sum, 16))
-            .collect::<Result<_, _>>();
-        let (in_force, proposed) = configs
-            .split_once(PROPOSED)
-            .map_or((configs, None), |(first, second)| (first, Some(second)));
-        let config = |text: &str| Config::parse(text).map_err(|error| error.to_string());
-        let in_force = config(in_force)?;
-        Ok(Self {
-            superseded: superseded.map_err(|error| error.to_string())?,
-            reached: in_force.with_hosts_from(&[&config(&reached.join("\n"))?]),
-            in_force,
-            proposed: proposed.map(config).transpose()?,
-        })
+        Self::from_str(text).map_err(|damage| damage.to_string())
     }
 
     /// The text of the file.
@@ -208,7 +250,7 @@ mod tests {
         next: Option<Config>,
         copy: &ConfigCopy,
     ) -> (u64, Option<u64>, bool) {
-        let copy = ConfigCopy::parse(&copy.to_text()).unwrap();
+        let copy = ConfigCopy::from_str(&copy.to_text()).unwrap();
         let known = ConfigCopy::begin(Sid(me), files, next, Some(copy));
         (known.in_force.version, known.last_seen.map(|config| config.version), known.is_from_copy)
     }
@@ -264,7 +306,7 @@ mod tests {
                 Sid(1),
                 files,
                 None,
-                Some(ConfigCopy::parse(&copy.to_text()).unwrap()),
+                Some(ConfigCopy::from_str(&copy.to_text()).unwrap()),
             );
             assert_eq!(
                 known.copy.with_known_hosts(&known.in_force).members[&Sid(2)].addresses[0].host,
@@ -298,14 +340,14 @@ mod tests {
         copy.activate(&config(2, &[1]));
         copy.propose(&config(3, &[1, 2]));
         let text = copy.to_text();
-        assert_eq!(ConfigCopy::parse(&text), Ok(copy));
+        assert_eq!(ConfigCopy::from_str(&text), Ok(copy));
         for at in 0..text.len() {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
             // The line's end behind the checksum says nothing.
-            let is_refused = ConfigCopy::parse(&String::from_utf8(bytes).unwrap()).is_err();
+            let is_refused = ConfigCopy::from_str(&String::from_utf8(bytes).unwrap()).is_err();
             assert!(is_refused || at + 1 == text.len(), "{at}");
-            assert!(ConfigCopy::parse(&text[..at]).is_err() || at + 1 == text.len(), "{at}");
+            assert!(ConfigCopy::from_str(&text[..at]).is_err() || at + 1 == text.len(), "{at}");
         }
     }
 }

@@ -31,7 +31,7 @@ enum Stage {
     /// The promise of the epoch is on its way to the disk.
     Accepting { step: u64 },
     /// A new server waits for votes of the voters that it has not heard yet (`newcomer-waits`).
-    Weighing { until_ms: u64, was_outbid: bool },
+    AwaitingVoters { until_ms: u64, was_outbid: bool },
     /// Waiting for DIFF, TRUNC or SNAP.
     Deciding,
     /// A snapshot is coming in.
@@ -79,11 +79,11 @@ pub(crate) struct Following {
     /// The upstream is an Oxkeeper server.
     is_upstream_ours: bool,
     /// The upstream has been part of an ensemble before.
-    is_upstream_full: bool,
+    was_upstream_member: bool,
     /// The upstream is an established leader, which needs no promise.
     is_upstream_established: bool,
     /// The upstream continues this server's history, and does not replace it.
-    is_patched: bool,
+    is_continued: bool,
     /// Only a snapshot will do: the history is another one, or the log does not reach back to where
     /// it must be truncated.
     wants_snapshot: bool,
@@ -132,9 +132,9 @@ impl Following {
             new_config: None,
             suspect: None,
             is_upstream_ours: false,
-            is_upstream_full: false,
+            was_upstream_member: false,
             is_upstream_established: false,
-            is_patched: false,
+            is_continued: false,
             wants_snapshot: shared.has_diverged,
             begin: None,
             begins: Begins::default(),
@@ -207,7 +207,7 @@ impl Following {
             Stage::Dialling { retry_ms, .. } if self.link.is_none() => {
                 retry_ms.min(self.deadline_ms)
             }
-            Stage::Weighing { until_ms, .. } => until_ms.min(self.deadline_ms),
+            Stage::AwaitingVoters { until_ms, .. } => until_ms.min(self.deadline_ms),
             Stage::Serving if self.needs_ticks() => {
                 feeding.min(self.deadline_ms).min(shared.awake.next_tick_ms())
             }
@@ -310,7 +310,7 @@ impl Following {
             Stage::Serving => self.serve(now_ms, shared, packet),
             Stage::Dialling { .. }
             | Stage::Accepting { .. }
-            | Stage::Weighing { .. }
+            | Stage::AwaitingVoters { .. }
             | Stage::Receiving { .. } => Err("a packet that the leader had no reason to send"),
         }
     }

@@ -65,7 +65,7 @@ pub(crate) struct Learner {
     /// Its promise counts for the leader's election.
     pub has_promised: bool,
     /// It has been part of an ensemble.
-    pub is_full: bool,
+    pub was_member: bool,
     /// The end of the history that it has caught up with.
     caught_up_to: Zxid,
     /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
@@ -91,7 +91,7 @@ impl Learner {
             heard_ms: now_ms,
             accepted: 0,
             has_promised: false,
-            is_full: false,
+            was_member: false,
             caught_up_to: Zxid(-1),
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
@@ -330,7 +330,7 @@ impl Learners {
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
         (learner.is_ours, learner.past, learner.takes_leases) =
             (info.is_ours, info.past, info.takes_leases);
-        learner.is_full = info.past.is_some_and(|past| past.is_full);
+        learner.was_member = info.past.is_some_and(|past| past.was_member);
         learner.accepted = epoch_of(packet.zxid);
         true
     }

@@ -10,9 +10,9 @@
 //! | 2T/3 | the member closes the connection | some clients have no deadline while they send |
 //! | T | the session may expire | |
 //!
-//! A healthy base is up to two round trips and two beats old. For timeouts whose third is shorter
-//! than that can be, all three deadlines are later by the same time. That time is a constant, so
-//! that members need not agree on it.
+//! Even a healthy base is up to two round trips and two beats old, which can be more than a third
+//! of a short timeout. So the first deadline is at least [`LEAST_ANSWER_MS`], and the other two
+//! move by as much. That minimum is a constant, so that members need not agree on it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -42,7 +42,7 @@ mod vote;
 pub use beat::Beat;
 pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
-pub use config_copy::{ConfigCopy, KnownConfigs};
+pub use config_copy::{ConfigCopy, DamagedCopy, KnownConfigs};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use notification::{

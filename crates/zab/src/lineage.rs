@@ -1,65 +1,74 @@
-//! Compares the histories of a leader and a learner (`committed-stays`) by the marks of their
-//! transactions: the same zxid with another mark always means two histories.
+//! Decides whether a leader's history contains what a learner knows to be committed
+//! (`committed-stays`).
+//!
+//! In plain Zab it always does. It may not after an operator has emptied, restored or copied
+//! directories, and the learner may then have the only copy of acknowledged writes. So the learner
+//! describes its history ([`Past`]), and the leader compares the marks of the transactions. The
+//! answer is [`Answer::Lacks`] only if that is proven, since it keeps the learner out of the
+//! ensemble until an operator decides.
 
 use crate::history::{History, Lookup};
 use crate::packet::{Answer, Past};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Milestone, Zxid};
 
-/// Returns the leader's answer to a learner. An established leader has every transaction that was
-/// ever committed.
+/// Returns the answer of the leader that has this history to a learner that has this past.
 pub(crate) fn compare_histories(history: &History, past: &Past, is_established: bool) -> Answer {
+    // An uncommitted tail may be missing here, but no other transaction can have its zxid.
     if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
         return Answer::Lacks;
     }
-    let Some(last_committed) = past.last_committed else {
-        // It has not seen anything committed, and may have acknowledged what was.
-        return if begins_otherwise(history, past.begin, past.last.zxid) {
-            Answer::Lacks
-        } else {
-            Answer::Unknown
-        };
+    let Some(committed) = past.last_committed else {
+        // The learner has recorded no commit. It may still have acknowledged writes that were
+        // committed, so it is not overwritten if its last epoch is provably of another history.
+        let is_other_history = epoch_began_differently(history, past.begin, past.last.zxid);
+        return if is_other_history { Answer::Lacks } else { Answer::Unknown };
     };
-    match history.seek(last_committed.zxid) {
-        Lookup::At(mark) if mark.differs(last_committed.mark) => Answer::Lacks,
-        Lookup::At(mark) if mark.is_same(last_committed.mark) => Answer::Holds,
+    match history.seek(committed.zxid) {
+        Lookup::At(mark) if mark.differs(committed.mark) => Answer::Lacks,
+        Lookup::At(mark) if mark.is_same(committed.mark) => Answer::Holds,
         Lookup::Absent => Answer::Lacks,
+        // An established leader has every transaction that its ensemble has ever committed. A
+        // candidate may merely be behind, which it learns from the learner's ACKEPOCH.
         Lookup::Beyond if is_established => Answer::Lacks,
         Lookup::Beyond => Answer::Unknown,
-        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, last_committed.zxid),
+        // One of the marks is unknown, or the transaction is no longer in memory.
+        Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, committed.zxid),
     }
 }
 
-/// Returns whether both histories know how the epoch of a transaction has begun, and it was not in
-/// the same way.
-fn begins_otherwise(history: &History, begin: Option<Milestone>, zxid: Zxid) -> bool {
-    let differ = |ours: Milestone, theirs: Milestone| {
-        ours.zxid == theirs.zxid && ours.mark.differs(theirs.mark)
+/// Returns whether the epoch of `zxid` began with another transaction here than `theirs`. False if
+/// either side does not know.
+fn epoch_began_differently(history: &History, theirs: Option<Milestone>, zxid: Zxid) -> bool {
+    let (EpochBegin::At(ours), Some(theirs)) = (history.begins().of_epoch(zxid.epoch()), theirs)
+    else {
+        return false;
     };
-    matches!((history.begins().of_epoch(zxid.epoch()), begin), (EpochBegin::At(ours), Some(theirs)) if differ(ours, theirs))
+    ours.zxid == theirs.zxid && ours.mark.differs(theirs.mark)
 }
 
-/// Returns the answer for a transaction before those in memory, by the first transaction of its
-/// epoch.
+/// Returns the answer for a committed transaction whose mark cannot be compared, by the first
+/// transaction of its epoch. `theirs` is that one in the learner's history.
 pub(crate) fn compare_epochs(
     history: &History,
-    begin: Option<Milestone>,
-    last_committed: Zxid,
+    theirs: Option<Milestone>,
+    committed: Zxid,
 ) -> Answer {
-    match (history.begins().of_epoch(last_committed.epoch()), begin) {
-        (EpochBegin::Absent, _) => Answer::Lacks,
-        _ if begins_otherwise(history, begin, last_committed) => Answer::Lacks,
-        // An epoch has one leader and one order, so the history that begins alike and goes on
-        // further holds the transaction.
-        (EpochBegin::At(ours), Some(theirs))
-            if ours.zxid == theirs.zxid
-                && ours.mark.is_same(theirs.mark)
-                && history.base().epoch() == last_committed.epoch() =>
-        {
-            Answer::Holds
-        }
-        _ => Answer::Unknown,
+    let ours = match history.begins().of_epoch(committed.epoch()) {
+        EpochBegin::At(ours) => ours,
+        EpochBegin::Absent => return Answer::Lacks,
+        EpochBegin::Unknown => return Answer::Unknown,
+    };
+    if epoch_began_differently(history, theirs, committed) {
+        return Answer::Lacks;
     }
+    // An epoch has one leader and one order. If it began alike, and this history has a later
+    // transaction of it, then it has the committed one, too. If memory begins in a later epoch, it
+    // is unknown how far this one went.
+    let began_alike =
+        theirs.is_some_and(|theirs| ours.zxid == theirs.zxid && ours.mark.is_same(theirs.mark));
+    let goes_further = history.base().epoch() == committed.epoch();
+    if began_alike && goes_further { Answer::Holds } else { Answer::Unknown }
 }
 
 #[cfg(test)]
@@ -120,7 +129,7 @@ mod tests {
                 if case.contains("another life") { 2 } else { 1 },
             );
             let past = Past {
-                is_full: true,
+                was_member: true,
                 current: 5,
                 last: milestone(last.0, last.1),
                 last_committed,

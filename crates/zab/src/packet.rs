@@ -237,7 +237,7 @@ pub(crate) const OURS: &[u8] = b"oxkeeper";
 pub struct Past {
     /// Whether the server has been part of an ensemble: it has led, or has caught up with a
     /// leader, in the epoch of its history.
-    pub is_full: bool,
+    pub was_member: bool,
     /// The epoch of its history.
     pub current: i64,
     /// Its last transaction.
@@ -264,8 +264,8 @@ pub enum Answer {
 /// What an Oxkeeper leader adds to LEADERINFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderInfo {
-    /// As [`Past::is_full`].
-    pub is_full: bool,
+    /// As [`Past::was_member`].
+    pub was_member: bool,
     /// Whether the leader is established, and needs no promise.
     pub is_established: bool,
     /// Whether the leader's history holds that of the learner.
@@ -276,18 +276,18 @@ impl LeaderInfo {
     /// Reads the data of LEADERINFO; `None` from a leader that adds nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
         let added = data?.get(4..)?.strip_prefix(OURS)?;
-        let [is_full, is_established, answer, ..] = added else { return None };
+        let [was_member, is_established, answer, ..] = added else { return None };
         let answer = match answer {
             1 => Answer::Holds,
             2 => Answer::Lacks,
             _ => Answer::Unknown,
         };
-        Some(Self { is_full: *is_full != 0, is_established: *is_established != 0, answer })
+        Some(Self { was_member: *was_member != 0, is_established: *is_established != 0, answer })
     }
 
     /// Writes the data of LEADERINFO.
     pub fn encode(&self) -> Bytes {
-        let flags = [u8::from(self.is_full), u8::from(self.is_established), self.answer as u8];
+        let flags = [u8::from(self.was_member), u8::from(self.is_established), self.answer as u8];
         Bytes::from([&PROTOCOL_VERSION.to_be_bytes()[..], OURS, &flags].concat())
     }
 }
@@ -385,7 +385,7 @@ impl Past {
         let known =
             |milestone: Milestone| Some(milestone).filter(|milestone| *milestone != NO_MILESTONE);
         Some(Self {
-            is_full: data[0] != 0,
+            was_member: data[0] != 0,
             current,
             last,
             last_committed: known(last_committed),
@@ -394,7 +394,7 @@ impl Past {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(self.is_full));
+        out.push(u8::from(self.was_member));
         out.long(self.current);
         out.extend_from_slice(&encode_milestones(&[
             self.last,

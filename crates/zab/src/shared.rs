@@ -57,7 +57,8 @@ pub(crate) struct Shared {
     committing: Option<(u64, i64)>,
     /// The end of the history that a snapshot is about to replace.
     replaced: Option<End>,
-    /// The last barrier before a truncation that is on its way to the disk, and the history then.
+    /// While a truncation is on its way to the disk: the last barrier before it, and the history as
+    /// it was.
     before_cut: Option<(u64, History)>,
     /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
     /// which has no epoch files.
@@ -67,7 +68,7 @@ pub(crate) struct Shared {
     pub standing: Standing,
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing.
-    pub is_counted: bool,
+    pub is_allowed_by_operator: bool,
     /// What the election has heard of other voters, for a new server.
     pub heard: Heard,
     /// The role ends because the leader lacks what is committed here: the election must not choose
@@ -115,7 +116,7 @@ impl Shared {
             before_cut: None,
             announced: Some(0),
             standing: durable.standing,
-            is_counted: durable.is_counted,
+            is_allowed_by_operator: durable.is_counted,
             heard: Heard::default(),
             refuses_leader: false,
             must_pause: false,
@@ -174,11 +175,14 @@ impl Shared {
     }
 
     pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
+        debug_assert!(self.history.is_next(zxid), "successor-is-next: {zxid}");
         self.announce(epoch_of(zxid));
         self.history.append(zxid, payload, &mut self.outputs);
     }
 
     pub fn truncate(&mut self, to: Milestone) {
+        // The disk refuses the truncation if its log does not reach back so far. The files then
+        // stay as they are, and memory has to return to them (`Shared::cut_refused`).
         self.before_cut.get_or_insert_with(|| (self.last_step, self.history.clone()));
         self.history.truncate(to, &mut self.outputs);
     }
@@ -203,10 +207,15 @@ impl Shared {
         }
     }
 
-    /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it, since Java
-    /// does not start if the log is ahead of `currentEpoch`. The leader's epoch would claim too
-    /// much: others would truncate what is committed (`epoch-claimed-as-proven`).
+    /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it
+    /// (`epoch-claimed-as-proven`).
     fn announce(&mut self, epoch: i64) {
+        // A catch-up logs transactions of later epochs before it raises `currentEpoch`. After a
+        // crash in between, Java refuses to start unless `currentEpoch.tmp` explains them.
+        //
+        // The announced epoch is the transaction's, and not the leader's. With the leader's epoch
+        // and half of its history, this server could win the next election, and would have the
+        // others truncate committed transactions.
         let current = self.committing.map_or(self.current, |(_, epoch)| epoch);
         if epoch > current
             && self.replaced.is_none()
@@ -230,6 +239,7 @@ impl Shared {
 
     /// Promises an epoch. Returns the barrier behind which the promise is durable.
     pub fn accept(&mut self, epoch: i64) -> u64 {
+        debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
         let step = self.barrier();
         self.accepting = Some((step, epoch));
@@ -238,6 +248,15 @@ impl Shared {
 
     /// Makes an epoch that of the history. Returns the barrier behind which it is durable.
     pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
+        debug_assert!(
+            (self.current..=self.accepted).contains(&epoch),
+            "epochs-in-order: {epoch}, with current {} and accepted {}",
+            self.current,
+            self.accepted
+        );
+        // The disk carries this out after all earlier appends. In the other order, a crash could
+        // leave the new epoch with an old history, which would win an election against members that
+        // have more (`epoch-claimed-as-proven`).
         self.replaced = None;
         self.outputs.push_back(Output::Disk(DiskStep::CommitEpoch(epoch)));
         let step = self.barrier();
@@ -348,13 +367,13 @@ impl Shared {
             .ok()
     }
 
-    /// Restores the history after a refused truncation, behind which no step was carried out. What
-    /// is not committed has to be there as well: it may still be committed, and is not in the tree.
+    /// Restores the history after a refused truncation. The disk has skipped all steps since. The
+    /// uncommitted tail returns, too: it may still be committed, and the tree does not have it.
     pub fn cut_refused(&mut self) {
         self.replaced = None;
         if let Some((_, history)) = self.before_cut.take() {
             self.history = history;
-            // The log was closed before.
+            // The log was closed, and so fsynced, before the attempt.
             self.history.note_all_durable();
         }
         self.committing = None;
@@ -371,8 +390,8 @@ impl Shared {
     }
 
     /// Returns whether the promise of this server counts, or its own vote if it leads.
-    /// `is_other_full`: the leader, or a follower of this leader, has been part of an ensemble.
-    pub fn promise_counts(&self, is_other_full: bool) -> bool {
+    /// `was_other_member`: the leader, or a follower of this leader, has been part of an ensemble.
+    pub fn promise_counts(&self, was_other_member: bool) -> bool {
         match self.standing {
             Standing::Whole => true,
             Standing::Gap if mutant!(GapVotes) => true,
@@ -385,7 +404,8 @@ impl Shared {
             // offered a later history, and no voter can be missing that has one: the ensemble is
             // new, too, or all voters were heard, or the operator has said so.
             Standing::New => {
-                let is_nobody_missing = !is_other_full || self.heard.are_all || self.is_counted;
+                let is_nobody_missing =
+                    !was_other_member || self.heard.are_all || self.is_allowed_by_operator;
                 is_nobody_missing && !self.heard.is_outbid
             }
         }
@@ -393,7 +413,7 @@ impl Shared {
 
     /// Whether this server has been part of an ensemble: it has led, or has caught up with a
     /// leader.
-    pub fn is_full(&self) -> bool {
+    pub fn was_member(&self) -> bool {
         self.standing == Standing::Whole && self.current > 0
     }
 
@@ -405,7 +425,7 @@ impl Shared {
                 EpochBegin::At(begin) => Some(begin),
                 _ => None,
             };
-        Past { is_full: self.is_full(), current: self.current, last, last_committed, begin }
+        Past { was_member: self.was_member(), current: self.current, last, last_committed, begin }
     }
 
     /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
@@ -414,7 +434,7 @@ impl Shared {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(past) = past else { return Bytes::from_static(&VERSION) };
         let answer = compare_histories(&self.history, past, is_established);
-        LeaderInfo { is_full: self.is_full(), is_established, answer }.encode()
+        LeaderInfo { was_member: self.was_member(), is_established, answer }.encode()
     }
 
     /// Returns the number of a new outgoing link.

@@ -963,7 +963,7 @@ fn another_history_is_replaced_and_not_continued() {
     ] {
         let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
         let past = Past {
-            is_full: true,
+            was_member: true,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark },
             ..Past::default()
@@ -1192,7 +1192,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
         server.from(2, packet)
     };
     let member = Past {
-        is_full: true,
+        was_member: true,
         current: 2,
         last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
         ..Past::default()
@@ -1312,8 +1312,8 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     server.done();
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
-    let says = |is_full, is_established| {
-        leader_says(5, LeaderInfo { is_full, is_established, answer: Answer::Unknown })
+    let says = |was_member, is_established| {
+        leader_says(5, LeaderInfo { was_member, is_established, answer: Answer::Unknown })
     };
     let mut server = newcomer((z(2, 3), 2));
     server.hears(says(false, false));
@@ -1336,10 +1336,10 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
 #[test]
 fn a_new_leader_counts_itself_by_the_same_rule() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
-    for (is_full, established) in [(false, true), (true, false)] {
+    for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
         let past = Past {
-            is_full,
+            was_member,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
             ..Past::default()
@@ -1377,7 +1377,7 @@ fn a_learner_keeps_what_is_committed() {
     let member = || Durable { held, ..durable(z(2, 3), 2, 2) };
     let stays_out = ["close", "look: the leader's history lacks what is committed here", "barrier"];
     let mut server = learner(member());
-    let lacks = LeaderInfo { is_full: true, is_established: true, answer: Answer::Lacks };
+    let lacks = LeaderInfo { was_member: true, is_established: true, answer: Answer::Lacks };
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
     server.done();
     // The server does not follow it again, though the others do.

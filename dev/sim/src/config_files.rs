@@ -65,10 +65,8 @@ impl ConfigFiles {
         let last_seen = disk.exists(&next).unwrap_or(false).then(|| whole(&text(&next)));
         let copy = Path::new(SNAPSHOTS).join(ConfigCopy::NAME);
         // Like the server, ignores a damaged copy.
-        let copy = disk
-            .read(&copy)
-            .ok()
-            .and_then(|bytes| ConfigCopy::parse(std::str::from_utf8(&bytes).ok()?).ok());
+        let copy =
+            disk.read(&copy).ok().and_then(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok());
         let known = ConfigCopy::begin(me, config, last_seen, copy);
         let (dynamic, at_once) =
             DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());

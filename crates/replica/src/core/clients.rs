@@ -23,7 +23,7 @@ pub(super) struct Clients {
     /// Sessions heard from since the last report to the leader, with their timeouts in
     /// milliseconds.
     pub touched: HashMap<SessionId, i32>,
-    /// Sessions kept over an election that have not written since.
+    /// Sessions kept over an election whose connections have not been found open since.
     pub unproven: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
     strayed: HashSet<SessionId>,

@@ -1,12 +1,22 @@
 //! Clients and their requests between two leaders. Connections stay open, reads go on, and what
 //! needs a leader waits.
 //!
-//! The queue of requests outlives the role. A new leader's history answers those whose transactions
-//! it holds; the others were never carried out and never will be, so they are handed on.
+//! ZooKeeper closes all connections at an election. Here the clients are *kept*, and the queue of
+//! their requests outlives the role:
+//!
+//! 1. [`Core::end_role`] keeps the requests in flight, and sets the deadlines after which clients
+//!    are disconnected after all. New requests are *held*.
+//! 2. While the member catches up with the next leader, [`Core::is_settled_by`] recognises the
+//!    transactions of those requests, which are answered as usual.
+//! 3. [`Core::settle`] checks that no other request in flight can ever be committed. If it cannot
+//!    tell, all clients are disconnected.
+//! 4. [`Core::resume`] asks the fronts which connections are still open, and [`Core::still_open`]
+//!    hands their requests on to the new leader.
+//!
 //! `docs/internals/consensus.md` has the invariants.
 
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
-use crate::apply::{Commit, Origin, Outcome};
+use crate::apply::{Commit, Outcome};
 use crate::inbox::{Item, Service};
 use crate::outcome;
 use crate::request::{ConnId, Now, Write};
@@ -23,43 +33,44 @@ use std::collections::BTreeMap;
 /// The largest request that goes to a second leader, with the identities of its client.
 const MOST_HANDED_ON_BYTES: usize = 64 << 10;
 
-/// A request that waits for a leader, or for the word that its client is still connected.
+/// A request that waits for a leader, or for its front to confirm that the client is still
+/// connected.
 enum Held {
     /// `is_again`: an earlier leader has got it and has not carried it out.
     Write { write: Write, is_again: bool },
     /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is
     /// closed, as by ZooKeeper.
     Dropped,
-    /// Needs no leader, and keeps its place behind such a write.
+    /// Its answer is known, but must not overtake an earlier write of the connection.
     Answer(InFlight),
 }
 
 /// What waits for a leader. The back-pressure on the connections bounds it.
 #[derive(Default)]
 pub(super) struct Keeping {
-    /// How long after the last word of a leader clients are kept, milliseconds; 0: not at all.
+    /// How long clients are kept after a leader was last confirmed, milliseconds; 0: not at all.
     limit_ms: u64,
-    /// When all clients are let go if there is no leader before, milliseconds of the monotonic
-    /// clock.
+    /// When all clients are disconnected unless a leader is found, milliseconds of the monotonic
+    /// clock. `Some` while clients wait for a leader.
     until_ms: Option<u64>,
     /// How long they are kept without the prospect of a leader, milliseconds.
     patience_ms: u64,
     /// After a role without a lease: sessions that another leader may end earlier, by the time when
-    /// they are let go.
+    /// their clients are disconnected.
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
     /// The last transaction that was given to the tree.
     committed: Zxid,
-    /// Clients that ask for a session.
-    asked: Vec<Input>,
+    /// Held requests to open or resume a session.
+    session_requests: Vec<Input>,
     held: BTreeMap<ConnId, Vec<Held>>,
 }
 
 /// Settings and time.
 impl Core {
-    /// Keeps clients connected without a leader until so long after the last word of one, and lets
-    /// new ones wait for as long.
+    /// Keeps clients connected for up to `limit_ms` after a leader was last confirmed, and lets new
+    /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
         (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
@@ -73,7 +84,8 @@ impl Core {
         next_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
     }
 
-    /// Lets clients go that have waited for too long, or wait in vain (`waiting-can-pay`).
+    /// Disconnects clients that have waited for too long, or have no prospect of a leader
+    /// (`waiting-can-pay`).
     pub(super) fn end_waiting(&mut self, now: Now) {
         while let Some(entry) =
             self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
@@ -86,18 +98,18 @@ impl Core {
         }
         if self.keeping.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
             info!("There has been no leader for too long: clients are disconnected");
-            self.let_go(Service::None);
+            self.disconnect_all(Service::None);
         }
-        let is_in_vain = |_: &mut u64| {
+        let is_hopeless = |_: &mut u64| {
             self.zab.without_prospect_ms(now.mono_ms) >= self.keeping.patience_ms
                 && !mutant!(WaitsWithoutProspect)
         };
-        if self.keeping.until_ms.take_if(is_in_vain).is_some() {
+        if self.keeping.until_ms.take_if(is_hopeless).is_some() {
             info!(
                 "No election is within reach, and no leader can be joined: clients are \
                  disconnected"
             );
-            self.let_go(Service::None);
+            self.disconnect_all(Service::None);
         }
     }
 }
@@ -122,11 +134,12 @@ impl Core {
         let until_ms = confirmed_ms + self.keeping.limit_ms;
         let is_in_time = self.keeping.limit_ms > 0 && until_ms > now.mono_ms;
         match role {
-            // Nobody was served since the last election. Clients of the time before stay.
+            // This role has ended before it served. Clients kept from an earlier one stay, with the
+            // deadlines that they have.
             Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.limit_ms > 0 => {
                 return;
             }
-            Role::Learning(learning) if is_in_time => self.keep_questions(learning),
+            Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
             Role::Leading if is_in_time => self.keep_own_clients(),
             Role::Looking
             | Role::ReadOnly
@@ -136,7 +149,7 @@ impl Core {
             | Role::Learning(_) => {
                 let waits = self.keeping.limit_ms > 0;
                 self.keeping.until_ms = waits.then_some(now.mono_ms + self.keeping.limit_ms);
-                return self.let_go(if waits { Service::Waiting } else { Service::None });
+                return self.disconnect_all(if waits { Service::Waiting } else { Service::None });
             }
         }
         self.keep_requests();
@@ -168,21 +181,22 @@ impl Core {
         }
     }
 
-    /// Lets the clients of a learner ask the next leader for their sessions.
-    fn keep_questions(&mut self, learning: Learning) {
-        let mut questions: Vec<_> = learning.returning.into_iter().collect();
-        questions.sort_by_key(|(session, _)| *session);
-        for (session, waiting) in questions {
+    /// Holds the requests to resume a session that the last leader has not answered.
+    fn hold_revalidations(&mut self, learning: Learning) {
+        let mut returning: Vec<_> = learning.returning.into_iter().collect();
+        returning.sort_by_key(|(session, _)| *session);
+        for (session, waiting) in returning {
             let inputs = waiting.into_iter().map(|(connection, timeout_ms)| Input::ReopenSession {
                 connection,
                 session,
                 timeout_ms,
             });
-            self.keeping.asked.extend(inputs);
+            self.keeping.session_requests.extend(inputs);
         }
     }
 
-    /// Takes the clients of a leader for those of a learner.
+    /// Moves a leader's clients from its session tracker, which ends with the term, to the table
+    /// that a learner uses.
     fn keep_own_clients(&mut self) {
         let last = self.zab.last_logged();
         for (session, connection, timeout_ms) in self.sessions.connections() {
@@ -201,14 +215,15 @@ impl Core {
         self.options.reports.begin();
     }
 
-    /// Drops the requests in flight for which no client here waits, and those whose answer may rest
-    /// on what is lost with the role.
+    /// Drops the requests in flight for which no client here waits, and those whose answer may be
+    /// wrong under the next leader.
     fn keep_requests(&mut self) {
         for entry in std::mem::take(&mut self.in_flight) {
             match (&entry.awaits, &entry.origin) {
                 (Awaits::Returned(_), _) => {}
                 (_, None) => {
-                    // The upgrade of a local session.
+                    // If this upgrades a local session, it is unknown whether the session is global
+                    // now.
                     if let Some(connection) =
                         entry.opens.and_then(|session| self.clients.remove(session))
                     {
@@ -216,6 +231,8 @@ impl Core {
                     }
                     continue;
                 }
+                // The proposal that closes the session may be lost with the role. A client that is
+                // told "expired" gives up a session which would then still be alive.
                 (Awaits::Turn(ErrorCode::SESSION_EXPIRED), Some(origin)) => {
                     let connection = origin.connection;
                     self.forget_write(connection);
@@ -238,20 +255,20 @@ impl Core {
     }
 
     /// Drops all requests and disconnects all clients, who must treat their writes as undecided.
-    pub(super) fn let_go(&mut self, service: Service) {
-        let held = std::mem::take(&mut self.keeping.held)
-            .into_iter()
-            .flat_map(|(connection, held)| held.into_iter().map(move |_| connection));
-        let is_counted = |origin: &Origin| origin.op != OpCode::CREATE_SESSION;
-        let in_flight = std::mem::take(&mut self.in_flight)
-            .into_iter()
-            .filter_map(|entry| entry.origin)
-            .filter(is_counted);
-        for connection in in_flight.map(|origin| origin.connection).chain(held).collect::<Vec<_>>()
-        {
-            self.forget_write(connection);
+    pub(super) fn disconnect_all(&mut self, service: Service) {
+        // Fronts count unanswered writes for back-pressure, so each one has to be released. A
+        // request for a new session is not counted.
+        for entry in std::mem::take(&mut self.in_flight) {
+            if let Some(origin) = entry.origin
+                && origin.op != OpCode::CREATE_SESSION
+            {
+                self.forget_write(origin.connection);
+            }
         }
-        self.keeping.asked.clear();
+        for (connection, held) in std::mem::take(&mut self.keeping.held) {
+            held.iter().for_each(|_| self.forget_write(connection));
+        }
+        self.keeping.session_requests.clear();
         self.keeping.ends.clear();
         self.clients = Default::default();
         // As in Java, local sessions end with the role. A client that resumes one learns that it
@@ -261,15 +278,16 @@ impl Core {
         self.outputs.push_back(Output::Serve(service));
     }
 
-    /// Lets all kept clients go, since the server begins to serve reads only.
+    /// Disconnects all kept clients, since the server begins to serve reads only.
     pub(super) fn stop_keeping(&mut self) {
         if self.keeping.until_ms.take().is_some() {
-            self.let_go(Service::Waiting);
+            self.disconnect_all(Service::Waiting);
         }
     }
 
-    /// Lets all kept clients go before a disk step that replaces the tree: transactions are
-    /// skipped, and with them events and answers (`only-forward`).
+    /// Disconnects all kept clients before a disk step that replaces the tree (`only-forward`). The
+    /// tree would jump over transactions, so watches would miss their events and requests their
+    /// answers.
     pub(super) fn check_step(&mut self, step: &DiskStep) {
         let replaces_tree = match step {
             DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
@@ -280,23 +298,23 @@ impl Core {
             | DiskStep::Barrier(_) => false,
         };
         if self.keeping.until_ms.is_some() && replaces_tree && !mutant!(KeptOverSnapshot) {
-            self.let_go(Service::Waiting);
+            self.disconnect_all(Service::Waiting);
         }
     }
 }
 
 /// What clients want while there is no leader.
 impl Core {
-    /// Lets a client wait that asks for a session.
-    pub(super) fn hold_question(&mut self, connection: ConnId, question: Input) {
+    /// Holds a request to open or resume a session, or refuses it if clients do not wait here.
+    pub(super) fn hold_session_request(&mut self, connection: ConnId, request: Input) {
         match self.keeping.until_ms {
-            Some(_) => self.keeping.asked.push(question),
+            Some(_) => self.keeping.session_requests.push(request),
             None => self.close(connection),
         }
     }
 
-    /// Returns whether a write has to wait for a leader, or for the word that its client is still
-    /// connected.
+    /// Returns whether a write has to wait for a leader, or for its front to confirm that the
+    /// client is still connected.
     #[inline]
     pub(super) fn must_wait(&self, write: &Write) -> bool {
         (!self.keeping.held.is_empty() && self.keeping.held.contains_key(&write.connection))
@@ -344,14 +362,14 @@ impl Core {
 
 /// The next leader.
 impl Core {
-    /// Returns whether a transaction of the next leader's history is that of the first request in
-    /// flight. What is before that in the queue is answered first.
+    /// Returns whether a transaction of the next leader's history is that of the oldest undecided
+    /// write. If so, the entries before that write are answered.
     pub(super) fn is_settled_by(&mut self, zxid: Zxid, header: &TxnHeader, payload: &[u8]) -> bool {
         self.keeping.committed = zxid;
         let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
         let Some(at) = self.in_flight.iter().position(is_open) else { return false };
         let entry = &self.in_flight[at];
-        let is_it = match entry.awaits {
+        let is_its_txn = match entry.awaits {
             Awaits::Txn(proposed) => proposed == zxid,
             _ if mutant!(HandedOnThoughCommitted) => false,
             // `own-answer`: session and cxid alone do not identify a request, since a client may
@@ -361,12 +379,13 @@ impl Core {
                     && outcome::fits(entry.op(), &entry.body, payload)
             }
         };
-        // Only the leader of that epoch can have made it.
-        if !is_it || i64::from(zxid.epoch()) != self.keeping.epoch {
+        // The request went to the leader of one epoch. A lookalike in another epoch is a later
+        // request of a client that has moved.
+        if !is_its_txn || i64::from(zxid.epoch()) != self.keeping.epoch {
             return false;
         }
-        // A leader proposes a write after it has got the syncs before it, so all that these ask for
-        // comes earlier.
+        // The leader got each earlier `sync` before it proposed this write. So everything that
+        // these wait for precedes the write, and is committed here by now.
         for sync in
             self.in_flight.range_mut(..at).filter(|entry| matches!(entry.awaits, Awaits::Sync))
         {
@@ -376,10 +395,12 @@ impl Core {
         true
     }
 
-    /// Begins to serve as a learner. If it is the last leader again, that one may not have read all
-    /// that was sent to it before. It no longer reads the old link, so what it has not proposed
-    /// before the answer to a `sync` never will be.
+    /// Begins to serve as a learner.
     pub(super) fn begin_learning(&mut self, now: Now, tree: &Tree) {
+        // Back at the same leader, the history does not settle the requests in flight: the leader
+        // may have read one from the old link and not proposed it yet. It reads nothing more from
+        // that link, though. So a `sync` on the new link flushes its queue: what is not committed
+        // here when the answer comes never will be.
         let is_same_leader =
             self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
         if is_same_leader && self.zab.settles_by_sync() && !self.is_settled() {
@@ -391,19 +412,20 @@ impl Core {
         self.learn(now, tree);
     }
 
-    /// Serves as a learner, now that nothing of the time before is open.
+    /// Serves as a learner, now that the fate of every earlier request is known.
     pub(super) fn learn(&mut self, now: Now, tree: &Tree) {
         self.role = Role::Learning(Learning::default());
         self.resume(now, tree);
     }
 
-    /// Begins a term: lets the clients of the time before go unless its history holds all that will
-    /// ever be of their requests (`settled-first`).
+    /// Begins a term. Kept clients are disconnected if one of their requests might still be
+    /// committed elsewhere (`settled-first`).
     pub(super) fn settle(&mut self) {
         if self.keeping.until_ms.is_some() && !self.is_settled() {
-            // The leader still has to learn that it was heard from them.
+            // The next report must still name their sessions. The clients were answered until now,
+            // so the leader has to count their timeouts from here.
             let touched = std::mem::take(&mut self.clients.touched);
-            self.let_go(Service::Waiting);
+            self.disconnect_all(Service::Waiting);
             self.clients.touched = touched;
         }
         self.keeping.epoch = self.zab.epoch();
@@ -419,22 +441,29 @@ impl Core {
         (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
     }
 
-    /// Goes on with the clients of the time before the election.
+    /// Serves the kept clients again.
     pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
-        (self.keeping.until_ms, self.keeping.ends, self.keeping.patience_ms) =
-            (None, BTreeMap::new(), WITHOUT_PROSPECT_MS);
+        debug_assert!(
+            self.in_flight.is_empty() || self.keeping.epoch == self.zab.epoch(),
+            "settled-first: requests of epoch {} are unsettled",
+            self.keeping.epoch
+        );
+        self.keeping.until_ms = None;
+        self.keeping.ends.clear();
+        self.keeping.patience_ms = WITHOUT_PROSPECT_MS;
         self.outputs.push_back(Output::Serve(Service::Full));
         self.let_in();
         self.clients.begin_term();
+        // Requests in flight are older than those held during the election, so they go first.
         let later = std::mem::take(&mut self.keeping.held);
         for entry in std::mem::take(&mut self.in_flight) {
-            self.take_back(entry);
+            self.hold_again(entry);
         }
         for (connection, held) in later {
             self.keeping.held.entry(connection).or_default().extend(held);
         }
-        for question in std::mem::take(&mut self.keeping.asked) {
-            match question {
+        for request in std::mem::take(&mut self.keeping.session_requests) {
+            match request {
                 Input::OpenSession { connection, timeout_ms } => {
                     self.open_by_role(now, tree, connection, timeout_ms)
                 }
@@ -444,6 +473,8 @@ impl Core {
                 other => unreachable!("{other:?} asks for no session"),
             }
         }
+        // A client may have closed its connection and moved on while the close is still unread.
+        // Only its front can tell, so nothing is handed on before that has looked (`newest-home`).
         for connection in self.keeping.held.keys().copied().collect::<Vec<_>>() {
             self.ask_if_open(connection);
         }
@@ -456,8 +487,8 @@ impl Core {
         }
     }
 
-    /// Takes a request back that will never be carried out for the last leader.
-    fn take_back(&mut self, entry: InFlight) {
+    /// Holds a request in flight that the last leader has not carried out, and never will.
+    fn hold_again(&mut self, entry: InFlight) {
         if let Awaits::Returned(connection) = entry.awaits {
             let outcome = Outcome::EarlierWritesApplied { connection };
             return self.add_commit(Commit { outcome, origin: None, close: None });
@@ -469,7 +500,7 @@ impl Core {
             if let Ok(CreateSessionTxn { time_out: timeout_ms }) =
                 CreateSessionTxn::read(&mut Reader::new(&entry.body))
             {
-                self.keeping.asked.push(Input::OpenSession { connection, timeout_ms });
+                self.keeping.session_requests.push(Input::OpenSession { connection, timeout_ms });
             }
             return;
         }
@@ -493,18 +524,13 @@ impl Core {
         self.keeping.held.entry(connection).or_default().push(held);
     }
 
-    /// Goes on with the writes of a client that has not left. Those of one that has written
-    /// elsewhere since would undo what came later (`newest-home`).
+    /// Hands on the held requests of a connection that its front has found open.
     pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
         if !matches!(self.role, Role::Leading | Role::Learning(_)) {
             return;
         }
-        if self
-            .keeping
-            .held
-            .get(&connection)
-            .is_some_and(|held| held.iter().any(|held| matches!(held, Held::Dropped)))
-        {
+        let is_dropped = |held: &Held| matches!(held, Held::Dropped);
+        if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
             // The requests stay here until the connection has ended, so that none behind the
             // dropped one is carried out.
             info!(
@@ -528,6 +554,7 @@ impl Core {
             return self.close(connection);
         }
         self.clients.unproven.remove(&session);
+        // `owner-follows`: a new leader knows no owner until a session's first write.
         if matches!(self.role, Role::Leading)
             && self.sessions.get(session).is_some_and(|session| session.owner.is_none())
         {

@@ -73,8 +73,8 @@ enum Role {
     Elected(Vec<LearnerRequest>),
     /// Leader, or a server alone.
     Leading,
-    /// Learner that has come back to the leader which it had lost. That one may still carry out
-    /// requests of the time before.
+    /// Learner that has reconnected to the same leader, which may still carry out requests from the
+    /// old link.
     Returning,
     /// Follower or observer.
     Learning(Learning),
@@ -90,7 +90,7 @@ pub struct Core {
     overlay: Overlay,
     /// Global sessions. Empty on learners, where the leader tracks them.
     sessions: SessionTracker,
-    /// Clients of a learner, and on a leader those from before its election.
+    /// Clients of a learner, and on a leader those kept over its election.
     clients: Clients,
     keeping: Keeping,
     cxids: Cxids,
@@ -366,7 +366,10 @@ impl Core {
             Role::Leading => self.open_session(now, connection, timeout_ms),
             Role::Learning(_) => self.forward_session(now, tree, connection, timeout_ms),
             Role::Looking | Role::Elected(_) | Role::Returning => {
-                self.hold_question(connection, Input::OpenSession { connection, timeout_ms });
+                self.hold_session_request(
+                    connection,
+                    Input::OpenSession { connection, timeout_ms },
+                );
             }
         }
     }
@@ -387,7 +390,7 @@ impl Core {
             Role::Leading => self.reopen_session(now, tree, connection, session, timeout_ms),
             Role::Learning(_) => self.revalidate(connection, session, timeout_ms),
             Role::Looking | Role::Elected(_) | Role::Returning => {
-                self.hold_question(
+                self.hold_session_request(
                     connection,
                     Input::ReopenSession { connection, session, timeout_ms },
                 );

@@ -63,7 +63,8 @@ impl LeaseView {
         self.age_ms(now) < lease::answer_ms(timeout_ms.unsigned_abs().into())
     }
 
-    /// The age of the base when it is read next, so that no deadline is overstepped.
+    /// Returns the age that the base will have at the next look, so that deadlines are met early
+    /// rather than late.
     fn age_ms(&self, now: Now) -> u64 {
         (now.mono_ms + STALE_INTERVAL_MS).saturating_sub(self.base_ms)
     }

@@ -224,7 +224,7 @@ impl Following {
         let times = before.map_or(1, |(.., times)| times + 1);
         self.suspect = Some((zxid, by, times));
         let is_proven = self.is_upstream_ours || times >= PROOF;
-        if !is_proven || !self.is_patched || shared.left_for_snapshot == Some(self.epoch) {
+        if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }
         warn!(

@@ -23,10 +23,11 @@ impl Following {
     ) -> Result<(), Reason> {
         let last = self.common.unwrap_or(shared.history.last_logged());
         let milestones = || packet::decode_milestones(packet.data.as_deref());
-        self.is_patched = packet.kind != PacketKind::SNAP && self.reported == last;
-        if shared.has_diverged && self.is_patched {
-            // ACKEPOCH had to name the history, so that the promise counted. The leader may send
-            // its own now.
+        self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
+        if shared.has_diverged && self.is_continued {
+            // The tree here is wrong, and a DIFF or TRUNC would preserve it. ACKEPOCH had to name
+            // the true end of the log for the promise to count. On a second link it need not, and
+            // can ask for a snapshot.
             self.ask_for_snapshot(now_ms, shared);
             return Ok(());
         }
@@ -53,7 +54,9 @@ impl Following {
                 if packet.zxid > self.reported || packet.zxid.0 < 0 {
                     return Err("the leader cuts what we do not have");
                 }
-                // An observer master may be behind the one that has fed this observer before.
+                // `committed-stays`, also under a Java leader, which has not compared the
+                // histories. Observers are exempt: an observer master may be behind the one that
+                // has fed this observer before.
                 if !self.is_observer
                     && shared
                         .history
@@ -76,8 +79,8 @@ impl Following {
                     self.ask_for_snapshot(now_ms, shared);
                     return Ok(());
                 }
-                // After a start only the end of our history is in memory, so the disk compares once
-                // more.
+                // After a restart only the end of the history is in memory, so the check above may
+                // have found nothing. The disk gets the mark and compares it with the log.
                 let mark = milestones()
                     .first()
                     .filter(|cut| cut.zxid == packet.zxid)
@@ -106,9 +109,12 @@ impl Following {
     }
 
     /// Returns whether a Java leader may send a DIFF in place of this snapshot, if it hears only of
-    /// what is committed here. Once it has proposed something it truncates nobody who has a tail of
-    /// an earlier epoch.
+    /// what is committed here.
     fn may_hide_tail(&self, shared: &Shared) -> bool {
+        // Once a Java leader has proposed something, it answers a tail of an earlier epoch with
+        // SNAP instead of TRUNC. A snapshot would disconnect all kept clients (`only-forward`). So
+        // the learner connects again, names its last committed transaction, and removes the tail
+        // itself (`compare_tail`).
         let has_tail =
             shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
         has_tail
@@ -127,10 +133,12 @@ impl Following {
         }
     }
 
-    /// Compares a transaction of the upstream with the tail here of which it was not told, and
-    /// removes that from the first difference on. What is equal stays: it may be committed, and
-    /// must not be forgotten for a moment.
+    /// Compares a transaction of the upstream with the hidden tail, and truncates that at the first
+    /// difference.
     pub(super) fn compare_tail(&mut self, shared: &mut Shared, zxid: Zxid, payload: &[u8]) {
+        // Truncating the whole tail and logging it again would be simpler. But this server has
+        // acknowledged it, so it may be committed, and a crash in between would leave less than a
+        // quorum with it.
         let Some(common) = self.common.filter(|common| *common < zxid) else { return };
         let ours = shared.history.tail_after(common).next();
         let is_same = ours.is_some_and(|(at, ours)| {
@@ -217,6 +225,8 @@ impl Following {
         if packet.zxid != epoch_zxid(self.epoch) {
             return Err("NEWLEADER of another epoch");
         }
+        // This is the last moment to refuse. A snapshot is only staged so far, and the old files
+        // still count if the role ends here (`staged-until-complete`).
         if !self.is_observer {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
@@ -249,8 +259,10 @@ impl Following {
     /// Acknowledges NEWLEADER, when first the history and then the epoch are durable
     /// (`durable-before-acknowledged`).
     pub(super) fn settled(&mut self, now_ms: u64, shared: &mut Shared) {
+        debug_assert_eq!(shared.current, self.epoch, "durable-before-acknowledged: NEWLEADER");
+        // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;
-        shared.has_diverged &= self.is_patched;
+        shared.has_diverged &= self.is_continued;
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Settled;
         self.heard(now_ms, shared);
@@ -258,6 +270,7 @@ impl Following {
     }
 
     fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
+        debug_assert!(!shared.is_replacing(), "staged-until-complete");
         // Java's followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Serving;
@@ -265,11 +278,11 @@ impl Following {
         shared.commit_through(self.committed);
         shared.history.settle();
         let counts = &mut shared.counts;
-        *(if self.is_observer {
-            &mut counts.observer_syncs
+        if self.is_observer {
+            counts.observer_syncs += 1;
         } else {
-            &mut counts.follower_syncs
-        }) += 1;
+            counts.follower_syncs += 1;
+        }
         counts.last_sync_ms = now_ms.saturating_sub(self.began_ms);
         info!(
             "Up to date with leader {} in epoch {:x} at {}",

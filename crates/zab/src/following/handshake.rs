@@ -83,7 +83,8 @@ impl Following {
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_ours = info.is_some();
-        self.is_upstream_full = info.map_or(shared.heard.leader_epoch > 0, |info| info.is_full);
+        self.was_upstream_member =
+            info.map_or(shared.heard.leader_epoch > 0, |info| info.was_member);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
         self.check_committed(shared, info.map_or(Answer::Unknown, |info| info.answer))?;
         // An observer's promise elects nobody. Binding it to a later epoch than that of its history
@@ -140,21 +141,22 @@ impl Following {
         Err("the leader's history lacks what is committed here")
     }
 
-    /// Answers LEADERINFO when the promise is durable. The answer cannot be taken back, so a new
-    /// server first waits for voters that it has not heard: they may have a history that the leader
-    /// lacks.
+    /// Answers LEADERINFO, now that the promise is durable.
     pub(super) fn promise(&mut self, now_ms: u64, shared: &mut Shared) {
-        let counts = shared.promise_counts(self.is_upstream_full);
-        let is_everybody_known =
-            shared.standing != Standing::New || shared.is_counted || shared.heard.are_all;
-        if self.is_observer
-            || self.is_upstream_established
-            || (counts && is_everybody_known)
-            || shared.standing == Standing::Gap
-        {
+        let counts = shared.promise_counts(self.was_upstream_member);
+        // The answer cannot be taken back. After a power cut, a new server and a stale one may be
+        // up a moment before the voter that has the latest writes, and would elect a leader without
+        // them. So a new server waits up to a tick for the voters that it has not heard
+        // (`newcomer-waits`), unless its answer cannot elect anybody.
+        let is_everybody_known = shared.standing != Standing::New
+            || shared.is_allowed_by_operator
+            || shared.heard.are_all;
+        let elects_nobody =
+            self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
+        if elects_nobody || (counts && is_everybody_known) {
             self.acknowledge_epoch(shared, if counts { shared.current } else { -1 });
         } else {
-            self.stage = Stage::Weighing {
+            self.stage = Stage::AwaitingVoters {
                 until_ms: now_ms + shared.options.tick_ms,
                 was_outbid: shared.heard.is_outbid,
             };
@@ -167,8 +169,8 @@ impl Following {
     /// # Errors
     /// A voter has a later history than this leader, and can lead in its place.
     pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let Stage::Weighing { until_ms, was_outbid } = self.stage else { return Ok(()) };
-        let counts = shared.promise_counts(self.is_upstream_full);
+        let Stage::AwaitingVoters { until_ms, was_outbid } = self.stage else { return Ok(()) };
+        let counts = shared.promise_counts(self.was_upstream_member);
         if shared.heard.is_outbid && !was_outbid {
             return Err("a voter has a later history than the leader");
         }
@@ -188,8 +190,14 @@ impl Following {
 
     /// Sends ACKEPOCH with the epoch of the history, or with -1 for a promise that does not count.
     fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
-        // A promise that counts must name the history, so that the leader knows whether it lacks
-        // any of it.
+        debug_assert!(
+            current == -1 || shared.accepted == self.epoch,
+            "epoch-promised-once: the promise of {} is not durable",
+            self.epoch
+        );
+        // A promise that counts must name the true end of the log, so that the candidate can check
+        // that it lacks nothing. One that does not count may name less: zxid 0 makes the leader
+        // send a snapshot, and `common` hides a tail from a Java leader.
         self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };

@@ -68,8 +68,7 @@ impl Leading {
             || mutant!(StrangerDeposes)
     }
 
-    /// Chooses the epoch above all that a quorum has promised, once a quorum has connected. All
-    /// promise it at the same time: if this server forgets its own, it has not led in that epoch.
+    /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
     pub(super) fn discover(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
@@ -96,6 +95,9 @@ impl Leading {
                 ..shared.config.clone()
             });
         }
+        // LEADERINFO goes out while this promise is still on its way to the disk, so that the
+        // fsyncs of all members overlap. That is safe, since `finish_discovery` waits for it: if a
+        // crash loses the promise, this server has not led in that epoch.
         shared.accept(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
@@ -145,13 +147,15 @@ impl Leading {
         let learner = &mut self.learners[at];
         learner.last = packet.zxid;
         learner.stage = Stage::Promised;
-        learner.is_full |= learner.past.is_none() && current > 0;
+        learner.was_member |= learner.past.is_none() && current > 0;
         if self.phase != Phase::Promises {
             self.catch_up(now_ms, shared, at);
             return Ok(());
         }
         // -1 is the answer of a server whose promise does not count.
         if current != -1 {
+            // The election should have chosen the latest history, but votes can be stale. The
+            // promise of a learner that has more must not help to truncate what it has.
             let ours = (shared.current, shared.history.last_logged());
             if (i64::from(current), packet.zxid) > ours {
                 if shared.standing == Standing::New
@@ -176,7 +180,7 @@ impl Leading {
     /// rule as its promise would (`newcomer-waits`).
     fn is_promised(&self, shared: &Shared) -> bool {
         let is_own_counted = shared.promise_counts(
-            self.learners.iter().any(|learner| learner.is_full && !learner.is_observer),
+            self.learners.iter().any(|learner| learner.was_member && !learner.is_observer),
         );
         let has_promised =
             |sid| self.learners.iter().any(|learner| learner.sid == sid && learner.has_promised);
@@ -246,6 +250,10 @@ impl Leading {
         {
             return;
         }
+        debug_assert!(
+            shared.current == self.epoch && shared.history.durable() >= self.initial,
+            "durable-before-acknowledged: the leader's own history and epoch"
+        );
         self.phase = Phase::Established;
         (self.established_ms, self.confirmed_ms) = (now_ms, now_ms);
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
