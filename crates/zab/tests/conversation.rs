@@ -21,6 +21,9 @@ const TICK_MS: u64 = 1000;
 const INIT_LIMIT: u32 = 10;
 const SYNC_LIMIT: u32 = 5;
 
+/// No output.
+const NOTHING: [&str; 0] = [];
+
 const fn z(epoch: u32, counter: u32) -> Zxid {
     Zxid::new(epoch, counter)
 }
@@ -42,6 +45,10 @@ struct Server {
 }
 
 impl Server {
+    fn new(peer: Peer, now_ms: u64) -> Self {
+        Self { peer, now_ms, step: 0, dialled: LinkId(0) }
+    }
+
     fn member(me: i64, config: &Config, durable: Durable, cache_entries: usize) -> Self {
         Self::member_with(
             config,
@@ -59,12 +66,7 @@ impl Server {
             ..options
         };
         let now_ms = 10_000;
-        Self {
-            peer: Peer::member(options, config.clone(), durable, now_ms),
-            now_ms,
-            step: 0,
-            dialled: LinkId(0),
-        }
+        Self::new(Peer::member(options, config.clone(), durable, now_ms), now_ms)
     }
 
     /// Returns its outputs as lines, without notifications.
@@ -208,6 +210,23 @@ impl Server {
         self.give(Input::Notification { from: Sid(from), message })
     }
 
+    /// Tells it that server 3 leads and server 2 follows.
+    fn finds_leader(&mut self) -> Vec<String> {
+        self.notification(3, PeerState::Leading, 3, z(9, 9), 9);
+        self.notification(2, PeerState::Following, 3, z(9, 9), 9)
+    }
+
+    /// Opens the link that it has dialled.
+    fn link_up(&mut self) -> Vec<String> {
+        self.give(Input::LinkUp { link: self.dialled })
+    }
+
+    /// Lets it promise the leader's epoch, durably.
+    fn promises(&mut self, epoch: u32) {
+        self.hears(leader_info(epoch));
+        self.done();
+    }
+
     fn propose(&mut self) -> Vec<String> {
         let zxid = self.peer.next_zxid();
         self.give(Input::Propose { zxid, payload: payload(zxid) })
@@ -247,12 +266,10 @@ fn learner(durable: Durable) -> Server {
 fn learner_with(durable: Durable, options: PeerOptions) -> Server {
     let accepted = durable.accepted;
     let mut server = Server::member_with(&three(), durable, options);
-    assert_eq!(server.wants(), [""; 0]);
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), ["dial 3"]);
+    assert_eq!(server.wants(), NOTHING);
+    assert_eq!(server.finds_leader(), ["dial 3"]);
     assert_eq!(server.peer.role(), Role::Following);
-    let link = server.dialled;
-    let hello = server.give(Input::LinkUp { link });
+    let hello = server.link_up();
     assert_eq!(hello, [format!("FOLLOWERINFO {accepted}:0 86 bytes")]);
     server
 }
@@ -265,7 +282,7 @@ fn new_leader(epoch: u32) -> Packet {
     Packet::with_data(PacketKind::NEWLEADER, z(epoch, 0), Bytes::from_static(b"version=0"))
 }
 
-/// Returns a follower at 2:3 that leader 3 has synchronised in epoch 5.
+/// Returns a follower at 2:3 that has caught up with leader 3 in epoch 5.
 fn serving() -> Server {
     let mut server = learner(durable(z(2, 3), 2, 2));
     assert_eq!(brought_up(&mut server), ["ACK 5:0", "serve"]);
@@ -273,8 +290,7 @@ fn serving() -> Server {
 }
 
 fn brought_up(server: &mut Server) -> Vec<String> {
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     server.hears_plain(PacketKind::DIFF, z(2, 3));
     server.hears(new_leader(5));
     server.done();
@@ -286,25 +302,25 @@ fn a_follower_is_brought_up_by_diff() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     assert_eq!(server.hears(leader_info(5)), ["accept 5", "barrier"]);
     assert_eq!(server.done(), ["ACKEPOCH 2:3 2"]);
-    assert_eq!(server.hears_plain(PacketKind::DIFF, z(4, 1)), [""; 0]);
+    assert_eq!(server.hears_plain(PacketKind::DIFF, z(4, 1)), NOTHING);
     assert_eq!(server.proposed(z(2, 4)), ["append 2:4"]);
     assert_eq!(
         server.hears_plain(PacketKind::COMMIT, z(2, 4)),
-        [""; 0],
+        NOTHING,
         "nothing reaches the tree before UPTODATE"
     );
     assert_eq!(
         server.proposed(z(2, 4)),
-        [""; 0],
-        "a proposal that the synchronisation held already"
+        NOTHING,
+        "a proposal that the catch-up has brought already"
     );
     assert_eq!(server.proposed(z(4, 1)), ["announce 4", "append 4:1"]);
-    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(4, 1)), [""; 0]);
+    assert_eq!(server.hears_plain(PacketKind::COMMIT, z(4, 1)), NOTHING);
     assert_eq!(server.hears(new_leader(5)), ["commit epoch 5", "barrier"]);
     assert_eq!(server.proposed(z(5, 1)), ["append 5:1"], "the epoch is announced by then");
     assert_eq!(
         server.give(Input::LogSynced { through: z(5, 1) }),
-        [""; 0],
+        NOTHING,
         "no proposal is acknowledged before NEWLEADER"
     );
     assert_eq!(server.peer.epoch(), 2, "not before it is durable");
@@ -312,12 +328,12 @@ fn a_follower_is_brought_up_by_diff() {
     assert_eq!(server.peer.epoch(), 5);
     assert_eq!(
         server.hears_plain(PacketKind::PING, z(5, 1)),
-        [""; 0],
+        NOTHING,
         "Java does not answer it yet"
     );
     assert_eq!(
         server.hears_plain(PacketKind::COMMIT, z(5, 1)),
-        [""; 0],
+        NOTHING,
         "newleader-first: it finds its place"
     );
     assert!(!server.peer.is_serving());
@@ -341,11 +357,11 @@ fn a_follower_acknowledges_each_proposal_once_it_is_durable() {
         "a quorum of others was faster"
     );
     assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), ["ACK 5:1", "ACK 5:2"]);
-    assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), [""; 0]);
+    assert_eq!(server.give(Input::LogSynced { through: z(5, 2) }), NOTHING);
     assert_eq!(server.hears_plain(PacketKind::COMMIT, z(5, 2)), ["commit 5:2"]);
     assert_eq!(
         server.hears_plain(PacketKind::COMMIT, z(5, 2)),
-        [""; 0],
+        NOTHING,
         "nothing of it is pending"
     );
     assert_eq!(server.give(Input::LogSynced { through: z(5, 3) }), ["ACK 5:3"]);
@@ -405,7 +421,7 @@ fn the_next_election_waits_for_the_disk() {
     server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
     assert_eq!(
         server.notification(2, PeerState::Following, 3, z(9, 9), 9),
-        [""; 0],
+        NOTHING,
         "nothing before the log is durable"
     );
     assert_eq!(server.peer.next_timer_ms(), None);
@@ -450,8 +466,7 @@ fn a_follower_answers_each_epoch_by_its_promises() {
 #[test]
 fn a_follower_truncates_its_own_tail() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 1)), ["truncate 2:1"]);
     assert_eq!(server.peer.last_logged(), z(2, 1));
     assert_eq!(server.proposed(z(3, 1)), ["announce 3", "append 3:1"]);
@@ -464,8 +479,7 @@ fn a_follower_truncates_its_own_tail() {
     );
 
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     assert_eq!(
         server.hears_plain(PacketKind::TRUNC, z(2, 4))[1],
         "look: the leader cuts what we do not have"
@@ -475,14 +489,12 @@ fn a_follower_truncates_its_own_tail() {
 #[test]
 fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     server.hears_plain(PacketKind::TRUNC, z(2, 1));
     server.proposed(z(3, 1));
     assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
-    let link = server.dialled;
-    assert_eq!(server.give(Input::LinkUp { link }), ["FOLLOWERINFO 5:0 86 bytes"]);
+    assert_eq!(server.link_up(), ["FOLLOWERINFO 5:0 86 bytes"]);
     assert_eq!(
         server.hears(leader_info(5)),
         ["ACKEPOCH 0:0 -1"],
@@ -503,9 +515,8 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
 #[test]
 fn a_follower_is_brought_up_by_a_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
-    server.hears(leader_info(5));
-    server.done();
-    assert_eq!(server.hears_plain(PacketKind::SNAP, z(4, 7)), [""; 0]);
+    server.promises(5);
+    assert_eq!(server.hears_plain(PacketKind::SNAP, z(4, 7)), NOTHING);
     let link = server.dialled;
     assert_eq!(server.give(Input::SnapshotReceived { link }), ["install 4:7"]);
     assert_eq!(
@@ -535,8 +546,7 @@ fn packets_out_of_order_end_the_role() {
         (new_leader(6), "NEWLEADER of another epoch"),
     ] {
         let mut server = learner(durable(z(2, 3), 2, 2));
-        server.hears(leader_info(5));
-        server.done();
+        server.promises(5);
         server.hears_plain(PacketKind::DIFF, z(2, 3));
         assert_eq!(server.hears(packet)[1], format!("look: {reason}"));
     }
@@ -547,11 +557,10 @@ fn packets_out_of_order_end_the_role() {
 #[test]
 fn a_leader_that_cannot_be_reached_is_tried_soon_and_then_less_often() {
     let mut server = Server::member(1, &three(), durable(z(2, 3), 2, 2), 500);
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    server.notification(2, PeerState::Following, 3, z(9, 9), 9);
+    server.finds_leader();
     for pause_ms in [10, 20, 40, 80, 100, 100, 100, 100] {
         let (link, before_ms) = (server.dialled, server.now_ms);
-        assert_eq!(server.give(Input::LinkDown { link }), [""; 0]);
+        assert_eq!(server.give(Input::LinkDown { link }), NOTHING);
         assert_eq!(server.sleep(), ["dial 3"]);
         assert_eq!(server.now_ms, before_ms + pause_ms);
     }
@@ -591,13 +600,11 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
         Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) },
     );
     let mut server = Server::member(4, &config, durable(z(2, 3), 2, 2), 500);
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), ["dial 3"]);
+    assert_eq!(server.finds_leader(), ["dial 3"]);
     assert_eq!(server.peer.role(), Role::Observing);
     let link = server.dialled;
-    assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 2:0 86 bytes"]);
-    server.hears(leader_info(5));
-    server.done();
+    assert_eq!(server.link_up(), ["OBSERVERINFO 2:0 86 bytes"]);
+    server.promises(5);
     server.hears_plain(PacketKind::DIFF, z(2, 3));
     server.hears(new_leader(5));
     let informed = Packet::with_data(PacketKind::INFORM, z(5, 1), payload(z(5, 1)));
@@ -618,17 +625,16 @@ fn an_observer_logs_and_commits_what_it_is_informed_of() {
     assert_eq!((counts.elections, counts.follower_syncs, counts.observer_syncs), (0, 0, 1));
     assert_eq!(
         server.give(Input::LogSynced { through: z(5, 2) }),
-        [""; 0],
+        NOTHING,
         "an observer acknowledges nothing"
     );
     // It pauses, so that the voters find each other first.
     server.give(Input::LinkDown { link });
     let ended_ms = server.now_ms;
-    assert_eq!(server.done(), [""; 0]);
+    assert_eq!(server.done(), NOTHING);
     server.sleep();
     assert!(server.now_ms < ended_ms + 200 && server.peer.role() == Role::Looking);
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), ["dial 3"]);
+    assert_eq!(server.finds_leader(), ["dial 3"]);
 }
 
 /// It may have promised an epoch that never came about and nobody else knows.
@@ -641,10 +647,8 @@ fn an_observer_follows_below_its_promise_but_not_below_its_history() {
     );
     let registered = |current: i64| {
         let mut server = Server::member(4, &config, durable(z(2, 3), 7, current), 500);
-        server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-        server.notification(2, PeerState::Following, 3, z(9, 9), 9);
-        let link = server.dialled;
-        assert_eq!(server.give(Input::LinkUp { link }), ["OBSERVERINFO 7:0 86 bytes"]);
+        server.finds_leader();
+        assert_eq!(server.link_up(), ["OBSERVERINFO 7:0 86 bytes"]);
         server
     };
     let mut server = registered(5);
@@ -708,17 +712,17 @@ fn established(cache_entries: usize) -> Server {
 fn established_in(config: &Config, cache_entries: usize) -> Server {
     let mut server = elected_in(config, durable(z(2, 3), 2, 2), cache_entries);
     assert_eq!(joins(&mut server, 1, 1, 2), ["accept 3", "barrier", "1> LEADERINFO 3:0 4 bytes"]);
-    assert_eq!(server.done(), [""; 0]);
+    assert_eq!(server.done(), NOTHING);
     let synchronised = server.from(1, ack_epoch(z(2, 3), 2));
     assert_eq!(synchronised[..3], ["commit epoch 3", "barrier", "1> DIFF 2:3"]);
     assert!(synchronised[3].starts_with("1> NEWLEADER 3:0 "), "{synchronised:?}");
     assert_eq!(
         server.plain_from(1, PacketKind::ACK, z(3, 0)),
-        [""; 0],
+        NOTHING,
         "our own epoch is not durable"
     );
     assert_eq!(server.done(), ["lead 3", "1> UPTODATE -1:4294967295"]);
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0)), [""; 0]);
+    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 0)), NOTHING);
     server
 }
 
@@ -734,7 +738,7 @@ fn a_leader_is_established_by_a_quorum() {
     assert_eq!(server.propose(), ["1> PROPOSAL 3:2", "append 3:2"]);
     assert_eq!(
         server.plain_from(1, PacketKind::ACK, z(3, 1)),
-        [""; 0],
+        NOTHING,
         "its own log is not durable"
     );
     assert_eq!(server.give(Input::LogSynced { through: z(3, 2) }), ["commit 3:1", "1> COMMIT 3:1"]);
@@ -898,21 +902,18 @@ fn a_learner_cuts_the_tail_itself_that_a_java_leader_would_replace_by_a_snapshot
         server.hears_plain(PacketKind::COMMIT, z(5, 1));
         let link = server.dialled;
         server.give(Input::LinkDown { link });
-        server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-        server.notification(2, PeerState::Following, 3, z(9, 9), 9);
+        server.finds_leader();
         assert_eq!(server.done(), ["dial 3"]);
-        let link = server.dialled;
-        server.give(Input::LinkUp { link });
+        server.link_up();
         server.hears(leader_info(7));
         assert_eq!(server.done(), ["ACKEPOCH 5:3 5"]);
         assert_eq!(
             server.hears_plain(PacketKind::SNAP, z(6, 1)).last().map(String::as_str),
             Some("dial 3")
         );
-        let link = server.dialled;
-        server.give(Input::LinkUp { link });
+        server.link_up();
         assert_eq!(server.hears(leader_info(7)), ["ACKEPOCH 5:1 -1"]);
-        assert_eq!(server.hears_plain(PacketKind::DIFF, z(6, 1)), [""; 0]);
+        assert_eq!(server.hears_plain(PacketKind::DIFF, z(6, 1)), NOTHING);
         let mut caused = Vec::new();
         for zxid in history {
             caused.extend(server.proposed(*zxid));
@@ -993,8 +994,7 @@ fn a_cut_names_the_transaction_that_stays() {
         (Milestone { zxid: z(2, 3), mark: Mark(8) }, &["close", "dial 3"]),
     ] {
         let mut server = learner(Durable { last_mark: Mark(7), ..durable(z(2, 3), 2, 2) });
-        server.hears(leader_info(5));
-        server.done();
+        server.promises(5);
         assert_eq!(
             server.hears(Packet::with_data(
                 PacketKind::TRUNC,
@@ -1030,7 +1030,7 @@ fn each_mutant_of_histories_is_found() {
 
 /// Java's followers before 3.9.3 log the transactions of a DIFF like any proposal.
 #[test]
-fn a_follower_may_acknowledge_what_it_was_synchronised_with() {
+fn a_follower_may_acknowledge_the_transactions_of_its_catch_up() {
     let mut server = established(500);
     server.propose();
     server.give(Input::LogSynced { through: z(3, 1) });
@@ -1039,11 +1039,11 @@ fn a_follower_may_acknowledge_what_it_was_synchronised_with() {
     server.from(2, ack_epoch(z(2, 3), 2));
     // The acknowledgements may come before the one of NEWLEADER, or after it.
     for early in [z(2, 2), z(3, 1)] {
-        assert_eq!(server.plain_from(2, PacketKind::ACK, early), [""; 0], "{early}");
+        assert_eq!(server.plain_from(2, PacketKind::ACK, early), NOTHING, "{early}");
     }
     assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 0)), ["2> UPTODATE -1:4294967295"]);
     for late in [z(2, 3), z(3, 1)] {
-        assert_eq!(server.plain_from(2, PacketKind::ACK, late), [""; 0], "{late}");
+        assert_eq!(server.plain_from(2, PacketKind::ACK, late), NOTHING, "{late}");
     }
     server.propose();
     server.give(Input::LogSynced { through: z(3, 2) });
@@ -1054,7 +1054,7 @@ fn a_follower_may_acknowledge_what_it_was_synchronised_with() {
 }
 
 #[test]
-fn a_follower_has_its_time_for_what_was_proposed_while_it_was_synchronised() {
+fn a_follower_has_its_time_for_what_was_proposed_during_its_catch_up() {
     let mut server = established(500);
     joins(&mut server, 2, 2, 2);
     server.from(2, ack_epoch(z(2, 3), 2));
@@ -1094,7 +1094,7 @@ fn acknowledgements_on_an_older_link_do_not_count() {
     assert_eq!(lines[..2], ["1> close", "3> TRUNC 2:3"]);
     assert_eq!(
         server.give(Input::LogSynced { through: z(3, 1) }),
-        [""; 0],
+        NOTHING,
         "server 1 may have cut it off"
     );
     server.plain_from(3, PacketKind::ACK, z(3, 0));
@@ -1169,9 +1169,9 @@ fn a_follower_that_is_ahead_does_not_elect() {
     let mut server = elected(durable(z(2, 3), 2, 2), 500);
     joins(&mut server, 1, 1, 3);
     server.done();
-    assert_eq!(server.from(1, ack_epoch(z(2, 3), -1)), [""; 0]);
+    assert_eq!(server.from(1, ack_epoch(z(2, 3), -1)), NOTHING);
     joins(&mut server, 2, 2, 2);
-    assert_eq!(server.from(2, ack_epoch(z(2, 3), 2))[0], "commit epoch 5".replace('5', "4"));
+    assert_eq!(server.from(2, ack_epoch(z(2, 3), 2))[0], "commit epoch 4");
 }
 
 #[test]
@@ -1261,8 +1261,7 @@ fn newcomer(of_leader: (Zxid, i64)) -> Server {
     );
     server.notification(3, PeerState::Looking, 3, of_leader.0, of_leader.1);
     assert_eq!(server.sleep(), ["dial 3"]);
-    let link = server.dialled;
-    server.give(Input::LinkUp { link });
+    server.link_up();
     server
 }
 
@@ -1275,7 +1274,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     // heard late.
     let mut server = newcomer((Zxid::ZERO, 0));
     assert_eq!(server.hears(leader_info(1)), ["accept 1", "barrier"]);
-    assert_eq!(server.done(), [""; 0]);
+    assert_eq!(server.done(), NOTHING);
     assert_eq!(
         server.notification(2, PeerState::Looking, 2, Zxid::ZERO, 0),
         ["ACKEPOCH 0:0 0"],
@@ -1297,19 +1296,17 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     // acknowledged.
     let mut server = newcomer((z(2, 3), 2));
     server.hears(leader_info(5));
-    assert_eq!(server.done(), [""; 0]);
+    assert_eq!(server.done(), NOTHING);
     assert_eq!(
         server.notification(2, PeerState::Looking, 2, z(2, 1), 2),
         ["ACKEPOCH 0:0 0"],
         "it has not"
     );
     let mut server = newcomer((z(2, 3), 2));
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 4), 2), LEFT, "it has");
     let mut server = newcomer((z(2, 3), 2));
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
     let says = |was_member, is_established| {
@@ -1317,7 +1314,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     };
     let mut server = newcomer((z(2, 3), 2));
     server.hears(says(false, false));
-    assert_eq!(server.done(), [""; 0]);
+    assert_eq!(server.done(), NOTHING);
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 0"]);
     let mut server = newcomer((z(2, 3), 2));
     server.hears(says(true, true));
@@ -1327,8 +1324,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     let mut server = Server::member_with(&three(), durable, PeerOptions::new(Sid(1)));
     server.notification(3, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
-    let link = server.dialled;
-    server.give(Input::LinkUp { link });
+    server.link_up();
     server.hears(leader_info(5));
     assert_eq!(server.done(), ["ACKEPOCH 0:0 0"]);
 }
@@ -1381,17 +1377,14 @@ fn a_learner_keeps_what_is_committed() {
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
     server.done();
     // The server does not follow it again, though the others do.
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 9), [""; 0]);
-    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 8), [""; 0]);
+    assert_eq!(server.finds_leader(), NOTHING);
+    assert_eq!(server.notification(2, PeerState::Following, 3, z(9, 9), 8), NOTHING);
     // A Java leader sends no answer, and is judged by what it sends.
     let mut server = learner(member());
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 2)), stays_out);
     let mut server = learner(member());
-    server.hears(leader_info(5));
-    server.done();
+    server.promises(5);
     server.hears_plain(PacketKind::SNAP, z(1, 9));
     let link = server.dialled;
     server.give(Input::SnapshotReceived { link });
@@ -1410,14 +1403,13 @@ fn a_tree_that_differs_is_replaced_once() {
     for (counter, by) in
         [(7, 1), (9, 1), (10, 1), (11, 2), (12, 3), (13, 4), (14, 4), (16, 4), (17, 4)]
     {
-        assert_eq!(server.give(Input::Diverged { zxid: z(5, counter), by }), [""; 0], "{counter}");
+        assert_eq!(server.give(Input::Diverged { zxid: z(5, counter), by }), NOTHING, "{counter}");
     }
     assert_eq!(server.give(Input::Diverged { zxid: z(5, 18), by: 4 }), asks);
     server.done();
-    server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-    server.notification(2, PeerState::Following, 3, z(9, 9), 9);
+    server.finds_leader();
     let link = server.dialled;
-    server.give(Input::LinkUp { link });
+    server.link_up();
     assert_eq!(server.hears(leader_info(5)), ["ACKEPOCH 0:0 -1"], "nothing is left to build on");
     server.hears_plain(PacketKind::SNAP, z(2, 3));
     assert_eq!(server.give(Input::SnapshotReceived { link }), ["install 2:3"]);
@@ -1427,7 +1419,7 @@ fn a_tree_that_differs_is_replaced_once() {
     for counter in 1..=3 {
         assert_eq!(
             server.give(Input::Diverged { zxid: z(5, counter), by: 1 }),
-            [""; 0],
+            NOTHING,
             "the leader's digests are wrong"
         );
     }
@@ -1439,10 +1431,8 @@ fn a_tree_that_differs_is_replaced_once() {
 fn a_refused_truncation_forgets_no_proposal() {
     let returns = |server: &mut Server| {
         server.done();
-        server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-        server.notification(2, PeerState::Following, 3, z(9, 9), 9);
-        let link = server.dialled;
-        server.give(Input::LinkUp { link });
+        server.finds_leader();
+        server.link_up();
         server.hears(leader_info(5))
     };
     let mut server = serving();
@@ -1452,7 +1442,7 @@ fn a_refused_truncation_forgets_no_proposal() {
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 3)), ["truncate 2:3"]);
     assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
     let link = server.dialled;
-    server.give(Input::LinkUp { link });
+    server.link_up();
     server.give(Input::LinkDown { link });
     assert_eq!(returns(&mut server), ["ACKEPOCH 5:1 -1"]);
     server.hears_plain(PacketKind::DIFF, z(5, 1));
@@ -1515,20 +1505,20 @@ fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
 
     let mut server = impatient(Some(300));
     server.now_ms += 300;
-    assert_eq!(looks(&mut server, 1), [""; 0], "not longer than that");
+    assert_eq!(looks(&mut server, 1), NOTHING, "not longer than that");
     server.now_ms += 1;
-    assert_eq!(looks(&mut server, 2), [""; 0], "server 2 has not elected it");
+    assert_eq!(looks(&mut server, 2), NOTHING, "server 2 has not elected it");
     assert_eq!(looks(&mut server, 1), gives_up);
     assert_eq!(server.peer.counts().disloyal_voters, 1);
 
     let mut server = impatient(Some(0));
     assert_eq!(joins(&mut server, 1, 1, 2), ["accept 3", "barrier", "1> LEADERINFO 3:0 4 bytes"]);
     server.now_ms += 500;
-    assert_eq!(looks(&mut server, 1), [""; 0], "a quorum has come");
+    assert_eq!(looks(&mut server, 1), NOTHING, "a quorum has come");
 
     let mut server = impatient(None);
     server.now_ms += 500;
-    assert_eq!(looks(&mut server, 1), [""; 0]);
+    assert_eq!(looks(&mut server, 1), NOTHING);
     assert_eq!(server.peer.role(), Role::Leading);
 }
 
@@ -1554,7 +1544,7 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), ["1> PING 3:0"]);
     assert_eq!(
         server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }),
-        [""; 0],
+        NOTHING,
         "it joins the next round"
     );
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 0)), ["sync 1 done", "1> PING 3:0"]);
@@ -1562,7 +1552,7 @@ fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
     // Everything that was proposed before must be committed, too.
     server.propose();
     assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
-    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), [""; 0]);
+    assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), NOTHING);
     server.give(Input::LogSynced { through: z(3, 1) });
     assert_eq!(
         server.plain_from(1, PacketKind::ACK, z(3, 1)),
@@ -1582,7 +1572,7 @@ fn a_later_proposal_confirms_a_sync_whose_answer_comes_before_its_commit() {
         ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0", "commit 3:2", "1> COMMIT 3:2"]
     );
     // Later followers may answer the PING when the first ones have gone.
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(5) }), [""; 0]);
+    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(5) }), NOTHING);
     assert_eq!(server.plain_from(1, PacketKind::PING, z(3, 1)), ["1> PING 3:2"]);
     joins(&mut server, 2, 2, 2);
     server.from(2, ack_epoch(z(3, 2), -1));
@@ -1642,7 +1632,7 @@ fn feeding() -> Server {
         "before NEWLEADER is acknowledged, too"
     );
     assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), ["7> UPTODATE -1:4294967295"]);
-    assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), [""; 0], "Java sends it twice");
+    assert_eq!(server.plain_from(7, PacketKind::ACK, z(5, 0)), NOTHING, "Java sends it twice");
     server
 }
 
@@ -1696,8 +1686,8 @@ fn an_observer_master_feeds_observers_and_relays_their_requests() {
     server.from(7, request(OpCode::SYNC, 5));
     server.from(7, ask(70));
     server.give(Input::LinkDown { link: LinkId(7) });
-    assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), [""; 0]);
-    assert_eq!(server.hears(answer(70, false)), [""; 0]);
+    assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), NOTHING);
+    assert_eq!(server.hears(answer(70, false)), NOTHING);
 }
 
 #[test]
@@ -1772,8 +1762,7 @@ fn an_observer_tries_each_master_and_then_the_leader() {
         server.wants();
         let mut turns = Vec::new();
         while turns.len() < 6 {
-            server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-            turns.extend(server.notification(2, PeerState::Following, 3, z(9, 9), 9));
+            turns.extend(server.finds_leader());
             // No master can be reached.
             while server.peer.role() == Role::Observing {
                 let link = server.dialled;
@@ -1804,7 +1793,7 @@ fn an_observer_tries_each_master_and_then_the_leader() {
 }
 
 #[test]
-fn synchronisations_of_observers_are_limited() {
+fn catch_ups_of_observers_are_limited() {
     let join = |server: &mut Server, link: u64, kind: PacketKind, last: Zxid| {
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, info(kind, link as i64, 5));
@@ -1867,7 +1856,7 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
         server.propose();
         assert_eq!(
             server.give(Input::LogSynced { through: z(3, 1) }),
-            [""; 0],
+            NOTHING,
             "the other is there"
         );
         let mut lines = server.give(Input::LinkDown { link: LinkId(1) });
@@ -1943,6 +1932,12 @@ fn four(voters: &[i64]) -> Config {
     Config { version: 1, ..Config::majority((1..=4).map(|sid| (Sid(sid), member(sid))).collect()) }
 }
 
+/// Returns a member at 2:3 of an ensemble with voters 1 to 3 and observer 4, which can be changed.
+fn reconfigurable(options: PeerOptions) -> Server {
+    let options = PeerOptions { reconfig_enabled: true, ..options };
+    Server::member_with(&four(&[1, 2, 3]), durable(z(2, 3), 2, 2), options)
+}
+
 /// The kinds and zxids of the outputs, without payloads.
 fn kinds(peer: &mut Peer) -> Vec<String> {
     let mut lines = Vec::new();
@@ -1973,15 +1968,7 @@ fn kinds(peer: &mut Peer) -> Vec<String> {
 /// Returns server 3, which leads epoch 3 with voters 1 to 3. Servers 1 and 2 follow on links 1 and
 /// 2, observer 4 on link 4.
 fn dynamic() -> Server {
-    let options = PeerOptions {
-        reconfig_enabled: true,
-        tick_ms: TICK_MS,
-        init_limit: INIT_LIMIT,
-        ..PeerOptions::new(Sid(3))
-    };
-    let now_ms = 10_000;
-    let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), now_ms);
-    let mut server = Server { peer, now_ms, step: 0, dialled: LinkId(0) };
+    let mut server = reconfigurable(PeerOptions::new(Sid(3)));
     server.wants();
     server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
     server.sleep();
@@ -2040,7 +2027,7 @@ fn a_reconfiguration_needs_the_quorums_of_both_configurations() {
     // From now on the new quorum counts.
     server.propose();
     server.give(Input::LogSynced { through: z(3, 2) });
-    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 2)), [""; 0]);
+    assert_eq!(server.plain_from(1, PacketKind::ACK, z(3, 2)), NOTHING);
     assert_eq!(server.plain_from(2, PacketKind::ACK, z(3, 2))[0], "commit 3:2");
 }
 
@@ -2074,7 +2061,7 @@ fn a_leader_outside_the_new_configuration_hands_over() {
     server.plain_from(1, PacketKind::ACK, z(3, 2));
     assert_eq!(
         server.plain_from(2, PacketKind::ACK, z(3, 2)),
-        [""; 0],
+        NOTHING,
         "its successor commits that"
     );
     let lines = server.sleep();
@@ -2089,15 +2076,11 @@ fn a_follower_activates_a_configuration() {
     for (voters, designated, goes_on) in
         [(&[1, 2, 3, 4][..], 3, true), (&[1, 2], 2, false), (&[2, 3], 3, false)]
     {
-        let options = PeerOptions { reconfig_enabled: true, ..PeerOptions::new(Sid(1)) };
-        let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), 10_000);
-        let mut server = Server { peer, now_ms: 10_000, step: 0, dialled: LinkId(0) };
-        server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-        server.notification(2, PeerState::Following, 3, z(9, 9), 9);
+        let mut server = reconfigurable(PeerOptions::new(Sid(1)));
+        server.finds_leader();
         let link = server.dialled;
-        server.give(Input::LinkUp { link });
-        server.hears(leader_info(5));
-        server.done();
+        server.link_up();
+        server.promises(5);
         server.hears_plain(PacketKind::DIFF, z(2, 3));
         let numbered = Config { version: 0x5_0000_0000, ..four(&[1, 2, 3]) };
         let new_leader =
@@ -2129,20 +2112,16 @@ fn a_follower_activates_a_configuration() {
 fn an_observer_that_is_fed_goes_on_as_long_as_the_leader_does() {
     for (designated, goes_on) in [(3, true), (2, false)] {
         let options = PeerOptions {
-            reconfig_enabled: true,
             observer_masters: true,
             observer_delay_ms: 0,
             ..PeerOptions::new(Sid(4))
         };
-        let peer = Peer::member(options, four(&[1, 2, 3]), durable(z(2, 3), 2, 2), 10_000);
-        let mut server = Server { peer, now_ms: 10_000, step: 0, dialled: LinkId(0) };
-        server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
-        let dialled = server.notification(2, PeerState::Following, 3, z(9, 9), 9);
+        let mut server = reconfigurable(options);
+        let dialled = server.finds_leader();
         assert!(dialled[0].ends_with(" as an observer"), "{dialled:?}");
         let link = server.dialled;
-        server.give(Input::LinkUp { link });
-        server.hears(leader_info(5));
-        server.done();
+        server.link_up();
+        server.promises(5);
         server.hears_plain(PacketKind::DIFF, z(2, 3));
         server.hears(Packet::with_data(
             PacketKind::NEWLEADER,
@@ -2161,7 +2140,7 @@ fn an_observer_that_is_fed_goes_on_as_long_as_the_leader_does() {
 // --- Standalone ---
 
 fn standalone(last: Zxid) -> Server {
-    Server { peer: Peer::standalone(Sid(1), last), now_ms: 0, step: 0, dialled: LinkId(0) }
+    Server::new(Peer::standalone(Sid(1), last), 0)
 }
 
 #[test]
@@ -2171,7 +2150,7 @@ fn a_standalone_server_is_established_and_has_no_timers() {
     assert_eq!(server.peer.next_timer_ms(), None);
     assert_eq!(server.propose(), ["append 0:5"]);
     assert_eq!(server.propose(), ["append 0:6"]);
-    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), [""; 0]);
+    assert_eq!(server.give(Input::Sync { origin: SyncOrigin::Local(1) }), NOTHING);
     assert_eq!(server.give(Input::LogSynced { through: z(0, 5) }), ["commit 0:5"]);
     assert_eq!(server.give(Input::LogSynced { through: z(0, 6) }), ["commit 0:6", "sync 1 done"]);
     assert_eq!(server.peer.last_committed(), z(0, 6));
