@@ -1,7 +1,8 @@
 //! Ensembles in the simulator: one list of committed transactions, whatever goes wrong.
 //!
-//! CI always runs the same seeds, so that what it says depends on the code alone. `OXKEEPER_SEEDS`
-//! is another count of them, `OXKEEPER_SEED` another first one. A failure names its seed;
+//! `cargo test` runs a few seeds, and `-- --include-ignored` adds the long run. The seeds are
+//! fixed, so that the result depends on the code alone. `OXKEEPER_SEED` sets the first one, and
+//! `OXKEEPER_SEEDS` their number in the long run. A failure names its seed;
 //! `oxkeeper-sim --from SEED --seeds 1` repeats and shrinks it.
 
 use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport};
@@ -9,6 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const STEPS: usize = 4_000;
+const FEW_SEEDS: u64 = 100;
 const SEEDS: u64 = 1_500;
 
 /// What so many seeds must have come across at least: the power went while a learner was there, or
@@ -69,6 +71,18 @@ fn without_faults_everything_is_answered() {
 }
 
 #[test]
+fn a_few_seeds_violate_nothing() {
+    seeds(number("OXKEEPER_SEED").unwrap_or(1), FEW_SEEDS, None);
+}
+
+/// The learner that completes the quorum needs a snapshot, and the leader has none on its disk.
+#[test]
+fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
+    seeds(83_287, 1, None);
+}
+
+#[test]
+#[ignore = "long: cargo xtask test runs it"]
 fn whatever_goes_wrong() {
     let count = number("OXKEEPER_SEEDS").unwrap_or(SEEDS);
     let first = number("OXKEEPER_SEED").unwrap_or(1);

@@ -1,9 +1,9 @@
 //! Known bugs, put back one at a time: the simulator has to find each. What it does not find is a
 //! hole in it.
 //!
-//! CI looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in several and tells the
-//! median of how many seeds it took; `OXKEEPER_MUTANT` names the only one to be looked for. Mutants
-//! are there only with debug assertions.
+//! `-- --include-ignored` looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in
+//! several and tells the median of how many seeds it took; `OXKEEPER_MUTANT` names the only one to
+//! be looked for. Mutants are there only with debug assertions.
 
 #![cfg(debug_assertions)]
 
@@ -58,6 +58,7 @@ fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
 }
 
 #[test]
+#[ignore = "long: cargo xtask test runs it"]
 fn each_bug_that_is_put_back_is_found() {
     let is_all = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let only = std::env::var("OXKEEPER_MUTANT").ok();
@@ -108,6 +109,7 @@ fn each_bug_that_is_put_back_is_found() {
 
 /// Without a bug the same faults violate nothing.
 #[test]
+#[ignore = "long: cargo xtask test runs it"]
 fn faults_that_bring_out_bugs_are_none() {
     for bug in [
         Mutant::OwnerForgotten,

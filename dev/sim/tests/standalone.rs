@@ -1,4 +1,4 @@
-//! A standalone server on a disk that forgets what was not synced: whatever goes wrong, and
+//! A standalone server on a disk that forgets what was not fsynced: whatever goes wrong, and
 //! whenever, nothing that a client was told is missing afterwards, nothing is there twice, and the
 //! tree is the one that the history makes.
 //!
@@ -62,7 +62,7 @@ fn power_cuts_alone() {
 }
 
 #[test]
-fn failing_syncs_end_the_process_before_anything_is_acknowledged() {
+fn failing_fsyncs_end_the_process_before_anything_is_acknowledged() {
     let all = run(60, 1500, Some(Faults { sync: 60, power_cut: 400, ..Faults::default() }));
     assert!(all.failed_logs > 0);
 }
