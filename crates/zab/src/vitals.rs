@@ -27,7 +27,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// milliseconds.
 const UNLEASED_MS: u64 = 1000;
 
-/// The signs of life of one member, see the [module](self).
+/// The signs of life of one member, and its lease. They have a lock of their own, so that work for
+/// clients cannot make the member look dead.
 pub struct Vitals(Mutex<State>);
 
 pub(crate) struct State {

@@ -6,7 +6,7 @@
 //! with [`Input::Tick`] when [`Core::next_timer_ms`] is due. The core has no files: it asks for a
 //! log record with [`Output::Append`], and only [`Input::LogSynced`] makes a commit possible.
 //!
-//! What the server does for its clients follows from its [`Role`]. The module of each role has the
+//! What the server does for its clients follows from its role. The module of each role has the
 //! rules:
 //!
 //! | module | content |

@@ -121,7 +121,7 @@ impl Peer {
         self.shared.history.last_logged()
     }
 
-    /// The zxid of the last [`Output::Commit`].
+    /// The zxid of the last [`crate::Output::Commit`].
     pub fn last_committed(&self) -> Zxid {
         self.shared.history.last_committed()
     }
