@@ -4,11 +4,10 @@
 
 use crate::receive::Received;
 use crate::replay::{place, replay, write_whole};
-use crate::rules::{self, Cut};
 use log::{info, warn};
-use oxkeeper_proto::{Milestone, Zxid};
+use oxkeeper_proto::{Milestone, Zxid, mutant};
 use oxkeeper_store::snapshot::SnapshotEnd;
-use oxkeeper_store::{AppendError, LogOptions, Store, Synced, TxnLog};
+use oxkeeper_store::{AppendError, LogOptions, OpenError, Store, Synced, TxnLog};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::DiskStep;
 use std::fmt;
@@ -216,21 +215,29 @@ impl Ledger {
         warn!("Truncating log to get in sync with the leader {zxid}");
         self.close_log()?;
         let outcome = self.store().truncate(to);
-        match rules::judge_cut(outcome) {
-            Cut::Done => self.reopen_log()?,
-            Cut::Refused(damaged) => {
+        match outcome {
+            Ok(()) => self.reopen_log()?,
+            // The files do not reach back to this transaction, and nothing has changed.
+            Err(OpenError::Damaged(damaged)) => {
                 warn!("{damaged}");
                 self.reopen_log()?;
                 self.refuses_until = Some(DiskStep::Resume);
                 return Ok(Stepped::CutRefused);
             }
-            Cut::Failed(error) => return Err(LedgerError::new(error)),
+            Err(_) if mutant!(FailedCutIgnored) => {
+                return self.reopen_log().map(|()| Stepped::Unchanged);
+            }
+            // Any other failure may have left the files half truncated, so the process must end.
+            Err(error) => return Err(LedgerError::new(error)),
         }
-        if !rules::is_tree_ahead(applied, zxid) {
+
+        // `truncated-everywhere`: a start applies the whole log, committed or not, so the tree may
+        // contain what was just removed. Transactions cannot be undone: the tree is loaded again.
+        if applied <= zxid || mutant!(TreeNotCut) {
             return Ok(Stepped::Unchanged);
         }
         let tree = load_tree(&self.store(), self.options.tree)?;
-        if !rules::is_cut(tree.last_zxid(), zxid) {
+        if tree.last_zxid() != zxid && !mutant!(SnapshotNotCut) {
             return Err(LedgerError::new(format!(
                 "the files end with {} after they were cut at {zxid}",
                 tree.last_zxid()

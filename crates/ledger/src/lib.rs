@@ -16,11 +16,6 @@ mod read_ahead;
 mod reader;
 mod receive;
 mod replay;
-#[cfg(not(debug_assertions))]
-mod rules;
-#[cfg(debug_assertions)]
-#[path = "mutants.rs"]
-mod rules;
 mod standing;
 mod sync;
 

@@ -6,10 +6,9 @@
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
 
 use crate::receive::SIGNATURE;
-use crate::rules;
 use log::{info, warn};
 use oxkeeper_proto::jute::Write as _;
-use oxkeeper_proto::{Mark, Milestone, Zxid};
+use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 use oxkeeper_store::recovery::Replay;
 use oxkeeper_store::snapshot::SnapshotReader;
 use oxkeeper_store::{OpenError, Store};
@@ -240,8 +239,12 @@ fn plan_by_log(
             let store = lock(store);
             (store.is_logged(job.peer_last)?, store.mark_at(job.peer_last))
         };
-        // What only a received snapshot has may be another transaction.
-        if !is_logged || rules::are_two_histories(mark, job.peer_mark) {
+        // Only a received snapshot covers the learner's last zxid, so there is no mark to compare.
+        if !is_logged {
+            return Ok(None);
+        }
+        // `one-history`: the learner has another transaction under this zxid.
+        if mark.differs(job.peer_mark) && !mutant!(HistoriesMixed) {
             return Ok(None);
         }
     }

@@ -22,11 +22,6 @@ pub mod names;
 pub mod purge;
 pub mod recovery;
 mod repair;
-#[cfg(not(debug_assertions))]
-mod rules;
-#[cfg(debug_assertions)]
-#[path = "mutants.rs"]
-mod rules;
 pub mod sim_disk;
 pub mod snapshot;
 pub mod standing;

@@ -7,8 +7,8 @@ use crate::log_bytes::{LogBytes as _, LogFile};
 use crate::log_format::{END_OF_RECORD, FILE_HEADER, known_record_at};
 use crate::names;
 use crate::recovery::{Recovered, Tail};
-use crate::rules;
 use crate::txn_log::{CleanMark, is_no_space, replace_with};
+use oxkeeper_proto::mutant;
 use std::io;
 use std::path::Path;
 
@@ -37,7 +37,8 @@ pub(crate) fn repair<T>(
             mark.log == *name && mark.end == tail.end as u64 && mark.last == history.last
         });
         let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
-        if rules::is_written_anew(&tail, has_records, was_closed) {
+        let was_closed = was_closed || mutant!(PageCacheTrusted);
+        if !tail.is_clean() || (has_records && !was_closed) {
             if tail.data_end > tail.end {
                 // Kept for an operator to look at.
                 let _ = write_anew(disk, logs, names::TORN, |to| {

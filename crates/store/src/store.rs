@@ -13,11 +13,11 @@ use crate::recovery::{
     self, Damaged, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay,
 };
 use crate::repair::repair;
-use crate::rules;
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
 use crate::standing::StartFindings;
 use crate::txn_log::{LogOptions, TxnLog};
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
+use oxkeeper_proto::mutant;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -577,7 +577,7 @@ impl Store {
             .into_iter()
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)));
         let (mut above, mut below): (Vec<_>, Vec<_>) =
-            found.partition(|(at, _)| rules::is_beyond(*at, zxid));
+            found.partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
         below.retain(|(_, name)| names::is_plain_snapshot(name));
         below.sort();
         // The newest whole one. The leader waits, so no more are verified than needed.
