@@ -5,7 +5,7 @@
 //! each hash as a tag, so that a search seldom reads the key of a wrong id, and a split hardly any
 //! key.
 //!
-//! A table of which all ids are known is built by an [`Unplaced`], which waits less for memory.
+//! If all ids are known in advance, a [`TableBuilder`] fills the table with fewer cache misses.
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -299,13 +299,13 @@ impl IdTable {
     }
 }
 
-/// Number of leading bits of the hash by which an [`Unplaced`] groups its ids.
+/// Number of leading bits of the hash by which a [`TableBuilder`] groups its ids.
 const GROUP_BITS: u32 = 6;
 
 /// Ids for a new table. They are grouped by their segments, so that the part of the table that is
 /// filled stays in the processor's cache.
 #[derive(Debug)]
-pub(crate) struct Unplaced {
+pub(crate) struct TableBuilder {
     groups: Vec<Vec<Entry>>,
     count: usize,
 }
@@ -324,13 +324,13 @@ impl Entry {
     }
 }
 
-impl Default for Unplaced {
+impl Default for TableBuilder {
     fn default() -> Self {
         Self { groups: vec![Vec::new(); 1 << GROUP_BITS], count: 0 }
     }
 }
 
-impl Unplaced {
+impl TableBuilder {
     /// Adds an id.
     #[inline]
     pub fn push(&mut self, hash: u64, id: u32) {
@@ -340,13 +340,13 @@ impl Unplaced {
     }
 
     /// Builds the table. The error is an id that is the same as an earlier one. `hash_of` computes
-    /// the hash of any id. A large table is built in parts by `share`, which calls its argument
-    /// once or, on several threads, at the same time.
+    /// the hash of any id. A large table is built in parts by `run_on_threads`, which calls its
+    /// argument once or, on several threads, at the same time.
     pub fn build(
         mut self,
         is_same: impl Fn(u32, u32) -> bool + Sync,
         hash_of: impl Fn(u32) -> u64,
-        share: impl FnOnce(&(dyn Fn() + Sync)),
+        run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
     ) -> Result<IdTable, u32> {
         let depth =
             (0..32).find(|depth| self.count >> depth <= MOST_USUAL).expect("ids have 32 bits");
@@ -364,7 +364,7 @@ impl Unplaced {
         if parts == 1 {
             work()
         } else {
-            share(&work)
+            run_on_threads(&work)
         }
         let mut table = IdTable {
             directory: (0..1 << depth).collect(),
@@ -433,10 +433,10 @@ mod tests {
     #[test]
     fn a_table_that_is_built_at_once_works_as_one_that_has_grown() {
         for count in [0, 1, 500, 501, 70_000, 512_000] {
-            let mut unplaced = Unplaced::default();
-            (0..count).for_each(|id| unplaced.push(hash_of(id), id));
+            let mut builder = TableBuilder::default();
+            (0..count).for_each(|id| builder.push(hash_of(id), id));
             let mut table =
-                unplaced.build(|a, b| a == b, hash_of, |work| work()).expect("all differ");
+                builder.build(|a, b| a == b, hash_of, |work| work()).expect("all differ");
             // Some segments got more than they take, and were split.
             assert!(count < 512_000 || table.segments.len() > 1024);
             for id in 0..count {
@@ -460,10 +460,10 @@ mod tests {
 
     #[test]
     fn a_table_is_not_built_of_equal_ids() {
-        let mut unplaced = Unplaced::default();
-        (0..3000).for_each(|id| unplaced.push(hash_of(id % 2999), id));
+        let mut builder = TableBuilder::default();
+        (0..3000).for_each(|id| builder.push(hash_of(id % 2999), id));
         assert_eq!(
-            unplaced
+            builder
                 .build(|a, b| a % 2999 == b % 2999, |id| hash_of(id % 2999), |work| work())
                 .err(),
             Some(2999)

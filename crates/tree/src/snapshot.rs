@@ -4,12 +4,28 @@
 //! A [`Decoder`] does what needs no tree: it decodes, checks and sums up, and stores the contents.
 //! A [`Builder`] puts the nodes into the tree. They may run on two threads. [`load`] runs them in
 //! turns.
+//!
+//! The index that finds a node by parent and name (the tree's hash table) is built last, in
+//! [`Builder::finish`]. Inserting nodes as they come would touch a random bucket for each, which is
+//! a cache miss in a large tree, and would split the table again and again as it grows. At the end
+//! its size is known, and it is filled one cache-sized part at a time, on several threads.
+//!
+//! Until then a node's parent is found without the full index, in the first of these ways that
+//! works:
+//!
+//! 1. It is an ancestor of the previous node, as always in Java's depth-first order
+//!    (`Decoder::parent`).
+//! 2. It is in a small cache of recent parents (`Builder::parent`).
+//! 3. It is in a provisional index of the nodes whose Stat shows children (`seems_a_parent`).
+//! 4. All nodes so far are added to the provisional index (`Builder::find`).
+//!
+//! So a duplicate path may go unnoticed until the index is built.
 
 use crate::acls;
 use crate::blocks::Ahead;
 use crate::contents::{Contents, NOWHERE, NewContent};
 use crate::digest::{self, NodeDigest};
-use crate::id_table::Unplaced;
+use crate::id_table::TableBuilder;
 use crate::near;
 use crate::owners::{NOBODY, OwnerKind};
 use crate::slots::NONE;
@@ -43,9 +59,7 @@ impl fmt::Display for LoadError {
             LoadError::Io(error) => error.fmt(f),
             LoadError::Length(what, length) => write!(f, "a {what} of {length}"),
             LoadError::NoRoot => write!(f, "the first node is not the root"),
-            LoadError::BadPath(path) => {
-                write!(f, "a second node, or none at all, can have the path {path:?}")
-            }
+            LoadError::BadPath(path) => write!(f, "invalid or duplicate path {path:?}"),
             LoadError::NoParent(path) => {
                 write!(f, "Invalid Datatree, unable to find parent of path {path}")
             }
@@ -88,26 +102,27 @@ pub struct Piece {
     sessions: Vec<(i64, i32)>,
     acls: Vec<(i64, AclList)>,
     nodes: Vec<Decoded>,
-    further: Vec<Further>,
+    /// One entry for each node with `has_rare_fields`, in the same order.
+    rare: Vec<RareFields>,
     /// Names of the nodes, one behind the other. Before the name is the path of the parent, unless
     /// the parent is known.
     names: String,
     /// The contents of all nodes, in the last piece.
     contents: Option<Contents>,
-    /// Share of the nodes in the digest.
+    /// What these nodes add to the tree's digest.
     digest: u64,
-    /// Share of the nodes in [`Tree::approximate_data_size`].
+    /// What these nodes add to [`Tree::approximate_data_size`].
     data_size: i64,
 }
 
 impl Piece {
-    /// Keeps the memory.
+    /// Empties the piece without freeing its memory.
     fn clear(&mut self) {
-        let Self { sessions, acls, nodes, further, names, contents, digest, data_size } = self;
+        let Self { sessions, acls, nodes, rare, names, contents, digest, data_size } = self;
         sessions.clear();
         acls.clear();
         nodes.clear();
-        further.clear();
+        rare.clear();
         names.clear();
         (*contents, *digest, *data_size) = (None, 0, 0);
     }
@@ -125,12 +140,13 @@ struct Decoded {
     /// Address in [`Piece::contents`].
     content: u32,
     digest: NodeDigest,
-    has_further: bool,
+    has_rare_fields: bool,
 }
 
-/// Fields that most nodes do not need.
+/// Fields that have their default in a persistent node without children or ACL changes, as most
+/// nodes are. They are stored apart so that [`Decoded`] stays small.
 #[derive(Clone, Copy, Debug)]
-struct Further {
+struct RareFields {
     pzxid: i64,
     cversion: i32,
     aversion: i32,
@@ -144,10 +160,11 @@ struct Further {
 enum Parent {
     /// The node is the root.
     Nothing,
+    /// The node with this number.
     Node(u32),
-    /// The parent of this node.
+    /// The same parent as that of the node with this number.
     OfNode(u32),
-    /// Length of its path.
+    /// The builder must look it up. Its path has this length, and is in [`Piece::names`].
     Unknown(u32),
 }
 
@@ -156,7 +173,8 @@ pub struct Decoder<A> {
     options: TreeOptions,
     has_begun: bool,
     has_ended: bool,
-    /// What is wrong behind the last piece.
+    /// An error after the nodes of the last piece. The next call returns it, so that the builder
+    /// can first report an earlier error among those nodes.
     failure: Option<LoadError>,
     nodes: u32,
     contents: Contents,
@@ -295,9 +313,9 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             NOWHERE,
             &NewContent::of(node.data, &stat, if owner == 0 { NOBODY } else { UNNUMBERED }),
         );
-        let has_further = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
-        if has_further {
-            piece.further.push(Further { pzxid, cversion, aversion, owner, owner_kind });
+        let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
+        if has_rare_fields {
+            piece.rare.push(RareFields { pzxid, cversion, aversion, owner, owner_kind });
         }
         piece.names.push_str(if matches!(parent, Parent::Unknown(_)) { &path } else { name });
         piece.nodes.push(Decoded {
@@ -308,7 +326,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             name_length: name.len() as u32,
             content,
             digest,
-            has_further,
+            has_rare_fields,
         });
         self.last_path.truncate(above.len());
         self.last_path.push_str(&path[above.len()..]);
@@ -350,22 +368,22 @@ pub struct Builder {
     tree: Tree,
     /// Places of the ACLs by their ids.
     acls: HashMap<i64, u32>,
-    /// The one that was searched for last.
+    /// The id and place of the ACL that was looked up last.
     last_acl: (i64, u32),
-    /// Paths and slots of parents, by a hash of the path.
+    /// A cache of the paths and slots of recent parents, by a hash of the path.
     parents: Vec<(String, u32)>,
-    /// The nodes for the tree's table, which is built at the end. Until then it has only the nodes
-    /// that seem to have children.
-    unplaced: Unplaced,
-    /// All nodes before this slot are in the table.
-    placed_until: u32,
-    /// Contents and their owners.
+    /// Collects all nodes for the final index. Until `finish` the tree has the provisional one.
+    index: TableBuilder,
+    /// All nodes before this slot are in the provisional index.
+    indexed_until: u32,
+    /// Addresses of contents with their owners' numbers, to be set when the contents arrive with
+    /// the last piece.
     owned: Vec<(u32, u32)>,
 }
 
-/// Returns whether a node may have children. They change its Stat, but a node as old as the tree
-/// may have got some without, and a fuzzy snapshot may contain a child that is younger than the
-/// Stat.
+/// Guesses from its Stat whether a node has children. A wrong guess only costs time. It misses the
+/// parent in a fuzzy snapshot whose child was created after the parent was written. Nodes with
+/// czxid 0, such as `/zookeeper`, get children without a change of their Stat.
 fn seems_a_parent(stat: &StatPersisted) -> bool {
     stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
 }
@@ -374,15 +392,15 @@ impl Builder {
     /// Begins a tree.
     pub fn new(options: TreeOptions) -> Self {
         let parents = vec![(String::new(), ROOT); PARENTS];
-        let (tree, acls, unplaced) =
-            (Tree::empty(options), HashMap::default(), Unplaced::default());
+        let (tree, acls, index) =
+            (Tree::empty(options), HashMap::default(), TableBuilder::default());
         Self {
             tree,
             acls,
             last_acl: (-1, acls::OPEN),
             parents,
-            unplaced,
-            placed_until: 1,
+            index,
+            indexed_until: 1,
             owned: Vec::new(),
         }
     }
@@ -398,7 +416,7 @@ impl Builder {
         }
         self.tree.digest = self.tree.digest.wrapping_add(piece.digest);
         self.tree.data_size += piece.data_size;
-        let (mut names, mut further) = (&*piece.names, piece.further.iter());
+        let (mut names, mut rare) = (&*piece.names, piece.rare.iter());
         for node in &piece.nodes {
             let parent = match node.parent {
                 Parent::Nothing => NONE,
@@ -413,8 +431,8 @@ impl Builder {
             };
             let name;
             (name, names) = names.split_at(node.name_length as usize);
-            let further = if node.has_further { further.next() } else { None };
-            self.insert(node, further, name, parent)?;
+            let rare = if node.has_rare_fields { rare.next() } else { None };
+            self.insert(node, rare, name, parent)?;
         }
         if let Some(mut contents) = piece.contents.take() {
             self.owned.drain(..).for_each(|(content, owner)| contents.set_owner(content, owner));
@@ -423,24 +441,26 @@ impl Builder {
         Ok(())
     }
 
-    /// Returns the tree. If it is large, `share` is called with work to do once or, on several
-    /// threads, at the same time.
+    /// Builds the index, and returns the tree. For a large tree `run_on_threads` gets the work. It
+    /// must call it at least once, and may call it on several threads at the same time.
     ///
     /// # Errors
     /// There is no node, or a path occurs twice.
-    pub fn finish(mut self, share: impl FnOnce(&(dyn Fn() + Sync))) -> Result<Tree, LoadError> {
+    pub fn finish(
+        mut self,
+        run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
+    ) -> Result<Tree, LoadError> {
         if self.tree.slots.len() == 0 {
             return Err(LoadError::NoRoot);
         }
         let (tree, slots) = (&self.tree, &self.tree.slots);
-        let is_same =
+        let have_same_path =
             |a, b| slots.get(a).parent == slots.get(b).parent && slots.name(a) == slots.name(b);
-        let table = self.unplaced.build(
-            is_same,
-            |slot| tree.hash(slots.get(slot).parent, slots.name(slot)),
-            share,
-        );
-        self.tree.table = table.map_err(|slot| LoadError::BadPath(tree.path_of(slot)))?;
+        let hash_of = |slot| tree.hash(slots.get(slot).parent, slots.name(slot));
+        self.tree.table = match self.index.build(have_same_path, hash_of, run_on_threads) {
+            Ok(table) => table,
+            Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
+        };
         self.tree.load_quotas();
         self.tree.acls.purge_unused();
         Ok(self.tree)
@@ -486,7 +506,8 @@ impl Builder {
         if found.is_some() {
             return Ok(found);
         }
-        for slot in self.placed_until..self.tree.slots.len() {
+        // The parent is missing, or its Stat did not show its children. Index all nodes so far.
+        for slot in self.indexed_until..self.tree.slots.len() {
             let (parent, name) =
                 (self.tree.slots.get(slot).parent, self.tree.slots.name(slot).to_vec());
             match self.tree.vacancy(parent, &name) {
@@ -495,26 +516,27 @@ impl Builder {
                 Err(_) => return Err(LoadError::BadPath(self.tree.path_of(slot))),
             }
         }
-        self.placed_until = self.tree.slots.len();
+        self.indexed_until = self.tree.slots.len();
         Ok(self.tree.find(path))
     }
 
     fn insert(
         &mut self,
         node: &Decoded,
-        further: Option<&Further>,
+        rare: Option<&RareFields>,
         name: &str,
         parent: u32,
     ) -> Result<(), LoadError> {
         let &Decoded { czxid, ctime, content, digest, .. } = node;
-        let none = Further {
+        let defaults = RareFields {
             pzxid: czxid,
             cversion: 0,
             aversion: 0,
             owner: 0,
             owner_kind: OwnerKind::Void,
         };
-        let &Further { pzxid, cversion, aversion, owner, owner_kind } = further.unwrap_or(&none);
+        let &RareFields { pzxid, cversion, aversion, owner, owner_kind } =
+            rare.unwrap_or(&defaults);
         let stat = StatPersisted {
             czxid,
             ctime,
@@ -547,7 +569,7 @@ impl Builder {
         };
         self.tree.place_at(slot, &new, content);
         if parent != NONE {
-            self.unplaced.push(self.tree.hash(parent, name.as_bytes()), slot);
+            self.index.push(self.tree.hash(parent, name.as_bytes()), slot);
         }
         Ok(())
     }
@@ -583,7 +605,7 @@ impl<'a> NodeBytes<'a> {
     }
 }
 
-/// Reads what is not complete in the reader's buffer.
+/// The slow path: reads fields that may span several fillings of the reader's buffer.
 struct Source<'r, R> {
     reader: &'r mut R,
     scratch: Vec<u8>,

@@ -543,12 +543,9 @@ fn inconsistent_bodies_are_refused_with_a_reason() {
         (&[], "the first node is not the root"),
         (&[("/a", 4, 0)], "the first node is not the root"),
         (&[("", 4, 0), ("/a/b", 4, 0)], "Invalid Datatree, unable to find parent of path /a/b"),
-        (
-            &[("", 4, 0), ("/a", 4, 0), ("/a", 4, 0)],
-            "a second node, or none at all, can have the path \"/a\"",
-        ),
-        (&[("", 4, 0), ("", 4, 0)], "a second node, or none at all, can have the path \"\""),
-        (&[("", 4, 0), ("a", 4, 0)], "a second node, or none at all, can have the path \"a\""),
+        (&[("", 4, 0), ("/a", 4, 0), ("/a", 4, 0)], "invalid or duplicate path \"/a\""),
+        (&[("", 4, 0), ("", 4, 0)], "invalid or duplicate path \"\""),
+        (&[("", 4, 0), ("a", 4, 0)], "invalid or duplicate path \"a\""),
         (&[("", 4, 0), ("//a", 4, 0)], "Invalid Datatree, unable to find parent of path //a"),
     ];
     for (nodes, expected) in rows {
