@@ -5,50 +5,76 @@ use oxkeeper_proto::{Zxid, path};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{AddressMatch, Config, KnownConfigs, Sid};
 
-/// Finds the last proposed configuration that a starting member has seen: the one in its files, or
-/// the one in its history if that is later. `epoch` is that of the history (`currentEpoch`).
+/// Sets `known.last_seen` to the last proposed configuration that a starting member has seen. The
+/// member needs a quorum of that one, too, since it may have been committed. `epoch` is the
+/// member's `currentEpoch`.
 ///
-/// A configuration in the files counts only if the history has reached its transaction or its epoch
-/// (`config-has-its-transaction`). Otherwise a file from an earlier life of this server would ask
-/// for a quorum of servers that are gone.
-///
-/// The history counts because a member may have acknowledged a configuration without room on the
-/// disk for its file. It may also be a copy from another ensemble, so its configuration must have
-/// this server at its present address (`config-finds-me-here`). Members that an operator has
-/// written into zoo.cfg without a version take precedence, unless the files hold something later.
+/// There are two sources: the file that the member wrote for the proposal, which `known.last_seen`
+/// has on entry, and `/zookeeper/config` in the tree. The later one that is valid wins.
 pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
-    let in_force = &known.in_force;
-    let has_got_to = |version: u64| {
-        let version = version.cast_signed();
-        version <= tree.last_zxid().0 || version <= epoch << 32
-    };
-    let is_kept = known.last_seen.is_some();
-    let kept = known.last_seen.take().filter(|kept| {
-        let counts = kept.version <= in_force.version
-            || known.copy.was_in_force(kept)
-            || has_got_to(kept.version);
-        if !counts {
-            warn!(
-                "The configuration {:x} was proposed in an earlier life of this server: its \
-                 history ends with {}, before that. It is set aside",
-                kept.version,
-                tree.last_zxid()
-            );
-        }
-        counts
-    });
-    let least = kept.as_ref().map_or(in_force.version, |kept| kept.version.max(in_force.version));
-    let shown = shown_by(tree).filter(|shown| {
-        (in_force.version > 0 || is_kept) && shown.version > least && has_got_to(shown.version)
-    });
-    known.last_seen = shown.filter(|shown| is_of_one_ensemble(me, in_force, shown)).or(kept);
+    let proposed = known.last_seen.take();
+    // An operator who lists members in zoo.cfg without a version overrides the tree, unless a file
+    // shows that this member has seen a reconfiguration since.
+    if known.in_force.version == 0 && proposed.is_none() {
+        return;
+    }
+    let from_file = proposed.filter(|proposed| file_counts(proposed, known, tree, epoch));
+    let newest_in_files =
+        known.in_force.version.max(from_file.as_ref().map_or(0, |config| config.version));
+    let from_tree = later_in_tree(me, &known.in_force, newest_in_files, tree, epoch);
+    known.last_seen = from_tree.or(from_file);
+}
+
+/// Returns whether the proposed configuration in the member's files is valid, and warns if not.
+fn file_counts(proposed: &Config, known: &KnownConfigs, tree: &Tree, epoch: i64) -> bool {
+    // It is committed or superseded, wherever the history here ends.
+    if proposed.version <= known.in_force.version || known.copy.was_in_force(proposed) {
+        return true;
+    }
+    // `config-has-its-transaction`: the file lies beside zoo.cfg, and survives when the data
+    // directory is emptied. Without this check it could demand a quorum of servers that are gone.
+    if history_reaches(proposed.version, tree, epoch) {
+        return true;
+    }
+    warn!(
+        "The configuration {:x} was proposed in an earlier life of this server: its history ends \
+         with {}, before that. It is set aside",
+        proposed.version,
+        tree.last_zxid()
+    );
+    false
+}
+
+/// Returns the configuration in the tree if it is valid and later than `version`. That happens when
+/// the member has logged and acknowledged a reconfiguration, and had no disk space for its file.
+fn later_in_tree(
+    me: Sid,
+    in_force: &Config,
+    version: u64,
+    tree: &Tree,
+    epoch: i64,
+) -> Option<Config> {
+    let config = config_in(tree)?;
+    if config.version <= version || !history_reaches(config.version, tree, epoch) {
+        return None;
+    }
+    // The data directory may be a copy from another ensemble, whose members we must not join.
+    is_same_ensemble(me, in_force, &config).then_some(config)
+}
+
+/// Returns whether the history has reached a configuration. The version is the zxid of the
+/// reconfiguration, except that an ensemble's first version is the start of an epoch, which has no
+/// transaction.
+fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
+    let version = version.cast_signed();
+    version <= tree.last_zxid().0 || version <= epoch << 32
 }
 
 /// Writes the configuration in force into `/zookeeper/config`, unless the tree has a later one of
 /// the same ensemble.
 pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
     let (text, version) = (in_force.to_text(), Zxid(in_force.version.cast_signed()));
-    match shown_by(tree).filter(|shown| !is_of_one_ensemble(me, in_force, shown)) {
+    match config_in(tree).filter(|in_tree| !is_same_ensemble(me, in_force, in_tree)) {
         None => tree.show_newer_config(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
         Some(other) => {
             warn!(
@@ -61,21 +87,23 @@ pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
     }
 }
 
-/// Returns the configuration in a tree. In a new one the node is empty.
-fn shown_by(tree: &Tree) -> Option<Config> {
+/// Returns the configuration in a tree. `None` for a new tree, in which the node is empty.
+fn config_in(tree: &Tree) -> Option<Config> {
     let text = tree
         .get(path::CONFIG)
         .and_then(|node| std::str::from_utf8(node.data()?).ok().map(str::to_owned));
     text.and_then(|text| Config::parse(&text).ok()).filter(|config| !config.members.is_empty())
 }
 
-/// Returns whether a configuration from a tree can be a later one of the known ensemble.
-fn is_of_one_ensemble(me: Sid, in_force: &Config, shown: &Config) -> bool {
-    match in_force.whereabouts(me, shown) {
+/// Returns whether a configuration from a tree belongs to our ensemble
+/// (`config-finds-me-here`).
+fn is_same_ensemble(me: Sid, in_force: &Config, in_tree: &Config) -> bool {
+    match in_force.whereabouts(me, in_tree) {
         AddressMatch::Here => true,
         AddressMatch::Elsewhere => false,
-        // This server has left. A copy from another ensemble has no member in common.
-        AddressMatch::Absent => in_force.shares_a_member(shown),
+        // Either this server was removed, or the tree is a copy from another ensemble. Such a copy
+        // has no member in common with ours.
+        AddressMatch::Absent => in_force.shares_a_member(in_tree),
     }
 }
 
@@ -92,20 +120,25 @@ mod tests {
             .unwrap()
     }
 
-    fn known(in_force: u64, kept: Option<u64>) -> KnownConfigs {
-        ConfigCopy::begin(ME, config("a", in_force), kept.map(|version| config("a", version)), None)
+    fn known(in_force: u64, in_file: Option<u64>) -> KnownConfigs {
+        ConfigCopy::begin(
+            ME,
+            config("a", in_force),
+            in_file.map(|version| config("a", version)),
+            None,
+        )
     }
 
-    fn tree(shown: &Config, last: i64) -> Tree {
+    fn tree(in_tree: &Config, last: i64) -> Tree {
         let mut tree = Tree::new(TreeOptions::default());
-        tree.show_config(&shown.to_text(), Zxid(shown.version.cast_signed()), 0);
+        tree.show_config(&in_tree.to_text(), Zxid(in_tree.version.cast_signed()), 0);
         tree.set_last_zxid(Zxid(last));
         tree
     }
 
     #[test]
     fn an_acknowledged_configuration_without_a_file_is_found_in_the_history() {
-        for (in_force, kept, shown, expected) in [
+        for (in_force, in_file, in_tree, expected) in [
             (2, None, 3, Some(3)),
             (2, Some(3), 4, Some(4)),
             (2, Some(4), 3, Some(4)),
@@ -115,12 +148,12 @@ mod tests {
             // There was no room for the first one that had a version either.
             (0, Some(2), 3, Some(3)),
         ] {
-            let mut known = known(in_force, kept);
-            last_seen(ME, &mut known, &tree(&config("a", shown), 9), 0);
+            let mut known = known(in_force, in_file);
+            last_seen(ME, &mut known, &tree(&config("a", in_tree), 9), 0);
             assert_eq!(
                 known.last_seen.map(|config| config.version),
                 expected,
-                "{in_force} {kept:?} {shown}"
+                "{in_force} {in_file:?} {in_tree}"
             );
         }
         let mut known = known(2, None);
@@ -131,7 +164,7 @@ mod tests {
     #[test]
     fn a_proposed_configuration_counts_with_its_transaction_or_its_epoch() {
         const EPOCH_5: u64 = 5 << 32;
-        for (kept, last, epoch, counts) in [
+        for (in_file, last, epoch, counts) in [
             (EPOCH_5 + 3, (5 << 32) + 3, 5, true),
             (EPOCH_5 + 3, (5 << 32) + 2, 5, false),
             (EPOCH_5 + 3, 0, 0, false),
@@ -139,9 +172,9 @@ mod tests {
             (EPOCH_5, 7, 5, true),
             (EPOCH_5, 7, 4, false),
         ] {
-            let mut known = known(1, Some(kept));
+            let mut known = known(1, Some(in_file));
             last_seen(ME, &mut known, &tree(&config("a", 1), last), epoch);
-            assert_eq!(known.last_seen.is_some(), counts, "{kept:x} {last:x} {epoch}");
+            assert_eq!(known.last_seen.is_some(), counts, "{in_file:x} {last:x} {epoch}");
         }
     }
 
@@ -149,9 +182,9 @@ mod tests {
     fn a_new_tree_is_no_copy() {
         let mut tree = Tree::new(TreeOptions::default());
         tree.show_config("", Zxid::ZERO, 0);
-        assert_eq!(shown_by(&tree), None);
+        assert_eq!(config_in(&tree), None);
         show_members(ME, &config("a", 0), &mut tree, 0);
-        assert_eq!(shown_by(&tree), Some(config("a", 0)));
+        assert_eq!(config_in(&tree), Some(config("a", 0)));
     }
 
     #[test]
@@ -161,9 +194,9 @@ mod tests {
         last_seen(ME, &mut known, &tree, 0);
         assert_eq!(known.last_seen, None);
         show_members(ME, &known.in_force, &mut tree, 0);
-        assert_eq!(shown_by(&tree), Some(config("a", 2)));
+        assert_eq!(config_in(&tree), Some(config("a", 2)));
         // A later one of our own stays.
         show_members(ME, &config("a", 1), &mut tree, 0);
-        assert_eq!(shown_by(&tree), Some(config("a", 2)));
+        assert_eq!(config_in(&tree), Some(config("a", 2)));
     }
 }
