@@ -51,8 +51,8 @@ pub enum Stepped {
     Unchanged,
     /// This tree replaces it.
     Replaced(Box<Tree>),
-    /// The history of a leader is complete. Its snapshot may contain effects of transactions up to
-    /// this one, so the digests in them must not be compared.
+    /// A leader's history has replaced ours, and ends with this zxid. Its snapshot may be fuzzy and
+    /// contain effects of transactions up to this one, so the digests in them must not be compared.
     Adopted(Zxid),
     /// The truncation was refused, and nothing has changed. Give the core `CutRefused`. Until it
     /// answers with [`DiskStep::Resume`] only barriers are carried out.
@@ -68,9 +68,10 @@ pub struct Ledger {
     /// Absent only during a step.
     log: Option<TxnLog>,
     options: LedgerOptions,
-    /// Steps and appends are ignored until this one comes, because one before them was refused.
+    /// After a refused step, everything that was queued behind it assumes that it succeeded. Steps
+    /// and appends are ignored until this step shows that the core has seen the refusal.
     refuses_until: Option<DiskStep>,
-    /// The zxid of an installed snapshot whose history is not complete.
+    /// The zxid of a leader's snapshot that is staged: on disk, but not yet part of our history.
     staged: Option<Zxid>,
 }
 
@@ -84,7 +85,7 @@ impl Ledger {
         Ok(Self { store, log: Some(log), options, refuses_until: None, staged: None })
     }
 
-    /// For the log.
+    /// Returns the transaction log.
     pub fn log(&mut self) -> &mut TxnLog {
         self.log.as_mut().expect("a log between two steps")
     }
@@ -120,10 +121,10 @@ impl Ledger {
     /// # Errors
     /// When its end may not be durable.
     pub fn close(mut self) -> Result<(), LedgerError> {
-        self.log.take().map_or(Ok(()), |log| log.close().map_err(LedgerError::new))
+        self.close_log()
     }
 
-    /// Carries out a step. Everything that was appended before must have been synced. `received` is
+    /// Carries out a step. Everything that was appended before must be durable. `received` is
     /// the snapshot that has come in, if any, and `applied` the last zxid of the running tree.
     ///
     /// # Errors
@@ -155,17 +156,7 @@ impl Ledger {
                     .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
                 Ok(Stepped::Unchanged)
             }
-            DiskStep::CommitEpoch(epoch) => {
-                let adopted = self.adopt()?;
-                if adopted.is_none() {
-                    self.check_logs()?;
-                }
-                self.store()
-                    .epochs()
-                    .set_current(epoch)
-                    .map_err(|e| LedgerError::new(format!("currentEpoch: {e}")))?;
-                Ok(adopted.map_or(Stepped::Unchanged, Stepped::Adopted))
-            }
+            DiskStep::CommitEpoch(epoch) => self.commit_epoch(epoch),
             DiskStep::Truncate(to) => self.truncate(to, applied),
             DiskStep::InstallSnapshot(zxid) => self.install(zxid, received),
             DiskStep::AbandonSnapshot => self.abandon(),
@@ -173,13 +164,38 @@ impl Ledger {
         }
     }
 
-    /// Checks that the logs are still there. An epoch claims the history that they hold, and an
-    /// election believes it.
+    /// Makes `epoch` the current epoch, at the end of a catch-up or before leading.
+    fn commit_epoch(&mut self, epoch: i64) -> Result<Stepped, LedgerError> {
+        debug_assert!(self.log().is_durable(), "durable-before-acknowledged: history, then epoch");
+        debug_assert!(
+            self.log()
+                .last_appended()
+                .is_none_or(|last| last.0 <= 0 || i64::from(last.epoch()) <= epoch),
+            "epochs-in-order: no transaction is of a later epoch than the current one"
+        );
+
+        // The history comes before the epoch. Elections prefer the higher current epoch, so after a
+        // crash in the other order this member could win with its old history, and committed
+        // transactions would be lost (`epoch-claimed-as-proven`).
+        let adopted = self.adopt()?;
+        if adopted.is_none() {
+            self.check_logs()?;
+        }
+        self.store()
+            .epochs()
+            .set_current(epoch)
+            .map_err(|e| LedgerError::new(format!("currentEpoch: {e}")))?;
+        Ok(adopted.map_or(Stepped::Unchanged, Stepped::Adopted))
+    }
+
+    /// Checks that nobody has removed a log file while the server was running. After a restart the
+    /// new epoch would vouch for transactions that are no longer on the disk.
     fn check_logs(&mut self) -> Result<(), LedgerError> {
         let Some(lost) = self.store().lost_log().map_err(LedgerError::new)? else { return Ok(()) };
         let snapshot = self.store().newest_own_zxid().map_err(LedgerError::new)?;
         if self.log().last_appended() <= snapshot {
-            // A snapshot has everything. What comes next goes to a new log.
+            // The snapshot covers the whole log. The open file may be the removed one, so further
+            // transactions go to a new file.
             return self.log().roll().map(drop).map_err(LedgerError::new);
         }
         Err(LedgerError::new(format!(
@@ -210,9 +226,11 @@ impl Ledger {
         Ok(())
     }
 
+    /// Removes the transactions after `to` from the files and from the tree.
     fn truncate(&mut self, to: Milestone, applied: Zxid) -> Result<Stepped, LedgerError> {
         let zxid = to.zxid;
         warn!("Truncating log to get in sync with the leader {zxid}");
+        // An open log would go on writing at its old offset, or into a file that is removed.
         self.close_log()?;
         let outcome = self.store().truncate(to);
         match outcome {
@@ -247,13 +265,17 @@ impl Ledger {
         Ok(Stepped::Replaced(Box::new(tree)))
     }
 
-    /// Installs a leader's snapshot. The old history still counts after a restart until the new one
-    /// is complete, since it may hold what was acknowledged (`staged-until-complete`).
+    /// Stages a leader's snapshot, and returns its tree. Further transactions go to a staged log.
+    ///
+    /// The snapshot may be older than transactions that this member has acknowledged; the leader
+    /// sends those next. If the snapshot replaced the old files now, a crash before they arrive
+    /// would lose them. So a start ignores staged files, and the old history counts until
+    /// [`Ledger::adopt`] (`staged-until-complete`).
     fn install(&mut self, zxid: Zxid, received: Option<Received>) -> Result<Stepped, LedgerError> {
         self.close_log()?;
-        let wrong = |e: io::Error| LedgerError::new(format!("snapshot {zxid}: {e}"));
+        let failed = |e: io::Error| LedgerError::new(format!("snapshot {zxid}: {e}"));
         let tree = match received.filter(|received| received.zxid == zxid) {
-            Some(received) => match self.take_in(received) {
+            Some(received) => match self.load_received(received) {
                 Ok(tree) => tree,
                 // The disk is full, or the body is not a snapshot. The old history is intact.
                 Err(e)
@@ -265,14 +287,15 @@ impl Ledger {
                     self.reopen_log()?;
                     (self.staged, self.refuses_until) =
                         (Some(zxid), Some(DiskStep::AbandonSnapshot));
-                    return Ok(Stepped::SnapshotRefused(wrong(e).reason));
+                    return Ok(Stepped::SnapshotRefused(failed(e).reason));
                 }
-                Err(e) => return Err(wrong(e)),
+                Err(e) => return Err(failed(e)),
             },
+            // The empty history needs no body from the leader.
             None if zxid == Zxid::ZERO => {
                 let mut tree = Tree::new(self.options.tree);
-                let writer = self.store().staged_snapshot_writer(zxid).map_err(wrong)?;
-                write_whole(&mut tree, writer, SnapshotEnd::default()).map_err(wrong)?;
+                let writer = self.store().staged_snapshot_writer(zxid).map_err(failed)?;
+                write_whole(&mut tree, writer, SnapshotEnd::default()).map_err(failed)?;
                 tree
             }
             None => return Err(LedgerError::new(format!("the snapshot {zxid} has not come"))),
@@ -284,7 +307,7 @@ impl Ledger {
     }
 
     /// Makes a leader's snapshot durable and loads its tree.
-    fn take_in(&self, received: Received) -> io::Result<Tree> {
+    fn load_received(&self, received: Received) -> io::Result<Tree> {
         let zxid = received.zxid;
         received.writer.finish(SnapshotEnd::default())?;
         let mut reader = self.store().staged_snapshot(zxid)?;
@@ -292,24 +315,30 @@ impl Ledger {
         let mut tree =
             tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
         tree.set_last_zxid(zxid);
-        // A Java leader writes its snapshot while it applies transactions, so digests do not match
-        // yet.
+        // A Java leader's snapshot is fuzzy: it is written while transactions are applied. Digests
+        // can be compared again when the catch-up is complete (`Stepped::Adopted`).
         tree.expect_digest_at(Zxid(i64::MAX), None);
         Ok(tree)
     }
 
+    /// Replaces the old history by the staged one, if there is one, and returns its last zxid.
     fn adopt(&mut self) -> Result<Option<Zxid>, LedgerError> {
         let Some(zxid) = self.staged.take() else { return Ok(None) };
         let last = self.log().last_appended().unwrap_or(zxid).max(zxid);
+        // The staged log must be durable first. From the first write of `adopt_staged` on, a start
+        // after a crash completes the replacement with whatever the staged files contain.
         self.close_log()?;
-        // Java does not start on a history that is ahead of the announced epoch. The old history
-        // may have announced a later one, which it needs until it is replaced.
+
+        // The announcement also comes before the replacement. A crash can leave either history, and
+        // Java starts on neither unless an epoch file has the epoch of its last transaction. The
+        // old history may depend on a higher announcement than the new one, so it is never lowered.
         let epochs = self.store().epochs();
         let announced = epochs.announced().map_err(LedgerError::new)?.unwrap_or(0);
         let epoch = i64::from(last.epoch()).max(announced);
         epochs
             .announce_current(epoch)
             .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
+
         self.store()
             .adopt_staged(last)
             .map_err(|e| LedgerError::new(format!("the new history: {e}")))?;
@@ -318,6 +347,8 @@ impl Ledger {
         Ok(Some(last))
     }
 
+    /// Drops the staged history after a catch-up that did not finish. The running tree came from
+    /// the staged snapshot, so the old one is loaded again (`staged-until-complete`).
     fn abandon(&mut self) -> Result<Stepped, LedgerError> {
         if self.staged.take().is_none() {
             return Ok(Stepped::Unchanged);

@@ -28,7 +28,8 @@ pub fn open(
         if !opened.is_doubtful {
             return Ok(opened);
         }
-        // This drops the tree and the lock, and rarely happens.
+        // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
+        // directory again. That is slow, but rare.
         let name =
             opened.snapshot.as_ref().map(|snapshot| snapshot.name.clone()).unwrap_or_default();
         if !is_foreign(opened)? {
@@ -61,9 +62,9 @@ fn is_foreign(opened: Opened<Tree>) -> Result<bool, OpenError> {
     let mut records = opened.log.records();
     while let Some(record) = records.read_next()? {
         let Ok(txn) = LoggedTxn::read(record.payload) else { break };
-        let says = txn.digest.is_some();
+        let has_digest = txn.digest.is_some();
         let wrong = tree.apply(&txn, &mut NoopSink).digest_mismatch;
-        if says {
+        if has_digest {
             return Ok(wrong.is_some());
         }
     }

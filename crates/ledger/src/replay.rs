@@ -21,8 +21,8 @@ pub fn place(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDigest>) {
 }
 
 /// Applies the log behind a snapshot, and reports each record before it is applied and each digest
-/// that differs. Returns whether the last announced digest is right: then the tree is that of its
-/// writers, whatever they have announced before.
+/// that differs. Returns whether the last digest in the log matches. If so, the tree is right,
+/// even if earlier digests differed.
 ///
 /// # Errors
 /// When a record is not a transaction.

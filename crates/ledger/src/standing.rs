@@ -5,8 +5,11 @@ use oxkeeper_proto::{Begins, Standing};
 use oxkeeper_store::{Damaged, StartFindings, Store};
 use oxkeeper_zab::{Durable, Sid};
 
-/// Returns what the files say about the member with this number. `is_counted`: the operator has
-/// confirmed that a new server may vote although a voter is missing.
+/// Judges the files of the member `me` (see [`oxkeeper_store::standing`]), tells the operator if
+/// they are not as the member left them, and returns the state that consensus starts from.
+///
+/// `is_counted` says that the operator lets a new member vote although a voter is missing
+/// (`newcomer-waits`). The file `initialize` has the same effect.
 ///
 /// # Errors
 /// When an epoch file is damaged or cannot be written.
@@ -36,9 +39,11 @@ pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damag
         current: epochs.current,
         standing: epochs.standing,
         is_counted: is_counted || found.is_initialized,
+        // A DIFF cannot fill a hole in the middle, so the member must ask for a snapshot.
         has_diverged: epochs.has_hole,
         last_mark: logged.last.mark,
-        held: epochs.held,
+        held: epochs.last_committed,
+        // The record lists the epochs up to the snapshot, and the log shows those after it.
         begins: Begins::joined(epochs.begins, logged.behind, logged.begins.clone()),
     })
 }

@@ -25,8 +25,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer snapshot is
 /// better beyond that.
 pub const LONGEST_LOG_BYTES: u64 = 16 << 20;
-/// The error of [`Store::log_bytes_from`]: zeros written ahead, and the distance from the last
-/// indexed record.
+/// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
+/// from the last indexed record.
 const SPARE_BYTES: u64 = 16 << 20;
 
 /// The reason why a synchronisation has failed.
@@ -92,7 +92,7 @@ pub struct Served {
     pub last: Zxid,
 }
 
-/// Packets that are gathered for the learner.
+/// Gathers packets for the learner, and sends them in pieces.
 struct Outflow<'a> {
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
@@ -172,7 +172,8 @@ pub fn synchronise_within(
                 _ => (PacketKind::DIFF, job.through),
             };
             out.last = if let SyncPlan::Diff { after } = plan { after } else { zxid };
-            // A learner that reads marks compares its own transaction with that at the cut.
+            // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at
+            // that zxid, so it gets our mark.
             let mark = || encode_milestones(&[Milestone { zxid, mark: lock(store).mark_at(zxid) }]);
             let marks = (kind == PacketKind::TRUNC && job.begins.is_some()).then(mark);
             out.packet(kind, zxid, marks.as_deref())?;
@@ -232,7 +233,7 @@ fn plan_by_log(
         );
         return Ok(None);
     }
-    // The common part must end within the committed history.
+    // `common-prefix-decides`: DIFF and TRUNC start from a transaction that both histories have.
     let common = lock(store).read_from(job.peer_last)?;
     if common.is_some() && job.peer_mark != Mark::UNKNOWN {
         let (is_logged, mark) = {
@@ -248,6 +249,7 @@ fn plan_by_log(
             return Ok(None);
         }
     }
+    // `only-committed-is-served`: our log may go on beyond what is committed.
     let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else {
         return Ok(None);
     };
@@ -318,7 +320,7 @@ fn find_snapshot(store: &Mutex<Store>, job: &SyncJob, means: Means<'_>) -> Resul
             info!("A new snapshot was taken for a learner: {reason}");
             open_snapshot(store, job, true)
         }
-        // The files are all there is, however long the log.
+        // Fall back to any snapshot on disk, however long the log after it is.
         Err(error) => {
             let failed = |_| {
                 SyncError::Files(format!("{reason}; and no new snapshot could be taken: {error}"))

@@ -1,11 +1,15 @@
 //! Replaces the history in a directory by a staged one, and sets the old files aside.
 //!
-//! Either program may start after a crash at any step. So the new snapshot gets its name before the
-//! last old one loses its own, and what a server would replay behind it is renamed before that
-//! (`new-name-first`). The next start continues, unless another program has written here since.
+//! That takes many renames, and a crash can come between any two. Either program may start next:
 //!
-//! Old files become `oxkeeper.aside.<name>.<label>`, with one label for a history. The purge
-//! removes only histories that the new one holds as well (`given-up-is-kept`).
+//! - Oxkeeper finds the plan file `oxkeeper.adopting` and finishes the job (`finish_adopting`),
+//!   unless Java has written here in the meantime.
+//! - Java knows nothing of the plan. It loads the newest snapshot and replays every later record.
+//!   So at each step the files that Java sees must be a prefix of the old history or of the new
+//!   one, and never a mixture (`new-name-first`).
+//!
+//! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
+//! removes them only if the new history reaches at least as far (`given-up-is-kept`).
 
 use crate::disk::DiskRef;
 use crate::epochs::begin_as_new_member;
@@ -19,25 +23,25 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Follows the zxid in the name of the new snapshot while old ones are there, one of which may have
-/// the same zxid. Java reads such a name.
+/// A temporary suffix of the new snapshot, since an old one may have the same zxid and name. Java
+/// loads a snapshot with such a name.
 const ADOPTED: &str = ".adopted";
 
-/// The label of a history that the new one holds, too; its last zxid follows.
+/// The label of an old history that ends no later than the new one, whose last zxid follows.
 const REPLACED: &str = "replaced-";
-/// The label of a history that holds more, or that an operator has given up. Only an operator
-/// removes its files.
+/// The label of an old history that ends later than the new one, or that an operator has given up.
+/// Only an operator removes its files.
 const GIVEN_UP: &str = "given-up-";
 
 impl Store {
-    /// Replaces the history by the staged one of a leader, which is complete and durable. Its log
-    /// has been closed and ends with `last`. The next start continues after a crash.
+    /// Replaces the history by a leader's staged one, which must be complete and durable, with a
+    /// closed log that ends with `last`. After a crash the next start finishes the replacement.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn adopt_staged(&mut self, last: Zxid) -> io::Result<()> {
-        let holds_more = Files::list(&self.disk, &self.directories)?.end()? > Some(last);
-        self.adopt(last, if holds_more { GIVEN_UP } else { REPLACED })
+        let old_ends_later = Files::list(&self.disk, &self.directories)?.end()? > Some(last);
+        self.adopt(last, if old_ends_later { GIVEN_UP } else { REPLACED })
     }
 
     /// Does the same as [`Store::adopt_staged`] for a state that an operator has chosen. The old
@@ -46,13 +50,14 @@ impl Store {
     /// # Errors
     /// When the disk fails.
     pub fn adopt_restored(&mut self, last: Zxid) -> io::Result<()> {
-        // The operator gives up what was known to be committed.
+        // The record comes first. After a crash in the other order it would name a last committed
+        // transaction that the restored history lacks, and the start would report a gap.
         self.epochs().begin_anew()?;
         self.adopt(last, GIVEN_UP)
     }
 
-    fn adopt(&mut self, last: Zxid, word: &str) -> io::Result<()> {
-        adopt(&self.disk, &self.directories, last, word)?;
+    fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<()> {
+        adopt(&self.disk, &self.directories, last, label_prefix)?;
         self.index.clear();
         self.note_logs()?;
         self.read_back.clear();
@@ -66,16 +71,16 @@ impl Store {
         Ok(())
     }
 
-    /// Removes replaced histories whose successor has as many snapshots of its own as are retained.
-    /// `oldest_kept` is the oldest of these.
-    pub(crate) fn replaced_before(&self, oldest_kept: Zxid) -> io::Result<Vec<PathBuf>> {
+    /// Returns the files of replaced histories that the purge may remove; see
+    /// [`is_replaced_before`].
+    pub(crate) fn replaced_before(&self, oldest_retained: Zxid) -> io::Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for directory in BTreeSet::from([self.directories.snapshots(), self.directories.logs()]) {
             let entries = self.disk.list(&directory)?;
             found.extend(
                 entries
                     .iter()
-                    .filter(|entry| is_replaced_before(&entry.name, oldest_kept))
+                    .filter(|entry| is_replaced_before(&entry.name, oldest_retained))
                     .map(|entry| directory.join(&entry.name)),
             );
         }
@@ -95,30 +100,46 @@ pub fn replace_history(
     snapshot: &Path,
     zxid: Zxid,
 ) -> io::Result<()> {
+    // An interrupted replacement is finished first, or its plan would be applied to our snapshot.
+    // Whatever is still staged after that is left from an unfinished catch-up, and would be adopted
+    // together with our snapshot.
     finish_adopting(disk, directories)?;
     let files = Files::list(disk, directories)?;
     for stale in files.snapshot.iter().chain(&files.logs) {
         disk.remove(&stale.path())?;
     }
+
+    // The staged snapshot must be durable before the plan is. After a power cut a plan without it
+    // would be dropped as complete, and the old history would stay.
     let staged =
         format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
     disk.rename(snapshot, &directories.snapshots().join(staged))?;
     disk.sync_directory(&directories.snapshots())?;
+
+    // The record comes before the plan. After a crash in the other order it would name a last
+    // committed transaction that the restored history lacks, and the start would report a gap.
     begin_as_new_member(disk, &directories.snapshots())?;
     adopt(disk, directories, zxid, GIVEN_UP)
 }
 
-fn adopt(disk: &DiskRef, directories: &Directories, last: Zxid, word: &str) -> io::Result<()> {
+fn adopt(
+    disk: &DiskRef,
+    directories: &Directories,
+    last: Zxid,
+    label_prefix: &str,
+) -> io::Result<()> {
     let files = Files::list(disk, directories)?;
-    let label = files.free_label(word, last);
+    let label = files.free_label(label_prefix, last);
     let old: Vec<&str> = files.history.iter().map(|file| file.name.as_str()).collect();
+    // This write is the commit point. After a crash before it, a start removes the staged files.
+    // After a crash behind it, a start adopts them. No old file may be renamed earlier.
     write_atomically(disk, &directories.snapshots(), names::ADOPTING, &Plan::text(&label, &old))?;
     finish_adopting(disk, directories)
 }
 
-/// Returns whether a file belongs to a replaced history that the new one holds, and the new one has
-/// grown since: its oldest kept snapshot is a later one.
-pub fn is_replaced_before(name: &str, oldest_kept: Zxid) -> bool {
+/// Returns whether a file belongs to a replaced history that the purge may remove: even the oldest
+/// snapshot that the purge retains was taken after the replacement.
+pub fn is_replaced_before(name: &str, oldest_retained: Zxid) -> bool {
     let label = name
         .strip_prefix(names::ASIDE_PREFIX)
         .and_then(|rest| rest.rsplit_once('.'))
@@ -127,7 +148,7 @@ pub fn is_replaced_before(name: &str, oldest_kept: Zxid) -> bool {
         .and_then(|label| label.strip_prefix(REPLACED))
         .and_then(|rest| rest.split('-').next());
     zxid.and_then(|digits| i64::from_str_radix(digits, 16).ok())
-        .is_some_and(|zxid| Zxid(zxid) < oldest_kept)
+        .is_some_and(|zxid| Zxid(zxid) < oldest_retained)
 }
 
 /// Returns the name of a snapshot that a truncation sets aside.
@@ -139,11 +160,11 @@ pub(crate) fn cut_name(name: &str, zxid: Zxid) -> String {
 struct Plan {
     /// The label of the old files.
     label: String,
-    /// The files of the old history; `None` if the file was written by the first version, as `1` or
-    /// `2`.
+    /// The files of the old history. `None` for a plan in the earlier format, which is only the
+    /// digit `1` or `2`.
     old: Option<BTreeSet<String>>,
-    /// The first version wrote `2` when all old files were set aside, and renamed logs before the
-    /// snapshot.
+    /// The plan is a `2`: all old files are set aside. That format renamed the new logs before the
+    /// snapshot, so the logs that are visible belong to the new history.
     is_set_aside: bool,
 }
 
@@ -239,23 +260,23 @@ impl<'a> Files<'a> {
         Ok(scan_bytes(&mut file.bytes(), |_| {})?.last)
     }
 
-    fn free_label(&self, word: &str, last: Zxid) -> String {
-        let plain = format!("{word}{last:x}");
+    fn free_label(&self, label_prefix: &str, last: Zxid) -> String {
+        let plain = format!("{label_prefix}{last:x}");
         let is_free =
             |label: &String| !self.aside.iter().any(|name| name.ends_with(&format!(".{label}")));
         let numbered = (2..).map(|n| format!("{plain}-{n}"));
         std::iter::once(plain.clone()).chain(numbered).find(is_free).expect("numbers do not end")
     }
 
-    /// Returns whether another program has written here since the adoption began. Then its history
-    /// counts.
-    fn is_continued(&self, plan: &Plan) -> bool {
+    /// Returns whether Java has written a log or snapshot here since the plan was made. It may
+    /// have acknowledged those writes, so its history counts and the plan is void.
+    fn is_continued_by_java(&self, plan: &Plan) -> bool {
         let Some(old) = &plan.old else { return false };
         if self.snapshot.is_some() {
             return self.history.iter().any(|file| !old.contains(&file.name));
         }
-        // All old files are gone. New logs are renamed in order, so none is there beyond the first
-        // staged one.
+        // The new snapshot has its final name, so all old files are aside. Staged logs are renamed
+        // oldest first: a visible file at or after the first staged one cannot be ours.
         self.logs
             .first()
             .is_some_and(|waiting| self.history.iter().any(|file| file.zxid >= waiting.zxid))
@@ -269,34 +290,42 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Continues an adoption that was interrupted.
+/// Carries out the plan in [`names::ADOPTING`], if there is one. It finds from the file names how
+/// far an earlier attempt got, so it can be interrupted and repeated any number of times.
 pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::Result<()> {
     let snapshots = directories.snapshots();
     let plan = match disk.read(&snapshots.join(names::ADOPTING)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        mark => Plan::parse(&mark?),
+        bytes => Plan::parse(&bytes?),
     };
     let mut files = Files::list(disk, directories)?;
-    if files.is_continued(&plan) {
+    if files.is_continued_by_java(&plan) {
         log::warn!(
             "{}: another program has gone on here while a snapshot was put in place: its files \
              count",
             snapshots.display()
         );
-        keep_continued(&files)?;
+        discard_staged(&files)?;
     } else {
         if let Some(snapshot) = files.snapshot.take() {
             put_in_place(&files, snapshot, &plan, directories)?;
         }
+        // The new logs come after the snapshot, or Java would replay them on the old history. They
+        // are renamed oldest first, each durably, so that a power cut cannot leave a later log
+        // without an earlier one.
         for log in &files.logs {
             disk.rename(&log.path(), &log.directory.join(&log.name[names::STAGED_PREFIX.len()..]))?;
             disk.sync_directory(&log.directory)?;
         }
     }
+    // The plan goes last: after a crash without it, a start would remove what is still staged. The
+    // removal must be durable, or after a power cut the old plan could adopt the unfinished files
+    // of a later catch-up.
     disk.remove(&snapshots.join(names::ADOPTING))?;
     disk.sync_directory(&snapshots)
 }
 
+/// Gives the new snapshot its final name, and sets all old files aside (`new-name-first`).
 fn put_in_place(
     files: &Files<'_>,
     snapshot: File,
@@ -308,8 +337,10 @@ fn put_in_place(
     let final_name = snapshot.name.trim_start_matches(names::STAGED_PREFIX).replace(ADOPTED, "");
     let mut left: Vec<&File> =
         if plan.is_set_aside { Vec::new() } else { files.history.iter().collect() };
-    // Logs that would be replayed behind the new snapshot go first, one after the other, so that
-    // the rest has no hole.
+
+    // 1. Set aside the old logs that have records after the new snapshot's zxid. Once that snapshot
+    // is visible, Java would replay them on top of it after a crash. They go newest first, each
+    // durably, so that a power cut leaves a prefix of the old history without a hole.
     while let Some(at) = left.iter().rposition(|file| names::log_zxid(&file.name).is_some()) {
         let log = left[at];
         if log.zxid <= snapshot.zxid
@@ -321,6 +352,13 @@ fn put_in_place(
         disk.sync_directory(&logs)?;
         left.remove(at);
     }
+    debug_assert!(
+        left.iter().all(|file| names::log_zxid(&file.name).is_none_or(|log| log <= snapshot.zxid)),
+        "new-name-first: no old log begins after the new snapshot"
+    );
+
+    // 2. Make the new snapshot visible while the old ones still are. A crash in the other order
+    // would leave no snapshot, and Java would refuse to start or start empty.
     let compression = Compression::of_name(&final_name).extension();
     let plain = final_name.strip_suffix(compression).unwrap_or(&final_name);
     let adopted = snapshots.join(format!("{plain}{ADOPTED}{compression}"));
@@ -328,17 +366,24 @@ fn put_in_place(
         disk.rename(&snapshot.path(), &adopted)?;
         disk.sync_directory(&snapshots)?;
     }
+
+    // 3. Set aside the remaining old files. Both directories are durable before step 4, because a
+    // start takes the final name as proof that no old file is left, and would not look again.
     for file in left.iter().rev() {
         files.set_aside(file, label)?;
     }
     disk.sync_directory(&logs)?;
     disk.sync_directory(&snapshots)?;
+
+    // 4. Give the snapshot its final name, durably before any new log is visible. A start that
+    // found the temporary name beside such a log would take the log for Java's, and drop the rest.
     disk.rename(&adopted, &snapshots.join(final_name))?;
     disk.sync_directory(&snapshots)
 }
 
-/// Keeps the files of another program, and removes what is still staged.
-fn keep_continued(files: &Files<'_>) -> io::Result<()> {
+/// Gives up a plan that Java has overtaken. Removes what is still staged, and leaves the new
+/// snapshot if it was visible, since Java's logs may build on it.
+fn discard_staged(files: &Files<'_>) -> io::Result<()> {
     for log in &files.logs {
         files.disk.remove(&log.path())?;
     }

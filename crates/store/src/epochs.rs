@@ -1,7 +1,12 @@
-//! `acceptedEpoch`, `currentEpoch` and `myid`: small files with a number.
+//! The epoch files `acceptedEpoch` and `currentEpoch`, and `myid`: small files with one number.
 //!
-//! A damaged digit would go unnoticed, and files can be exchanged. So a member keeps a record of
-//! itself beside them ([`crate::standing`]), which Java ignores.
+//! ZooKeeper's epoch files have no checksum, and nothing ties them to the logs beside them. A
+//! changed digit or a restored backup would let a member claim more than it has. So a member also
+//! writes a checksummed [`Record`], which Java ignores, and each start compares the two
+//! ([`crate::standing`]).
+//!
+//! Each file is replaced atomically, but no two are replaced together. The writes here are ordered
+//! so that after a crash between any two of them the member claims no more than it may.
 
 use crate::disk::DiskRef;
 use crate::names;
@@ -18,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const ACCEPTED: &str = "acceptedEpoch";
 const CURRENT: &str = "currentEpoch";
 const ACCEPTED_TEMPORARY: &str = "acceptedEpoch.tmp";
-/// The announced epoch: its history is being written, while `currentEpoch` has the one before.
+/// Announces an epoch whose transactions are being logged while `currentEpoch` is still lower.
 const CURRENT_TEMPORARY: &str = "currentEpoch.tmp";
 
 /// What a member may claim when it starts.
@@ -35,18 +40,30 @@ pub struct Epochs {
     /// A log in the middle of the history is missing.
     pub has_hole: bool,
     /// The last transaction that is known to be committed.
-    pub held: Option<Milestone>,
-    /// The first transactions of the epochs that the record knows.
+    pub last_committed: Option<Milestone>,
+    /// The first transaction of each epoch, as far as the record lists them.
     pub begins: Begins,
 }
 
-/// Returns a committed transaction that is missing although later ones are there, or a log that was
-/// removed before its end was in a snapshot.
-fn missing_in(logged: &Logged, record: &Record) -> Option<Zxid> {
-    let held = record.held.map_or(Zxid::ZERO, |held| held.zxid);
-    let lost = record.lost_log.filter(|log| logged.behind < held && !logged.has_log(*log));
-    let between = || record.begins.missing_in(logged.behind, &logged.begins, held);
-    lost.or_else(between).or_else(|| logged.lacks(held).then_some(held))
+/// Looks for a hole in the committed history that zxids alone do not show. Any epoch may follow any
+/// other, so a log file at the end of an epoch can vanish without a trace in the remaining logs.
+/// Returns a zxid in the hole.
+fn find_hole(logged: &Logged, record: &Record) -> Option<Zxid> {
+    let committed = record.last_committed.map_or(Zxid::ZERO, |committed| committed.zxid);
+
+    // The running server saw this log disappear, and no snapshot has covered it since.
+    if let Some(log) = record.lost_log
+        && logged.behind < committed
+        && !logged.has_log(log)
+    {
+        return Some(log);
+    }
+    // The record lists an epoch whose first transaction is in no log.
+    if let Some(first) = record.begins.missing_in(logged.behind, &logged.begins, committed) {
+        return Some(first);
+    }
+    // The logs skip the last committed transaction itself.
+    logged.lacks(committed).then_some(committed)
 }
 
 /// The epoch files and the record of a directory. Clones share a lock for changes of the record.
@@ -69,12 +86,12 @@ impl EpochFiles {
         }
     }
 
-    /// Decides what a member may claim, by its epoch files, its record and the findings of the
-    /// start, and updates the files. `mark_at` looks up a transaction in the log, and `logged` is
-    /// what the start has read.
+    /// Decides what a starting member may claim, and writes that decision to the epoch files and
+    /// the record. `logged` describes the logs that the start has read, and `mark_at` looks up a
+    /// transaction in them.
     ///
     /// # Errors
-    /// When a file cannot be read or written, or does not hold an epoch.
+    /// When a file cannot be read or written, or does not contain an epoch.
     pub fn load(
         &self,
         mut found: StartFindings,
@@ -82,73 +99,62 @@ impl EpochFiles {
         mark_at: impl FnOnce(Zxid) -> Mark,
     ) -> Result<Epochs, Damaged> {
         let _changing = self.lock();
-        let numbers = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
+        let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
         let mut record = self.read_record();
-        if let Some(held) = record.as_ref().and_then(|record| record.held) {
-            found.mark_at_held = mark_at(held.zxid);
-        }
+
         if let Some(record) = &mut record {
-            if numbers.accepted == Some(record.accepted) {
-                found.missing = missing_in(logged, record);
-            } else if found.mark_at_held == Mark::UNKNOWN
-                && record.held.is_some_and(|held| logged.goes_past(held.zxid))
+            if let Some(committed) = record.last_committed {
+                found.mark_at_last_committed = mark_at(committed.zxid);
+            }
+            if files.accepted == Some(record.accepted) {
+                // Nobody else has promised an epoch here since, so the record describes these logs.
+                found.missing = find_hole(logged, record);
+            } else if found.mark_at_last_committed == Mark::UNKNOWN
+                && record.last_committed.is_some_and(|committed| logged.goes_past(committed.zxid))
             {
-                // Java has been here since, and has truncated the history or continued a restored
-                // one.
-                record.held = None;
+                // Java has run here since, and the logs continue without our last committed
+                // transaction: Java has truncated the history or continued a restored one. That is
+                // no hole, and the transaction must not be demanded of the next leader.
+                record.last_committed = None;
             }
         }
-        let Judgement { standing, reason, accepted, current, held } =
-            judge(numbers, record.as_ref(), &found);
-        if record.is_none() && numbers.current.is_some_and(|file| file > accepted) {
-            let file = numbers.current.unwrap_or_default();
-            return Err(self.damaged(format!(
-                "The accepted epoch, {accepted:x} is less than the current epoch, {file:x}"
-            )));
-        }
-        let begins = match record.as_ref().filter(|_| reason.is_empty()) {
-            Some(record) => record.begins.clone(),
-            None => Begins::default(),
+
+        let Judgement { standing, reason, accepted, current, last_committed } =
+            judge(files, record.as_ref(), &found);
+        debug_assert!(
+            files.accepted <= Some(accepted)
+                && record.as_ref().is_none_or(|record| record.accepted <= accepted),
+            "epoch-promised-once: a start forgets no promise"
+        );
+
+        // If the files do not match the record, its list of epochs may describe another history.
+        let begins = match &record {
+            Some(record) if reason.is_empty() => record.begins.clone(),
+            _ => Begins::default(),
         };
-        // During a synchronisation `currentEpoch` may be about to change.
-        let is_changing = self.read(CURRENT_TEMPORARY)?.is_some();
-        let next = record
-            .as_ref()
-            .filter(|_| is_changing)
-            .map_or(current, |record| record.next.max(current));
+        // An announcement is left by a catch-up that did not finish. The record must still explain
+        // the epoch that `currentEpoch` was about to become.
+        let is_announced = self.read(CURRENT_TEMPORARY)?.is_some();
+        let next = match &record {
+            Some(record) if is_announced => record.next.max(current),
+            _ => current,
+        };
         let new = Record {
             server: found.server,
             accepted,
             current,
             next,
             is_new: standing == Standing::New,
-            held,
+            last_committed,
             begins,
             lost_log: None,
         };
-        // The record is written first, so epoch files with less come from somebody else. But an
-        // epoch that is given up must be gone by then: after a crash it would look like one that a
-        // new member has reached since. A gap remains one until a leader has filled it.
+
+        // With a gap nothing is written. The old record is the evidence, and each start must find
+        // the gap again until a leader has filled it (`gap-has-no-vote`).
         if standing != Standing::Gap {
-            let gives_up = new.is_new && numbers.current.is_some_and(|file| file > current);
-            (if gives_up { self.write_current(current) } else { Ok(()) })
-                .and_then(|()| self.update_record(&new))
-                .and_then(|()| {
-                    if numbers.accepted == Some(accepted) {
-                        Ok(())
-                    } else {
-                        self.write(ACCEPTED_TEMPORARY, ACCEPTED, accepted)
-                    }
-                })
-                .and_then(|()| {
-                    if numbers.current == Some(current) {
-                        Ok(())
-                    } else {
-                        self.write_current(current)
-                    }
-                })
-                .and_then(|()| self.end_initialize())
-                .map_err(|error| self.unwritten("The epochs", &error))?;
+            self.write_judgement(files, &new)
+                .map_err(|error| self.write_failed("The epochs", &error))?;
         }
         Ok(Epochs {
             accepted,
@@ -156,19 +162,59 @@ impl EpochFiles {
             standing,
             reason,
             has_hole: found.missing.is_some(),
-            held,
+            last_committed,
             begins: new.begins,
         })
     }
 
-    /// Checks the record before a standalone server starts. Its files are those of a new member
-    /// from then on.
+    /// Makes the record and the epoch files agree with `new`. `files` is what the start found in
+    /// the epoch files. Each of the five writes is durable before the next begins.
+    fn write_judgement(&self, files: EpochNumbers, new: &Record) -> io::Result<()> {
+        // 1. Lower a `currentEpoch` that a new member must not claim. If the record came first, a
+        // crash would leave the record of a new member beside a higher `currentEpoch`. The next
+        // start would conclude that the member has caught up with a leader since, and give it a
+        // full vote.
+        if new.is_new && files.current.is_some_and(|file| file > new.current) {
+            self.write_current(new.current)?;
+        }
+
+        // 2. Write the record before any epoch file is created or raised. A missing or low
+        // `acceptedEpoch` may be the only sign that the member is new, and a crash must not erase
+        // that sign before the record says so. A crash after this step leaves `acceptedEpoch` below
+        // the record, which again makes the member new.
+        self.update_record(new)?;
+
+        // 3. Raise `acceptedEpoch` before `currentEpoch`. A crash between the two must not leave
+        // the current epoch above the accepted one: Java refuses to start on that
+        // (`epochs-in-order`).
+        if files.accepted != Some(new.accepted) {
+            self.write_accepted(new.accepted)?;
+        }
+
+        // 4. Correct `currentEpoch`. A crash before this leaves the old number, which the next
+        //    start
+        // judges against the record. Java would believe it, so it must be right before the member
+        // logs anything.
+        if files.current != Some(new.current) {
+            self.write_current(new.current)?;
+        }
+
+        // 5. Remove `initialize` last. If it went first, a crash would lose the operator's
+        // confirmation while the old record still showed a gap.
+        self.remove_initialize()
+    }
+
+    /// Checks the record before a standalone server starts. If these files join an ensemble later,
+    /// they count as those of a new member.
     ///
     /// # Errors
-    /// When the directory has held more before, or the record cannot be written.
+    /// When the directory once had more transactions than now, or the record cannot be written.
     pub fn load_alone(&self, found: StartFindings, logged: &Logged) -> Result<(), Damaged> {
         let _changing = self.lock();
-        let record = self.read_record().unwrap_or_else(|| self.record_of_files());
+        let record = self.record_or_files();
+
+        // No leader can supply what a standalone server has lost. So it refuses to start on any
+        // sign of loss, unless the operator has accepted the loss with the file `initialize`.
         if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
             return Err(Damaged {
                 reason: format!(
@@ -181,8 +227,7 @@ impl EpochFiles {
                     .to_owned(),
             });
         }
-        let missing = missing_in(logged, &record);
-        if let Some(zxid) = missing.filter(|_| !found.is_initialized) {
+        if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
             return Err(Damaged {
                 reason: format!("The log with {zxid} is gone, and later ones are there."),
                 remedy: "Restore it from a backup. Only to go on without it: create the file \
@@ -191,10 +236,12 @@ impl EpochFiles {
             });
         }
         let epoch = record.accepted.max(self.read(ACCEPTED).ok().flatten().unwrap_or(0));
-        let had_more = record.held.is_some_and(|held| held.zxid > found.last)
+        let had_more = record.last_committed.is_some_and(|committed| committed.zxid > found.last)
             || (found.is_empty && epoch >= 1);
         if had_more && !found.is_initialized {
-            let reached = record.held.map_or(Zxid::new(epoch as u32, 0), |held| held.zxid);
+            let reached = record
+                .last_committed
+                .map_or(Zxid::new(epoch as u32, 0), |committed| committed.zxid);
             return Err(Damaged {
                 reason: format!(
                     "The history ends with {}, and had reached {reached} (by {}).",
@@ -207,28 +254,34 @@ impl EpochFiles {
                     .to_owned(),
             });
         }
-        let held = record.held.filter(|_| !had_more);
-        let says_the_same = record.is_new && held == record.held && self.initialize.is_none();
+
+        let last_committed = if had_more { None } else { record.last_committed };
+        let is_update_optional =
+            record.is_new && last_committed == record.last_committed && self.initialize.is_none();
         let new = Record {
             is_new: true,
             lost_log: None,
-            held,
+            last_committed,
             begins: record.begins.joined(logged.behind, logged.begins.clone()),
             ..record
         };
-        let written = match self.update_record(&new) {
-            // A server starts on a full disk, to serve reads. The earlier record only knows fewer
-            // epochs.
-            Err(error) if is_no_space(&error) && says_the_same => Ok(()),
-            written => written.and_then(|()| self.end_initialize()),
-        };
-        written.map_err(|error| self.unwritten(names::EPOCHS, &error))
+        // The record comes before the removal of `initialize`. In the other order a crash would
+        // lose the operator's confirmation, and the next start would refuse again.
+        match self.update_record(&new) {
+            Ok(()) => {}
+            // A server must start on a full disk, to serve reads. The old record will do: it only
+            // lists fewer epochs.
+            Err(error) if is_no_space(&error) && is_update_optional => return Ok(()),
+            Err(error) => return Err(self.write_failed(names::EPOCHS, &error)),
+        }
+        self.remove_initialize().map_err(|error| self.write_failed(names::EPOCHS, &error))
     }
 
-    /// `initialize` counts once: it goes when the record says the same, and a power cut must not
-    /// bring it back.
-    fn end_initialize(&self) -> io::Result<()> {
+    /// Removes the operator's file `initialize`, if the start has found one.
+    fn remove_initialize(&self) -> io::Result<()> {
         let Some(initialize) = &self.initialize else { return Ok(()) };
+        // The file confirms one start only, so its removal must be durable. If a power cut brought
+        // it back, it would excuse a later loss that the operator has never seen.
         match self.disk.remove(initialize) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => self.disk.sync_directory(initialize.parent().unwrap_or(&self.directory)),
@@ -236,17 +289,30 @@ impl EpochFiles {
     }
 
     /// Promises an epoch, durably.
+    ///
+    /// # Errors
+    /// When the disk fails. The promise must not be sent.
     pub fn set_accepted(&self, epoch: i64) -> io::Result<()> {
         let _changing = self.lock();
-        self.write(ACCEPTED_TEMPORARY, ACCEPTED, epoch)?;
-        self.change_record(|record| record.accepted = epoch)
+        // The file comes before the record. A crash in between leaves the file ahead, and the next
+        // start takes the higher number. In the other order it would leave the file behind the
+        // record, which looks like a restored backup, and the member would count as new.
+        self.write_accepted(epoch)?;
+        self.change_record(|record| {
+            debug_assert!(epoch >= record.accepted, "epochs-in-order: a promise only grows");
+            record.accepted = epoch;
+        })
     }
 
-    /// Announces an epoch durably, before its first transaction is written. Both programs can start
-    /// at any moment until [`EpochFiles::set_current`].
+    /// Announces an epoch durably, before its first transaction is logged. Java refuses to start on
+    /// a log that is ahead of `currentEpoch`, unless the epoch is announced. So either program can
+    /// start after a crash at any moment until [`EpochFiles::set_current`].
+    ///
+    /// # Errors
+    /// When the disk fails.
     pub fn announce_current(&self, epoch: i64) -> io::Result<()> {
-        // The file is replaced atomically, since the history may need the epoch that was announced
-        // before.
+        // The log may already depend on an earlier announcement. Writing in place could leave an
+        // empty file after a crash, so the file is replaced atomically.
         write_atomically(
             &self.disk,
             &self.directory,
@@ -255,7 +321,7 @@ impl EpochFiles {
         )
     }
 
-    /// Returns the announced epoch, until it is the current one.
+    /// Returns the announced epoch; `None` once it has become the current one.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -263,8 +329,8 @@ impl EpochFiles {
         self.read(CURRENT_TEMPORARY)
     }
 
-    /// Returns whether Java starts on a history that ends here. It refuses one that is ahead of
-    /// `currentEpoch`, unless the epoch was announced.
+    /// Returns whether Java would start on a history that ends with `last`. It refuses one that is
+    /// ahead of `currentEpoch`, unless the epoch was announced.
     pub fn suit_java(&self, last: Zxid) -> bool {
         let reaches = |name| {
             self.read(name).ok().flatten().is_some_and(|epoch| epoch >= i64::from(last.epoch()))
@@ -275,79 +341,92 @@ impl EpochFiles {
             || reaches(CURRENT_TEMPORARY)
     }
 
-    /// Makes an epoch that of the history, which must be durable. The server has led or was
-    /// synchronised, so its history is complete.
+    /// Sets the current epoch. The server is about to lead in that epoch or has caught up with its
+    /// leader, and the whole history must be durable. From here on the member is no longer new.
+    ///
+    /// # Errors
+    /// When the disk fails. NEWLEADER must not be acknowledged.
     pub fn set_current(&self, epoch: i64) -> io::Result<()> {
         let _changing = self.lock();
-        let Record { current, is_new, .. } =
-            self.read_record().unwrap_or_else(|| self.record_of_files());
-        // The record must know both epochs in case of a crash in between.
+        let before = self.record_or_files();
+
+        // The record first lists the new epoch beside the old one. A start drops a `currentEpoch`
+        // that the record does not explain (`epoch-claimed-as-proven`), and a crash during the next
+        // write can leave either number.
         self.change_record(|record| record.next = epoch)?;
         self.write_current(epoch)?;
-        // Elections wait for this. An epoch that has grown says by itself that the history is
-        // complete, and the next change of the record says it, too: [`EpochFiles::remember`] comes
-        // soon.
-        if is_new && epoch <= current {
-            self.change_record(|record| (record.current, record.is_new) = (epoch, false))
-        } else {
-            Ok(())
+
+        // An election waits for this function, so the record is not written again if that can be
+        // avoided. After a crash, a higher `currentEpoch` proves that the catch-up was complete
+        // (see `read_record`), and the next `remember` updates the record. Only a new member whose
+        // epoch has not grown lacks that proof, and would count as new again.
+        if before.is_new && epoch <= before.current {
+            self.change_record(|record| (record.current, record.is_new) = (epoch, false))?;
         }
+        Ok(())
     }
 
-    /// Records the last committed and durable transaction and the begins of the epochs. `server` is
-    /// the number of a member; a standalone server has none.
+    /// Records the last committed transaction and the first transaction of each epoch. `server` is
+    /// the id of a member; a standalone server has none.
+    ///
+    /// `last_committed` must be durable in the log. Otherwise a power cut could leave the record
+    /// ahead of the log, and the next start would report a gap.
     ///
     /// # Errors
     /// When the disk fails. The earlier record stays, which claims less.
     pub fn remember(
         &self,
         server: Option<i64>,
-        held: Milestone,
+        last_committed: Milestone,
         begins: &Begins,
         lost_log: Option<Zxid>,
     ) -> io::Result<()> {
         let _changing = self.lock();
-        let known = self.read_record();
-        let is_new = known.as_ref().map_or(server.is_none(), |record| record.is_new);
-        let mut record = known.unwrap_or_else(|| self.record_of_files());
-        record.is_new = is_new;
-        // A standalone server knows only the epochs that it has begun itself.
-        record.begins =
-            if server.is_some() { begins.clone() } else { record.begins.extended(begins) };
-        if held.mark != Mark::UNKNOWN || record.held.is_none_or(|known| known.zxid != held.zxid) {
-            record.held = Some(held);
+        let is_standalone = server.is_none();
+        let mut record = self
+            .read_record()
+            .unwrap_or_else(|| Record { is_new: is_standalone, ..self.record_of_files() });
+        // A standalone server passes only the epochs that it has begun itself.
+        record.begins = if is_standalone { record.begins.extended(begins) } else { begins.clone() };
+        // The mark is unknown if only a snapshot has the transaction. Do not lose a known one.
+        let would_lose_mark = last_committed.mark == Mark::UNKNOWN
+            && record.last_committed.is_some_and(|known| known.zxid == last_committed.zxid);
+        if !would_lose_mark {
+            record.last_committed = Some(last_committed);
         }
         record.server = server.or(record.server);
         record.lost_log = lost_log;
         self.update_record(&record)
     }
 
-    /// Records that the files are about to be replaced, by a restore for instance. Only the
-    /// promised epoch still counts then.
+    /// Records that the history is about to be replaced, by a restore for instance. The member
+    /// becomes new, and only its promise still counts.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn begin_anew(&self) -> io::Result<()> {
         let _changing = self.lock();
-        let record = self.read_record().unwrap_or_else(|| self.record_of_files());
-        self.write_record(&Record { is_new: true, held: None, begins: Begins::default(), ..record })
+        self.write_record(&Record {
+            is_new: true,
+            last_committed: None,
+            begins: Begins::default(),
+            ..self.record_or_files()
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
         self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self, temporary: &str, name: &str, epoch: i64) -> io::Result<()> {
-        replace(
-            &self.disk,
-            &self.directory,
-            &self.directory.join(temporary),
-            name,
-            epoch.to_string().as_bytes(),
-        )
+    fn write_accepted(&self, epoch: i64) -> io::Result<()> {
+        let temporary = self.directory.join(ACCEPTED_TEMPORARY);
+        replace(&self.disk, &self.directory, &temporary, ACCEPTED, epoch.to_string().as_bytes())
     }
 
     fn write_current(&self, epoch: i64) -> io::Result<()> {
+        // The announcement goes only when `currentEpoch` is durable. A crash in the other order
+        // would leave a log whose epoch neither file has, and Java would not start. The removal
+        // needs no fsync, since an announcement by itself claims nothing.
         write_atomically(&self.disk, &self.directory, CURRENT, epoch.to_string().as_bytes())?;
         match self.disk.remove(&self.directory.join(CURRENT_TEMPORARY)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -369,13 +448,19 @@ impl EpochFiles {
         }
     }
 
-    /// Reads the record. If `currentEpoch` has become the next one since, it is the current one.
+    /// Reads the record; `None` if it is missing or damaged. If `currentEpoch` has reached the
+    /// record's `next`, applies the update that [`EpochFiles::set_current`] has put off.
     fn read_record(&self) -> Option<Record> {
         let mut record = Record::parse(&self.disk.read(&self.directory.join(names::EPOCHS)).ok()?)?;
         if record.next > record.current && self.read(CURRENT).ok().flatten() == Some(record.next) {
             (record.current, record.is_new) = (record.next, false);
         }
         Some(record)
+    }
+
+    /// Reads the record, or derives one from the epoch files if there is none.
+    fn record_or_files(&self) -> Record {
+        self.read_record().unwrap_or_else(|| self.record_of_files())
     }
 
     /// Returns the record that the epoch files alone would give.
@@ -386,12 +471,12 @@ impl EpochFiles {
     }
 
     fn change_record(&self, change: impl FnOnce(&mut Record)) -> io::Result<()> {
-        let mut record = self.read_record().unwrap_or_else(|| self.record_of_files());
+        let mut record = self.record_or_files();
         change(&mut record);
         self.write_record(&record)
     }
 
-    /// Writes the record unless the file is the same.
+    /// Writes the record unless the file already has these bytes.
     fn update_record(&self, record: &Record) -> io::Result<()> {
         let is_same = self
             .disk
@@ -404,7 +489,7 @@ impl EpochFiles {
         write_atomically(&self.disk, &self.directory, names::EPOCHS, record.to_text().as_bytes())
     }
 
-    fn unwritten(&self, what: &str, error: &io::Error) -> Damaged {
+    fn write_failed(&self, what: &str, error: &io::Error) -> Damaged {
         Damaged {
             reason: format!("{what} cannot be written: {error} (in {}).", self.directory.display()),
             remedy: "Make the directory writable, with free space, and start the server again."
@@ -439,11 +524,12 @@ fn parse_epoch(bytes: &[u8]) -> Option<i64> {
     let is_number = (1..=10).contains(&digits.len())
         && digits.iter().all(u8::is_ascii_digit)
         && (digits.len() == 1 || digits[0] != b'0');
-    // An epoch is the upper half of a zxid, which is not negative.
-    is_number
-        .then(|| std::str::from_utf8(digits).ok()?.parse().ok())
-        .flatten()
-        .filter(|epoch| *epoch <= i64::from(i32::MAX))
+    if !is_number {
+        return None;
+    }
+    // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
+    let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(epoch.into())
 }
 
 /// Reads the number in `<dataDir>/myid`: the first line, which is not trimmed, as in Java.

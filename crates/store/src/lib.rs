@@ -26,6 +26,7 @@ pub mod sim_disk;
 pub mod snapshot;
 pub mod standing;
 pub mod store;
+mod truncate;
 pub mod txn_log;
 
 pub use disk::{Disk, DiskFile, DiskRef, FileRef, RealDisk};

@@ -8,7 +8,7 @@ use oxkeeper_proto::zxid::Zxid;
 use std::io;
 use std::path::PathBuf;
 
-/// The fewest snapshots that are kept, as in Java.
+/// The fewest snapshots that are retained, as in Java.
 pub const LEAST_RETAINED: usize = 3;
 
 /// A snapshot that was not verified yet.
@@ -32,10 +32,10 @@ impl Store {
     /// When the directory cannot be read.
     pub fn unread(&mut self, retain: usize) -> io::Result<Option<Unread>> {
         let found = self.snapshots()?;
-        Ok(self.oldest_kept(&found, retain).err())
+        Ok(self.oldest_retained(&found, retain).err())
     }
 
-    /// Reads the snapshot, and returns whether it is whole.
+    /// Notes the outcome of verifying a snapshot that [`Store::unread`] has returned.
     pub fn note_read(&mut self, unread: Unread, outcome: io::Result<()>) {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unread.path.display());
@@ -58,16 +58,20 @@ impl Store {
     }
 
     /// Returns the oldest snapshot that stays, or one that must be verified first.
-    fn oldest_kept(&self, found: &[(Zxid, Entry)], retain: usize) -> Result<Option<Zxid>, Unread> {
-        let mut kept = Vec::new();
+    fn oldest_retained(
+        &self,
+        found: &[(Zxid, Entry)],
+        retain: usize,
+    ) -> Result<Option<Zxid>, Unread> {
+        let mut retained = Vec::new();
         for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name))
         {
-            if kept.len() == retain.max(LEAST_RETAINED) {
+            if retained.len() == retain.max(LEAST_RETAINED) {
                 break;
             }
             let key = (entry.name.clone(), entry.size);
             match self.read_back.get(&key) {
-                Some(true) => kept.push(*zxid),
+                Some(true) => retained.push(*zxid),
                 Some(false) => {}
                 None => {
                     return Err(Unread {
@@ -77,7 +81,7 @@ impl Store {
                 }
             }
         }
-        Ok(kept.last().copied())
+        Ok(retained.last().copied())
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
@@ -91,10 +95,19 @@ impl Store {
         }
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let found = self.snapshots()?;
-        let Ok(Some(oldest_kept)) = self.oldest_kept(&found, retain) else { return Ok(Vec::new()) };
+        let Ok(Some(oldest_retained)) = self.oldest_retained(&found, retain) else {
+            return Ok(Vec::new());
+        };
         let mut removed = Vec::new();
-        // Snapshots go before logs, so that none is ever left without the log that it needs.
-        for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_kept) {
+        debug_assert!(
+            found.iter().any(|(zxid, entry)| *zxid == oldest_retained
+                && self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&true)),
+            "read-back-before-purge: the oldest retained snapshot was verified"
+        );
+        // Snapshots go before logs, and both oldest first. If the process ends in between, no
+        // snapshot is left without the logs after it. One fsync at the end is enough: whatever a
+        // power cut brings back is older than the retained snapshots, from which a start begins.
+        for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_retained) {
             removed.push(snapshots.join(&entry.name));
         }
         let mut found: Vec<(Zxid, String)> = self
@@ -106,14 +119,14 @@ impl Store {
         found.sort();
         // The newest log that begins at or before the snapshot may contain transactions behind it.
         let needed =
-            found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
+            found.iter().filter(|(zxid, _)| *zxid <= oldest_retained).map(|(zxid, _)| *zxid).max();
         removed.extend(
             found
                 .iter()
-                .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
+                .filter(|(zxid, _)| *zxid < oldest_retained && Some(*zxid) != needed)
                 .map(|(_, name)| logs.join(name)),
         );
-        removed.extend(self.replaced_before(oldest_kept)?);
+        removed.extend(self.replaced_before(oldest_retained)?);
         for path in &removed {
             self.disk.remove(path)?;
         }

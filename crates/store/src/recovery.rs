@@ -305,9 +305,9 @@ fn examine_log(
         LogEnd::MarkMissing { zxid, end: whole_end } => {
             // Java ignores such a record. If it has gone on since, the next file tells whether the
             // record counts.
-            let is_kept = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
+            let counts = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
             let is_dropped = next_name.is_none_or(|next| next == last.next()) || *zxid <= last;
-            if is_kept {
+            if counts {
                 if let Some(record) =
                     known_record_at(&mut bytes, scan.good_end).map_err(io_error)?
                 {
@@ -358,9 +358,11 @@ fn examine_log(
     }
 }
 
-/// Returns whether a log with these epochs proves the history without a snapshot of this zxid,
-/// which may have come from a leader and replaced what the log has. It does if it runs through the
-/// zxid, and a later epoch or the same transaction confirms it.
+/// Returns whether logs with these epochs can stand in for an unreadable snapshot at `zxid`.
+///
+/// That snapshot may have come from a leader and replaced a tail that the logs still have. So the
+/// logs must contain `zxid`, and must either end in its epoch or go from exactly `zxid` to the next
+/// epoch. Records between `zxid` and a later epoch could be such a tail.
 fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
     position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
@@ -565,7 +567,9 @@ fn load_newest<T>(
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
     for (zxid, name) in candidates {
         let path = place.snapshots.join(&name);
-        // A failed sync is a failure of the disk, and does not mean that the file is damaged.
+        // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
+        // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
+        // so the start ends instead of trying an older snapshot.
         if let Ok(file) = place.disk.open(&path, OpenMode::Read) {
             file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
         }
@@ -645,6 +649,8 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
     let open = || -> io::Result<LogFile> {
         // Java, too, starts with logs that it may only read.
         let file = place.disk.open(&path, OpenMode::Read)?;
+        // `synced-before-read`: a process that crashed may have left records in the page cache
+        // only. We are about to vote with them, so a power cut must not take them away.
         file.sync_data()?;
         LogFile::new(file, name)
     };

@@ -17,11 +17,7 @@ use std::path::Path;
 const COPIED_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Repairs the end of a log, and removes the files behind it that have no records.
-///
-/// The file is written anew under another name, without the damaged tail, synced, and renamed over
-/// the old one. So there are never two files with the same records. A copy that was made ahead is
-/// taken if it has the same records.
+/// Makes the end of the last log trustworthy, and removes later logs that have no records.
 pub(crate) fn repair<T>(
     disk: &DiskRef,
     logs: &Path,
@@ -30,43 +26,20 @@ pub(crate) fn repair<T>(
 ) -> io::Result<()> {
     let history = &mut recovered.history;
     if let Some(tail) = history.tail {
-        let file = recovered.files[tail.file].clone();
-        let name = &file.name;
-        let mark = CleanMark::read(disk, logs);
-        let was_closed = mark.is_some_and(|mark| {
-            mark.log == *name && mark.end == tail.end as u64 && mark.last == history.last
+        let file = &mut recovered.files[tail.file];
+        let was_closed = CleanMark::read(disk, logs).is_some_and(|mark| {
+            mark.log == file.name && mark.end == tail.end as u64 && mark.last == history.last
         });
         let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
-        let was_closed = was_closed || mutant!(PageCacheTrusted);
-        if !tail.is_clean() || (has_records && !was_closed) {
-            if tail.data_end > tail.end {
-                // Kept for an operator to look at.
-                let _ = write_anew(disk, logs, names::TORN, |to| {
-                    copy(&file, tail.end..tail.data_end, to)
-                });
-            }
-            let is_copied = ahead.map_or(Ok(false), |ahead| ahead.replace(name, tail.end))?;
-            let copied = if is_copied {
-                Ok(())
-            } else {
-                write_anew(disk, logs, name, |to| copy_known_records(&file, &tail, to))
-            };
-            match copied {
-                Ok(()) => {}
-                Err(error) if is_no_space(&error) => {
-                    // Without space for a copy the file is repaired in place. The same bytes are
-                    // written again, since a sync alone would find nothing to write.
-                    history
-                        .notes
-                        .push(format!("no space to write {name} anew; it is repaired in place"));
-                    let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
-                    copy_known_records(&file, &tail, &*to)?;
-                    to.set_size(tail.end as u64)?;
-                    to.sync_data()?;
-                }
-                Err(error) => return Err(error),
-            }
-            recovered.files[tail.file] = LogFile::open(disk, logs, name)?;
+
+        // `synced-before-read`: an fsync is not enough for a log that was not closed. The last
+        // process may have ended because its fsync failed, and Linux then marks the pages clean
+        // without having written them. We would read and acknowledge records that the next power
+        // cut takes away. Only writing them again makes them durable.
+        let may_be_only_cached = has_records && !was_closed && !mutant!(PageCacheTrusted);
+        if may_be_only_cached || !tail.is_clean() {
+            rewrite_log(disk, logs, file, &tail, ahead, &mut history.notes)?;
+            *file = LogFile::open(disk, logs, &file.name)?;
         }
     }
     if !history.empty.is_empty() {
@@ -75,9 +48,50 @@ pub(crate) fn repair<T>(
             history.notes.push(format!("{name} holds no transaction and is removed"));
             disk.remove(&logs.join(name))?;
         }
+        // The removal must be durable before the next log is begun. An empty log that a power cut
+        // brought back in front of later ones could look like damage.
         disk.sync_directory(logs)?;
     }
     Ok(())
+}
+
+/// Replaces a log by a durable copy of its valid records. Takes the copy that was made ahead if
+/// that has exactly these records.
+fn rewrite_log(
+    disk: &DiskRef,
+    logs: &Path,
+    file: &LogFile,
+    tail: &Tail,
+    ahead: Option<CopyAhead>,
+    notes: &mut Vec<String>,
+) -> io::Result<()> {
+    let name = &file.name;
+    // The torn tail is saved for the operator first, since no start after a crash would find it
+    // again once the log is replaced. The server does not need it, so a failure is ignored.
+    if tail.data_end > tail.end {
+        let _ = write_anew(disk, logs, names::TORN, |to| copy(file, tail.end..tail.data_end, to));
+    }
+
+    // The copy is made durable under a temporary name, and then renamed over the log. A crash
+    // leaves the old file or the whole new one, and never two logs with the same records.
+    if let Some(ahead) = ahead
+        && ahead.replace(name, tail.end)?
+    {
+        return Ok(());
+    }
+    match write_anew(disk, logs, name, |to| copy_known_records(file, tail, to)) {
+        Err(error) if is_no_space(&error) => {}
+        outcome => return outcome,
+    }
+
+    // There is no space for a copy, so the file is repaired in place. Writing the records again
+    // makes their pages dirty for the fsync. They are the same bytes at the same offsets, so a
+    // crash in the middle damages none of them.
+    notes.push(format!("no space to write {name} anew; it is repaired in place"));
+    let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
+    copy_known_records(file, tail, &*to)?;
+    to.set_size(tail.end as u64)?;
+    to.sync_data()
 }
 
 fn write_anew(

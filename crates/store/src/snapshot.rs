@@ -697,16 +697,23 @@ impl SnapshotWriter {
             Packer::Gz(gz) => gz.finish()?,
             Packer::Snappy(snappy) => snappy.finish()?,
         };
+
+        // 1. The bytes come before the name. A start takes a snapshot's name as proof that the
+        // history reached its zxid, so a power cut must not leave that name on a partial file.
         file.flush()?;
         file.file.sync_data()?;
-        // Verification should read the disk and not the cache. (The temporary name ends like the
-        // final one, so it shows the compression.)
+
+        // 2. Read the file back, from the disk and not from the cache. Once it has its name, the
+        // purge may remove the older snapshots that could replace it (`read-back-before-purge`).
         let _ = file.file.evict();
         let read_back =
             verify_all(SnapshotReader::open_ahead(&self.disk, &self.temporary, false)?, rest)?;
         if read_back != end {
             return Err(damaged("the snapshot reads back with another end than was written"));
         }
+
+        // 3. Make the name durable before the caller builds on it. A power cut must not undo the
+        // rename after the first log was begun (`snapshot-before-log`) or older files were purged.
         self.disk.rename(&self.temporary, &self.directory.join(&self.name))?;
         self.named = true;
         self.disk.sync_directory(&self.directory)?;
@@ -731,8 +738,8 @@ impl Write for SnapshotWriter {
     }
 }
 
-/// Returns a path for an unfinished snapshot. One of the same name may still be held by an attempt
-/// that was given up, and is removed with it.
+/// Returns an unused path for an unfinished snapshot. A cancelled attempt at the same zxid may
+/// still be running, and will remove its own file when it ends.
 fn free_name(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf> {
     let mut path = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     let mut number = 0;

@@ -1,29 +1,35 @@
-//! Judges at a start what a member may have forgotten, by the record that it keeps of itself
-//! (`oxkeeper.epochs`).
+//! Decides at a start whether a member may have forgotten promises or transactions: its
+//! [`Standing`].
 //!
-//! Java ignores the record and may have run here since. Then the epochs may have grown, and what
-//! the record holds as committed is still true. `docs/internals/consensus.md` has the rules.
+//! Zab is safe only while no member forgets, but a directory can be emptied, restored or copied. To
+//! notice that, a member compares its files with the [`Record`] that it has written earlier
+//! (`oxkeeper.epochs`). Java ignores the record and may have run here since. So the files may be
+//! ahead of the record, but they must never be behind it.
+//!
+//! Nothing here touches the disk; [`crate::epochs`] does. `docs/internals/consensus.md` has the
+//! rules as a table.
 
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt::Write;
 
-/// The record of a member.
+/// What a member has written down about its own history: the content of `oxkeeper.epochs`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// The member's number; `None` if it was not known.
+    /// The member's server id; `None` if it was not known.
     pub server: Option<i64>,
     /// The highest promised epoch.
     pub accepted: i64,
     /// The epoch of its history.
     pub current: i64,
-    /// The epoch that `currentEpoch` may have become since.
+    /// The epoch that was about to be written to `currentEpoch`; otherwise the same as `current`.
     pub next: i64,
-    /// No leader has synchronised these files and they have led nobody, or the server has run alone
-    /// since.
+    /// These files have neither caught up with a leader nor led, or a standalone server has used
+    /// them since.
     pub is_new: bool,
-    /// The last transaction that is known to be committed and is durable here.
-    pub held: Option<Milestone>,
+    /// The last transaction that is known to be committed and is durable here. Its key in the file
+    /// is `held`.
+    pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch.
     pub begins: Begins,
     /// First zxid of a log that was removed while the server was running, until a snapshot covers
@@ -31,11 +37,12 @@ pub struct Record {
     pub lost_log: Option<Zxid>,
 }
 
-/// The first line. Version 1 takes a file with it for a missing one, which is safe.
+/// The first line of format 2. A server that knows only format 1 ignores such a file, which is
+/// safe.
 const TITLE: &str = "oxkeeper.epochs 2";
 
 impl Record {
-    /// Reads a record; `None` if it is damaged. Version 1 has one line: the epochs and a checksum.
+    /// Reads a record; `None` if it is damaged. Format 1 has one line: the epochs and a checksum.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
         let (body, sum) = text.rsplit_once([' ', '\n'])?;
@@ -58,7 +65,7 @@ impl Record {
                 "current" => record.current = value.parse().ok()?,
                 "next" => record.next = value.parse().ok()?,
                 "standing" => record.is_new = value == "new",
-                "held" => record.held = Some(parse_milestone(value)?),
+                "held" => record.last_committed = Some(parse_milestone(value)?),
                 "lost" => record.lost_log = Some(Zxid(i64::from_str_radix(value, 16).ok()?)),
                 "begin" => begins.push(parse_milestone(value)?),
                 // Written by a later version.
@@ -82,8 +89,8 @@ impl Record {
         line("next", self.next.to_string());
         line("standing", if self.is_new { "new" } else { "whole" }.to_owned());
         let milestone = |at: &Milestone| format!("{:x} {:016x}", at.zxid, at.mark.0);
-        if let Some(held) = &self.held {
-            line("held", milestone(held));
+        if let Some(last_committed) = &self.last_committed {
+            line("held", milestone(last_committed));
         }
         if let Some(log) = self.lost_log {
             line("lost", format!("{log:x}"));
@@ -111,7 +118,7 @@ fn parse_milestone(text: &str) -> Option<Milestone> {
     })
 }
 
-/// The findings of a start.
+/// What a start has found in the logs and snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StartFindings {
     /// The last zxid of the history; -1 if the database is missing and must not be created
@@ -124,15 +131,15 @@ pub struct StartFindings {
     pub is_initialized: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
-    /// This transaction is committed, and its log is missing although later ones are there.
+    /// A committed transaction whose log file is missing, although later logs exist.
     pub missing: Option<Zxid>,
-    /// The server's number.
+    /// The id of the server that is starting.
     pub server: Option<i64>,
-    /// The mark of the transaction in the log at the zxid that the record holds as committed.
-    pub mark_at_held: Mark,
+    /// The mark that the log has at the zxid of [`Record::last_committed`].
+    pub mark_at_last_committed: Mark,
 }
 
-/// The epoch files.
+/// The numbers in the epoch files; `None` for a missing file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EpochNumbers {
     /// `acceptedEpoch`.
@@ -152,62 +159,104 @@ pub struct Judgement {
     pub accepted: i64,
     /// The epoch of its history.
     pub current: i64,
-    /// The last transaction that it still holds as committed.
-    pub held: Option<Milestone>,
+    /// The last transaction that it still knows to be committed.
+    pub last_committed: Option<Milestone>,
 }
 
-/// Decides what a member with these files may claim. The first rule that fits counts.
-pub fn judge(numbers: EpochNumbers, record: Option<&Record>, found: &StartFindings) -> Judgement {
-    let epoch_of_last = i64::from(found.last.epoch()) * i64::from(found.last.0 > 0);
-    let promised = record.map_or(0, |record| record.accepted);
-    let accepted = numbers.accepted.unwrap_or(0);
-    let held = record.and_then(|record| record.held);
-    let (standing, reason, held) = if let Some(reason) = foreign(accepted, record, found) {
-        (Standing::New, reason, held.filter(|held| found.mark_at_held.is_same(held.mark)))
-    } else if let Some(reason) = missing(accepted.max(promised), held, found) {
-        match found.is_initialized {
-            true => (
-                Standing::New,
-                format!("{reason} The file `initialize` says that this is all there is."),
-                None,
-            ),
-            false => (Standing::Gap, reason, held),
+/// Decides what a member with these files may claim.
+pub fn judge(files: EpochNumbers, record: Option<&Record>, found: &StartFindings) -> Judgement {
+    let epoch_of_last = if found.last.0 > 0 { i64::from(found.last.epoch()) } else { 0 };
+    let promised = files.accepted.unwrap_or(0).max(record.map_or(0, |record| record.accepted));
+    let verdict = judge_standing(files, record, found, promised, epoch_of_last);
+
+    // `epoch-claimed-as-proven`: an election prefers the higher current epoch, so a claim that is
+    // too high would elect a member that lacks committed transactions. If the files are not the
+    // ones that this member left, `currentEpoch` proves nothing. The last transaction always proves
+    // its own epoch.
+    let is_foreign = verdict.standing == Standing::New && !verdict.reason.is_empty();
+    let explained = if is_foreign { 0 } else { explained_epoch(files, record) };
+    let current = explained.max(epoch_of_last);
+
+    // `epoch-promised-once`: here the safe side is the higher number. Java's promises are only in
+    // the epoch files, and either file may be damaged, so every sign of an epoch counts.
+    let accepted = promised.max(epoch_of_last).max(files.current.unwrap_or(0));
+
+    let Verdict { standing, reason, last_committed } = verdict;
+    Judgement { standing, reason, accepted, current, last_committed }
+}
+
+/// A [`Judgement`] without the epochs.
+struct Verdict {
+    standing: Standing,
+    reason: String,
+    last_committed: Option<Milestone>,
+}
+
+/// Decides the standing; the first rule that fits counts. `promised` is the higher one of
+/// `acceptedEpoch` and the record's promise.
+fn judge_standing(
+    files: EpochNumbers,
+    record: Option<&Record>,
+    found: &StartFindings,
+    promised: i64,
+    epoch_of_last: i64,
+) -> Verdict {
+    let last_committed = record.and_then(|record| record.last_committed);
+
+    // Somebody has put other files here. The last committed transaction still counts only if these
+    // logs have that very transaction.
+    if let Some(reason) = why_foreign(files.accepted.unwrap_or(0), record, found) {
+        let last_committed =
+            last_committed.filter(|committed| found.mark_at_last_committed.is_same(committed.mark));
+        return Verdict { standing: Standing::New, reason, last_committed };
+    }
+
+    // The member has lost transactions that it may have acknowledged. Its vote could elect a leader
+    // that lacks them, too (`gap-has-no-vote`). Only the operator can accept the loss.
+    if let Some(reason) = why_incomplete(promised, last_committed, found) {
+        if !found.is_initialized {
+            return Verdict { standing: Standing::Gap, reason, last_committed };
         }
-    } else if record.map_or(numbers.accepted.is_none(), |record| {
-        record.is_new && numbers.current.unwrap_or(0) <= record.current
-    }) {
-        (Standing::New, String::new(), held)
-    } else if epoch_of_last > accepted.max(promised) {
+        let reason = format!("{reason} The file `initialize` says that this is all there is.");
+        return Verdict { standing: Standing::New, reason, last_committed: None };
+    }
+
+    let is_new = match record {
+        // A higher `currentEpoch` proves that the member has caught up with a leader since.
+        Some(record) => record.is_new && files.current.unwrap_or(0) <= record.current,
+        // Java's members have no record either, but they have epoch files.
+        None => files.accepted.is_none(),
+    };
+    if is_new {
+        return Verdict { standing: Standing::New, reason: String::new(), last_committed };
+    }
+
+    // A member promises an epoch before it logs a transaction of it, so these logs were copied
+    // here.
+    if epoch_of_last > promised {
         let reason =
             format!("The history is of epoch {epoch_of_last:x}, which was never promised here.");
-        (Standing::New, reason, held)
-    } else {
-        (Standing::Whole, String::new(), held)
-    };
-    // An epoch file that the record does not explain proves nothing (`epoch-claimed-as-proven`). A
-    // higher claim would win an election with a history that is not there.
-    let is_foreign = standing == Standing::New && !reason.is_empty();
-    let claimed = match (numbers.current, record) {
-        _ if is_foreign => 0,
-        (Some(current), Some(record)) if [record.current, record.next].contains(&current) => {
-            current
-        }
-        // Java has followed a later leader, and has accepted every epoch that it has.
-        (Some(current), Some(record)) if accepted > record.accepted && current <= accepted => {
-            current
-        }
-        (_, Some(record)) => record.current,
-        (current, None) => current.unwrap_or(0),
-    };
-    let current = claimed.max(epoch_of_last);
-    // What Java has promised stands in its files alone, of which one may be damaged. A promise too
-    // many does no harm.
-    let accepted = accepted.max(promised).max(epoch_of_last).max(numbers.current.unwrap_or(0));
-    Judgement { standing, reason, accepted, current, held }
+        return Verdict { standing: Standing::New, reason, last_committed };
+    }
+
+    Verdict { standing: Standing::Whole, reason: String::new(), last_committed }
 }
 
-/// Returns why these must be files from elsewhere, if they are.
-fn foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Option<String> {
+/// Returns the number in `currentEpoch` if something explains it, and otherwise the record's.
+fn explained_epoch(files: EpochNumbers, record: Option<&Record>) -> i64 {
+    // Only Java has run here, and there is nothing to compare the file with.
+    let Some(record) = record else { return files.current.unwrap_or(0) };
+    let Some(current) = files.current else { return record.current };
+
+    let is_ours = current == record.current || current == record.next;
+    // Java has followed a later leader since. It has then promised that leader's epoch, too.
+    let accepted = files.accepted.unwrap_or(0);
+    let is_javas = accepted > record.accepted && current <= accepted;
+    if is_ours || is_javas { current } else { record.current }
+}
+
+/// Returns the evidence that these are not the files that the record describes, if there is any.
+fn why_foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Option<String> {
     let record = record?;
     if let (Some(before), Some(now)) = (record.server, found.server)
         && before != now
@@ -216,10 +265,12 @@ fn foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Opt
             "The files were written by server {before}, and this is server {now}."
         ));
     }
-    if let Some(held) = record.held.filter(|held| found.mark_at_held.differs(held.mark)) {
+    if let Some(committed) = record.last_committed
+        && found.mark_at_last_committed.differs(committed.mark)
+    {
         return Some(format!(
             "The log has another transaction {} than this server has committed.",
-            held.zxid
+            committed.zxid
         ));
     }
     let promised = record.accepted;
@@ -231,13 +282,19 @@ fn foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) -> Opt
     })
 }
 
-/// Returns why the files must have held more, if they have.
-fn missing(epoch: i64, held: Option<Milestone>, found: &StartFindings) -> Option<String> {
-    if let Some(held) = held.filter(|held| held.zxid > found.last) {
+/// Returns the evidence that the directory once had more transactions than now, if there is any.
+fn why_incomplete(
+    epoch: i64,
+    last_committed: Option<Milestone>,
+    found: &StartFindings,
+) -> Option<String> {
+    if let Some(committed) = last_committed
+        && committed.zxid > found.last
+    {
         return Some(format!(
             "The history ends with {}, and had reached {}.",
             Zxid(found.last.0.max(0)),
-            held.zxid
+            committed.zxid
         ));
     }
     if let Some(zxid) = found.missing {
@@ -266,13 +323,13 @@ mod tests {
     }
 
     fn record() -> Record {
-        let held = Milestone { zxid: z(5, 7), mark: Mark(9) };
+        let last_committed = Milestone { zxid: z(5, 7), mark: Mark(9) };
         Record {
             server: Some(1),
             accepted: 6,
             current: 5,
             next: 5,
-            held: Some(held),
+            last_committed: Some(last_committed),
             ..Record::default()
         }
     }
@@ -281,7 +338,7 @@ mod tests {
         StartFindings {
             last: z(5, 9),
             server: Some(1),
-            mark_at_held: Mark(9),
+            mark_at_last_committed: Mark(9),
             ..StartFindings::default()
         }
     }
@@ -290,7 +347,7 @@ mod tests {
     const NONE: EpochNumbers = EpochNumbers { accepted: None, current: None };
 
     /// Each row: what lies there, then the standing, the epochs accepted and current, and whether
-    /// `held` stays.
+    /// `last_committed` stays.
     #[test]
     fn a_start_recognises_what_a_member_may_have_forgotten() {
         use Standing::{Gap, New, Whole};
@@ -299,12 +356,12 @@ mod tests {
         let empty = StartFindings {
             last: Zxid::ZERO,
             is_empty: true,
-            mark_at_held: Mark::UNKNOWN,
+            mark_at_last_committed: Mark::UNKNOWN,
             ..found()
         };
-        let unmarked = StartFindings { mark_at_held: Mark::UNKNOWN, ..found() };
+        let unmarked = StartFindings { mark_at_last_committed: Mark::UNKNOWN, ..found() };
         let initialized = |found: StartFindings| StartFindings { is_initialized: true, ..found };
-        let no_held = Record { held: None, ..record() };
+        let none_committed = Record { last_committed: None, ..record() };
         let alone = Record { is_new: true, ..record() };
         let first = Record { accepted: 7, next: 7, ..alone.clone() };
         for (case, numbers, record, found, expected) in [
@@ -385,7 +442,7 @@ mod tests {
                 "another life's log",
                 FILES,
                 Some(record()),
-                StartFindings { mark_at_held: Mark(8), ..found() },
+                StartFindings { mark_at_last_committed: Mark(8), ..found() },
                 (New, 6, 5, false),
             ),
             ("all but the record is gone", NONE, Some(record()), empty, (New, 6, 0, false)),
@@ -414,7 +471,7 @@ mod tests {
             (
                 "logs and snapshots are gone",
                 FILES,
-                Some(no_held.clone()),
+                Some(none_committed.clone()),
                 empty,
                 (Gap, 6, 5, false),
             ),
@@ -461,9 +518,9 @@ mod tests {
             ),
         ] {
             let judgement = judge(numbers, record.as_ref(), &found);
-            let Judgement { standing, accepted, current, held, .. } = &judgement;
+            let Judgement { standing, accepted, current, last_committed, .. } = &judgement;
             assert_eq!(
-                (*standing, *accepted, *current, held.is_some()),
+                (*standing, *accepted, *current, last_committed.is_some()),
                 expected,
                 "{case}: {judgement:?}"
             );
@@ -487,7 +544,7 @@ mod tests {
         }
     }
 
-    /// Written by commit e6b81e1, which takes a file of ours for a missing one.
+    /// Earlier versions wrote this format, and ignore a file of format 2.
     #[test]
     fn version_1_is_read() {
         let read = |text: &str| Record::parse(text.as_bytes());

@@ -1,7 +1,7 @@
 //! The directories of a server: opens them (locks, reads and repairs), and makes their logs and
 //! snapshots.
 
-use crate::adopt::{cut_name, finish_adopting};
+use crate::adopt::finish_adopting;
 use crate::copy_ahead::CopyAhead;
 use crate::disk::{DiskRef, Entry, Lock, OpenMode};
 use crate::epochs::EpochFiles;
@@ -9,15 +9,12 @@ use crate::log_bytes::LogFile;
 use crate::log_format::scan_bytes;
 use crate::log_index::LogIndex;
 use crate::names::{self, Compression, VERSION_DIRECTORY};
-use crate::recovery::{
-    self, Damaged, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay,
-};
+use crate::recovery::{self, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay};
 use crate::repair::repair;
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
 use crate::standing::StartFindings;
 use crate::txn_log::{LogOptions, TxnLog};
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
-use oxkeeper_proto::mutant;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,12 +74,12 @@ pub struct Opened<T> {
     pub notes: Vec<String>,
 }
 
-/// What the log behind the loaded snapshot has shown.
+/// What a start has found in the logs after the loaded snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct Logged {
-    /// Where the log goes on: the zxid of the snapshot, or 0.
+    /// The zxid of that snapshot, or 0 without one.
     pub behind: Zxid,
-    /// Where the epochs in it begin.
+    /// The first transaction of each epoch in these logs.
     pub begins: Begins,
     /// The last transaction of the history.
     pub last: Milestone,
@@ -98,15 +95,16 @@ impl Logged {
         self.logs.contains(&first)
     }
 
-    /// Returns whether the history goes on behind a zxid, which itself may be in it or not.
+    /// Returns whether the logs have transactions on both sides of a zxid, with or without that
+    /// zxid itself.
     pub fn goes_past(&self, zxid: Zxid) -> bool {
         let is_between = self.logs.iter().any(|first| *first <= zxid)
             && self.logs.iter().any(|first| *first > zxid);
         is_between || self.lacks(zxid)
     }
 
-    /// Returns whether this transaction is missing between others, since a log behind the snapshot
-    /// is.
+    /// Returns whether a zxid lies between the snapshot and the end of the history, and yet is in
+    /// no log.
     pub fn lacks(&self, zxid: Zxid) -> bool {
         zxid > self.behind
             && zxid <= self.last.zxid
@@ -185,6 +183,8 @@ impl Store {
         if snapshots != logs {
             locks.push(lock(disk, &snapshots)?);
         }
+        // Staged files have temporary names. If they were removed first, a crash in the middle of
+        // an adoption would lose the new history after part of the old one was set aside.
         finish_adopting(disk, directories)
             .map_err(|error| OpenError::Io(snapshots.clone(), error))?;
         for directory in [&snapshots, &logs] {
@@ -196,7 +196,7 @@ impl Store {
         let mut recovered = recovery::recover_in(&place, options, foreign, load)?;
         repair(disk, &logs, &mut recovered, ahead)
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
-        // It is removed when its effect is durable ([`EpochFiles::load`]).
+        // `EpochFiles::load` removes this file, once the record has made its effect durable.
         let initialize = directories.log.join(INITIALIZE);
         let is_initialized =
             disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
@@ -399,12 +399,12 @@ impl Store {
         Ok(Replay::new(after, files, &history))
     }
 
-    /// Finds where a peer's history leaves the log: the last logged zxid that is not above `peer`,
-    /// and the transactions behind it. `None` if the files do not reach back so far without a hole.
+    /// Finds the last logged zxid that is not above `peer`, and returns it with the transactions
+    /// after it. `None` if the logs do not reach back so far without a hole.
     ///
-    /// Snapshots on the way count, too: a tree may be ahead of the log, because others have made
-    /// the quorum. After a power cut its snapshot may be all that is left of what the log never
-    /// got.
+    /// A hole can be hidden. The tree may be ahead of the log when others have made the quorum, and
+    /// a power cut can then leave a snapshot with transactions that the log never got. So the log
+    /// must also have the zxid of each snapshot on the way.
     ///
     /// The transactions may include some that are not synced or not committed. The caller knows how
     /// far to go.
@@ -465,7 +465,7 @@ impl Store {
         self.found
     }
 
-    /// Returns what the log has shown at the start.
+    /// Returns what the start has found in the logs.
     pub fn logged(&self) -> &Logged {
         &self.logged
     }
@@ -536,14 +536,14 @@ impl Store {
         Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
     }
 
-    /// Notes the existing logs, which belong to one history now.
+    /// Tells the index which logs exist, so that [`Store::lost_log`] notices when one disappears.
     pub(crate) fn note_logs(&self) -> io::Result<()> {
         self.logs()?.iter().for_each(|(zxid, _)| self.index.begin_log(*zxid));
         Ok(())
     }
 
     /// Returns the finished logs in order.
-    fn logs(&self) -> io::Result<Vec<(Zxid, String)>> {
+    pub(crate) fn logs(&self) -> io::Result<Vec<(Zxid, String)>> {
         let mut logs: Vec<(Zxid, String)> = self
             .disk
             .list(&self.directories.logs())?
@@ -553,90 +553,6 @@ impl Store {
             .collect();
         logs.sort();
         Ok(logs)
-    }
-
-    /// Truncates the history behind a transaction. The [`TxnLog`] must be closed before, and opened
-    /// again afterwards. A crash in between leaves a prefix of the old history that contains it.
-    ///
-    /// Snapshots above it are renamed so that no server reads them. Without a snapshot at or below
-    /// it, or if the log lacks it or has another one at that zxid, nothing is changed, and the
-    /// caller must ask for a snapshot.
-    pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
-        let zxid = to.zxid;
-        let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
-        let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
-        let log_error = |error| OpenError::Io(logs.clone(), error);
-        let refuse = |reason: String| {
-            OpenError::Damaged(Damaged {
-                reason,
-                remedy: "The server needs a snapshot from its leader.".to_owned(),
-            })
-        };
-        let entries = self.disk.list(&snapshots).map_err(snapshot_error)?;
-        let found = entries
-            .into_iter()
-            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)));
-        let (mut above, mut below): (Vec<_>, Vec<_>) =
-            found.partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
-        below.retain(|(_, name)| names::is_plain_snapshot(name));
-        below.sort();
-        // The newest whole one. The leader waits, so no more are verified than needed.
-        let is_whole =
-            |name: &String| crate::snapshot::verify(&self.disk, &snapshots.join(name)).is_ok();
-        let base = below.iter().rev().find(|(_, name)| is_whole(name)).map(|(at, _)| *at);
-        let Some(base) = base else {
-            return Err(refuse(format!(
-                "cannot cut the log at {zxid}: there is no snapshot at or below it"
-            )));
-        };
-        let files = self.logs().map_err(log_error)?;
-        let at = files.iter().rposition(|(first, _)| *first <= zxid);
-        let (mut end, mut mark) = (None, None);
-        if let Some(at) = at {
-            let file = LogFile::open(&self.disk, &logs, &files[at].1).map_err(log_error)?;
-            let scanned = scan_bytes(&mut file.bytes(), |record| {
-                if record.zxid == zxid {
-                    end = Some(record.end() as u64);
-                    // Of equal zxids the first one counts, as in recovery.
-                    mark.get_or_insert(Mark::of(record.payload));
-                }
-            });
-            scanned.map_err(log_error)?;
-        }
-        if end.is_none() && base != zxid {
-            return Err(refuse(format!("cannot cut the log at {zxid}: it is not there")));
-        }
-        if mark.is_some_and(|ours| ours.differs(to.mark)) {
-            return Err(refuse(format!(
-                "cannot cut the log at {zxid}: the leader has another transaction there"
-            )));
-        }
-        above.sort();
-        for (_, name) in above.iter().rev() {
-            self.disk
-                .rename(&snapshots.join(name), &snapshots.join(cut_name(name, zxid)))
-                .map_err(snapshot_error)?;
-        }
-        self.disk.sync_directory(&snapshots).map_err(snapshot_error)?;
-        let later = match (at, end) {
-            (Some(at), Some(_)) => at + 1,
-            // The snapshot ends at `zxid`, which is in no log: the logs above it go, and those
-            // below stay.
-            _ => files.iter().position(|(first, _)| *first > zxid).unwrap_or(files.len()),
-        };
-        for (_, name) in files[later..].iter().rev() {
-            self.disk.remove(&logs.join(name)).map_err(log_error)?;
-            self.disk.sync_directory(&logs).map_err(log_error)?;
-        }
-        if let (Some(at), Some(end)) = (at, end) {
-            let file =
-                self.disk.open(&logs.join(&files[at].1), OpenMode::ReadWrite).map_err(log_error)?;
-            file.set_size(end).map_err(log_error)?;
-            file.sync_data().map_err(log_error)?;
-        }
-        self.last = Some(zxid);
-        self.index.cut(zxid);
-        Ok(())
     }
 
     /// Begins the staged snapshot of a leader's history, which does not count before
@@ -668,20 +584,24 @@ impl Store {
             {
                 self.disk.remove(&directory.join(&entry.name))?;
             }
+            // If a power cut brought one of these files back, a later adoption would take it for a
+            // part of its own staged history.
             self.disk.sync_directory(&directory)?;
         }
         Ok(())
     }
 }
 
+/// See [`Opened::is_doubtful`]. `logged` is the digest that the log has at the snapshot's zxid.
 fn is_doubtful<T>(snapshot: &Loaded<T>, logged: Option<u64>) -> bool {
-    let Some(said) =
-        snapshot.digest.filter(|said| said.version == DIGEST_VERSION && said.zxid != Zxid::ZERO)
+    let Some(stored) = snapshot
+        .digest
+        .filter(|stored| stored.version == DIGEST_VERSION && stored.zxid != Zxid::ZERO)
     else {
         return false;
     };
-    said.zxid < snapshot.zxid
-        || (said.zxid == snapshot.zxid && logged.is_some_and(|logged| logged != said.digest))
+    stored.zxid < snapshot.zxid
+        || (stored.zxid == snapshot.zxid && logged.is_some_and(|logged| logged != stored.digest))
 }
 
 fn make_directories(
@@ -707,17 +627,20 @@ fn make_directories(
                 ))
             })?;
             if let Some(parent) = directory.parent() {
-                // The new directory's own name; further up it is the administrator's.
+                // Without this a power cut could lose `version-2` with all that was acknowledged in
+                // it. The directories further up are left to the administrator.
                 disk.sync_directory(parent).map_err(io_error)?;
             }
         }
+        // `synced-before-read`: a process that crashed may have left names that exist only in the
+        // cache. We must not build on a file that a power cut would still take away.
         disk.sync_directory(&directory).map_err(io_error)?;
     }
     Ok(())
 }
 
-/// Logs among the snapshots, or the other way round, say that dataDir or dataLogDir has been
-/// changed.
+/// Refuses logs in the snapshot directory and the reverse. They show that dataDir or dataLogDir was
+/// changed, and a start would overlook them.
 fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
     let (snapshots, logs) = (directories.snapshots(), directories.logs());
     if snapshots == logs {

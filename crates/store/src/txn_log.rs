@@ -272,7 +272,7 @@ impl Beginning {
     }
 
     fn make(&self, filled: u64) -> io::Result<()> {
-        // Not the file of an earlier log, which might still be open.
+        // Create a new file rather than truncate an old one, which a helper may still have open.
         let _ = self.disk.remove(&self.path);
         let file = self.disk.open(&self.path, OpenMode::Create)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
@@ -301,8 +301,9 @@ struct Filling {
 
 impl Filling {
     fn run(self) -> io::Result<()> {
-        // The system reports a failed write once to each open file. Through the log's own one this
-        // sync would take the error away that the log's next sync must see.
+        // The helper opens the file again, because Linux reports a write error only once to each
+        // open file. Through the log's own one, the helper's fsync could consume the error, and the
+        // log would acknowledge records that were never written (`first-sync-counts`).
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
         let mut unsynced = 0;
@@ -390,6 +391,8 @@ impl TxnLog {
             payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
         let unsynced =
             self.current.as_ref().map_or(0, |current| current.position - current.synced_position);
+        // Recovery accepts lost sectors only in the last `LONGEST_BATCH_BYTES` of a log. With more
+        // than that in flight, a power cut could leave something that looks like damage.
         if unsynced > 0 && unsynced + bytes as u64 > LONGEST_BATCH_BYTES as u64 {
             self.sync()?;
         }
@@ -490,8 +493,9 @@ impl TxnLog {
                 });
                 Ok(())
             }
-            // The removal must be durable: a refused transaction must not be there after a power
-            // cut.
+            // Some of the records may be in the file. They are refused, and their zxids will be
+            // given out again (`full-disk-withdraws`), so the removal must be durable. Otherwise a
+            // power cut could bring them back as part of the history.
             Err(error) => match self
                 .disk
                 .remove(&path)
@@ -515,6 +519,8 @@ impl TxnLog {
             return None;
         }
         *next = Next::Missing;
+        // The first `sync` makes this name durable, before anything is acknowledged. A crash until
+        // then can leave a log of zeros, which a start removes.
         self.disk.rename(&self.directory.join(names::NEXT_LOG), path).ok()?;
         Some((self.disk.open(path, OpenMode::ReadWrite).ok()?, filled))
     }
@@ -529,7 +535,7 @@ impl TxnLog {
         let current = self.current.as_mut().expect("a file is open");
         let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
         let end = current.position + bytes;
-        // The helper stays behind this point from now on.
+        // Claim the range before writing, so that the helper cannot put zeros over these records.
         unpoisoned(&current.frontier).written = end;
         let mut write = || -> io::Result<()> {
             if size > current.size {
@@ -568,7 +574,8 @@ impl TxnLog {
                 let position = current.position;
                 let size = current.size;
                 let mut frontier = unpoisoned(&current.frontier);
-                // This must be durable: a refused transaction must not be there after a power cut.
+                // The cut must be durable. The zxids of these records will be given out again
+                // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
                 let cut = current
                     .file
                     .set_size(position)
@@ -604,6 +611,9 @@ impl TxnLog {
             return Ok(Synced { through: self.synced, file_bytes: 0 });
         };
         if self.options.force_sync && current.synced_position < current.position {
+            // The fsync of a file does not make its name durable. Without the fsync of the
+            // directory a power cut could lose a new log with all its acknowledged records. A
+            // failure of either is final: see `SyncError`.
             let mut synced = current.file.sync_data();
             if synced.is_ok() && !current.is_named {
                 synced = self.disk.sync_directory(&self.directory);
@@ -618,6 +628,10 @@ impl TxnLog {
             }
             current.is_named = true;
         }
+        debug_assert!(
+            current.is_named || !self.options.force_sync,
+            "first-sync-counts: records count only in a file whose name is durable"
+        );
         current.synced_position = current.position;
         self.synced = self.last;
         let synced = Synced { through: self.synced, file_bytes: current.size };
@@ -629,6 +643,8 @@ impl TxnLog {
 
     /// Syncs and ends the current file. The next append begins another.
     pub fn roll(&mut self) -> Result<Synced, SyncError> {
+        // This file must be durable before the next one exists, or a power cut could leave a hole
+        // between them.
         let synced = self.sync()?;
         self.leave_file();
         Ok(synced)
@@ -760,6 +776,9 @@ impl TxnLog {
 
     /// Syncs, and leaves a mark that the log was closed, so that the next start trusts its end.
     pub fn close(mut self) -> Result<(), SyncError> {
+        // The records come before the mark. A start does not rewrite a log that has the mark, so
+        // after a crash in the other order it would trust records that are only in the page cache.
+        // Without the mark, the next start is merely slower.
         self.sync()?;
         if matches!(*unpoisoned(&self.next), Next::Ready { .. }) {
             // Otherwise the next start removes it.
@@ -792,6 +811,11 @@ impl TxnLog {
     /// The last zxid, appended or found at the start.
     pub fn last_appended(&self) -> Option<Zxid> {
         self.last
+    }
+
+    /// Whether everything appended is durable (without `force_sync`: was given to the system).
+    pub fn is_durable(&self) -> bool {
+        self.synced == self.last
     }
 
     fn check(&self) -> Result<(), SyncError> {
@@ -910,6 +934,8 @@ pub(crate) fn replace_with(
     name: &str,
     fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
 ) -> io::Result<()> {
+    // The content must be durable before the rename. Otherwise a power cut could leave the final
+    // name on an empty or partial file, with the old content gone.
     write_durably(disk, temporary, fill)?;
     put_in_place(disk, directory, temporary, name)
 }
@@ -935,6 +961,8 @@ pub(crate) fn put_in_place(
     temporary: &Path,
     name: &str,
 ) -> io::Result<()> {
+    // Until the directory is durable a power cut can undo the rename, even if later writes survive.
+    // Callers rely on this fsync for the order of their writes.
     disk.rename(temporary, &directory.join(name))?;
     disk.sync_directory(directory)
 }

@@ -461,7 +461,8 @@ fn a_member_with_anothers_files_stays_new_through_a_crash() {
     assert!(failures > 3, "{failures}");
 }
 
-/// Directories of members of commit e6b81e1: the epochs, a checksum, and nothing of what is held.
+/// Directories of members that wrote format 1: the epochs, a checksum, and no last committed
+/// transaction.
 #[test]
 fn what_version_1_wrote_is_whole() {
     let put = |files: &[(&str, &str)]| {
@@ -484,8 +485,8 @@ fn what_version_1_wrote_is_whole() {
 #[test]
 fn the_last_committed_transaction_is_known_until_a_restore() {
     let disk = filled(&[1, 2, 3]);
-    let held = Milestone { zxid: Zxid(2), mark: open(&disk).unwrap().store.mark_at(Zxid(2)) };
-    assert_ne!(held.mark, Mark::UNKNOWN);
+    let committed = Milestone { zxid: Zxid(2), mark: open(&disk).unwrap().store.mark_at(Zxid(2)) };
+    assert_ne!(committed.mark, Mark::UNKNOWN);
     let load = |disk: &SimDisk, server| {
         let store = open(disk).unwrap().store;
         store
@@ -499,20 +500,25 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.remember(Some(1), held, &Begins::of_nothing(), None).unwrap();
+    epochs.remember(Some(1), committed, &Begins::of_nothing(), None).unwrap();
     let loaded = load(&disk, 1);
     assert_eq!(
-        (loaded.standing, loaded.held, loaded.begins),
-        (Standing::Whole, Some(held), Begins::of_nothing())
+        (loaded.standing, loaded.last_committed, loaded.begins),
+        (Standing::Whole, Some(committed), Begins::of_nothing())
     );
     // Other files are put there.
     let other = disk.fork();
     let epochs = open(&other).unwrap().store.epochs();
     epochs
-        .remember(Some(1), Milestone { mark: Mark(7), ..held }, &Begins::default(), None)
+        .remember(Some(1), Milestone { mark: Mark(7), ..committed }, &Begins::default(), None)
         .unwrap();
     let loaded = load(&other, 1);
-    assert_eq!((loaded.standing, loaded.held), (Standing::New, None), "{}", loaded.reason);
+    assert_eq!(
+        (loaded.standing, loaded.last_committed),
+        (Standing::New, None),
+        "{}",
+        loaded.reason
+    );
     assert_eq!(load(&disk.fork(), 2).standing, Standing::New, "of another member");
     // Or they end too early.
     let shorter = disk.fork();
@@ -520,7 +526,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         .unwrap()
         .store
         .epochs()
-        .remember(Some(1), Milestone { zxid: Zxid(40), ..held }, &Begins::default(), None)
+        .remember(Some(1), Milestone { zxid: Zxid(40), ..committed }, &Begins::default(), None)
         .unwrap();
     assert_eq!(load(&shorter, 1).standing, Standing::Gap);
     let alone = |disk: &SimDisk| {
@@ -528,21 +534,22 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         store.epochs().load_alone(store.found(), store.logged())
     };
     assert!(alone(&shorter).is_err());
-    // A server that has run alone is new when it joins others, and keeps what it held.
+    // A server that has run alone is new when it joins others, and remembers its last committed
+    // transaction.
     let single = disk.fork();
     alone(&single).unwrap();
     open(&single)
         .unwrap()
         .store
         .epochs()
-        .remember(None, Milestone { mark: Mark::UNKNOWN, ..held }, &Begins::default(), None)
+        .remember(None, Milestone { mark: Mark::UNKNOWN, ..committed }, &Begins::default(), None)
         .unwrap();
     let loaded = load(&single, 1);
-    assert_eq!((loaded.standing, loaded.held), (Standing::New, Some(held)));
+    assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, Some(committed)));
     shorter.put(Path::new("/data/initialize"), b"");
     let loaded = load(&shorter, 1);
     assert_eq!(
-        (loaded.standing, loaded.held, loaded.accepted),
+        (loaded.standing, loaded.last_committed, loaded.accepted),
         (Standing::New, None, 1),
         "{}",
         loaded.reason
@@ -550,13 +557,13 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     // `oxkeeper restore --member` says so before it puts files there.
     begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
     let loaded = load(&disk, 1);
-    assert_eq!((loaded.standing, loaded.held, loaded.accepted), (Standing::New, None, 1));
+    assert_eq!((loaded.standing, loaded.last_committed, loaded.accepted), (Standing::New, None, 1));
 }
 
 /// An operator has put an older copy there, and Java's server has gone on from it. What the record
 /// holds as committed is of another life.
 #[test]
-fn what_java_has_continued_without_is_not_held() {
+fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
     let disk = filled(&[]);
     let mut log = open(&disk).unwrap().store.txn_log(options()).unwrap();
     log.append(&[payload(Zxid::new(1, 1).0, b"new")]).unwrap();
@@ -573,7 +580,7 @@ fn what_java_has_continued_without_is_not_held() {
         let found = StartFindings { server: Some(1), ..store.found() };
         let loaded =
             store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
-        (loaded.standing, loaded.held.map(|held| held.zxid))
+        (loaded.standing, loaded.last_committed.map(|committed| committed.zxid))
     };
     assert_eq!(claims(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
     disk.put(&Path::new(DIRECTORY).join("acceptedEpoch"), b"2");
@@ -654,8 +661,8 @@ fn a_standalone_server_starts_on_a_full_disk() {
     alone(&disk).unwrap();
     let epochs = open(&disk).unwrap().store.epochs();
     // A lost log that a snapshot covers would be forgotten.
-    let held = Milestone { zxid: Zxid(10), mark: Mark(1) };
-    epochs.remember(None, held, &Begins::default(), Some(Zxid(5))).unwrap();
+    let committed = Milestone { zxid: Zxid(10), mark: Mark(1) };
+    epochs.remember(None, committed, &Begins::default(), Some(Zxid(5))).unwrap();
     disk.set_capacity(Some(0));
     let record = Path::new(DIRECTORY).join("oxkeeper.epochs");
     let before = shared(&disk).read(&record).unwrap();
@@ -696,8 +703,8 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
     log.sync().unwrap();
     let lost = store.lost_log().unwrap();
     assert_eq!(lost, Some(Zxid(11)));
-    let held = Milestone { zxid: next, mark: store.mark_at(next) };
-    store.epochs().remember(Some(1), held, &Begins::of_nothing(), lost).unwrap();
+    let committed = Milestone { zxid: next, mark: store.mark_at(next) };
+    store.epochs().remember(Some(1), committed, &Begins::of_nothing(), lost).unwrap();
     let complete = disk.fork();
     drop((store, log));
     disk.crash();

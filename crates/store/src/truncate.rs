@@ -1,0 +1,134 @@
+//! Truncates a history at a transaction, as a leader orders with TRUNC (`truncated-everywhere`).
+
+use crate::adopt::cut_name;
+use crate::disk::OpenMode;
+use crate::log_bytes::LogFile;
+use crate::log_format::scan_bytes;
+use crate::recovery::{Damaged, OpenError};
+use crate::store::Store;
+use crate::{names, snapshot};
+use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
+use std::io;
+
+/// The changes that make a history end with a transaction.
+struct Truncation {
+    /// The snapshots after the transaction, oldest first.
+    later_snapshots: Vec<(Zxid, String)>,
+    /// The logs that begin after it, oldest first.
+    later_logs: Vec<(Zxid, String)>,
+    /// Its record; `None` if only a snapshot has it.
+    last_record: Option<LastRecord>,
+}
+
+/// The record with which the log is to end.
+struct LastRecord {
+    log: String,
+    /// The offset of its end.
+    end: u64,
+    mark: Mark,
+}
+
+impl Store {
+    /// Removes everything after the transaction `to` from the history. Later snapshots are set
+    /// aside. The [`TxnLog`](crate::TxnLog) must be closed before, and opened again afterwards. A
+    /// crash in between leaves a prefix of the old history that includes `to`.
+    ///
+    /// # Errors
+    /// [`OpenError::Damaged`] if there is no snapshot at or before `to`, or if the log lacks `to`
+    /// or has another transaction with its zxid. Nothing has changed then, and the caller must ask
+    /// for a snapshot. After any other error the files may be half truncated.
+    pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
+        let Truncation { later_snapshots, later_logs, last_record } = self.plan_truncation(to)?;
+        let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
+        let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
+        let log_error = |error| OpenError::Io(logs.clone(), error);
+
+        // 1. Set the later snapshots aside, durably, before any log changes. A start loads the
+        // newest snapshot. One that survived a crash would bring the removed transactions back,
+        // without the log that shows where they came from.
+        for (_, name) in later_snapshots.iter().rev() {
+            let aside = snapshots.join(cut_name(name, to.zxid));
+            self.disk.rename(&snapshots.join(name), &aside).map_err(snapshot_error)?;
+        }
+        self.disk.sync_directory(&snapshots).map_err(snapshot_error)?;
+
+        // 2. Remove the later logs, newest first and each durably. A power cut may undo removals in
+        // any order, and a later log without the one before it is a hole that stops the start.
+        for (_, name) in later_logs.iter().rev() {
+            self.disk.remove(&logs.join(name)).map_err(log_error)?;
+            self.disk.sync_directory(&logs).map_err(log_error)?;
+        }
+
+        // 3. Shorten the last log, which would also have left a hole while later logs existed. The
+        // new length must be durable before the leader's transactions go into a new file, or a
+        // power cut would bring the old tail back in front of them.
+        if let Some(LastRecord { log, end, .. }) = last_record {
+            let file = self.disk.open(&logs.join(log), OpenMode::ReadWrite).map_err(log_error)?;
+            file.set_size(end).map_err(log_error)?;
+            file.sync_data().map_err(log_error)?;
+        }
+
+        self.last = Some(to.zxid);
+        self.index.cut(to.zxid);
+        Ok(())
+    }
+
+    /// Finds what must change, or refuses. Writes nothing.
+    fn plan_truncation(&self, to: Milestone) -> Result<Truncation, OpenError> {
+        let zxid = to.zxid;
+        let refuse = |why: &str| {
+            Err(OpenError::Damaged(Damaged {
+                reason: format!("cannot cut the log at {zxid}: {why}"),
+                remedy: "The server needs a snapshot from its leader.".to_owned(),
+            }))
+        };
+
+        let directory = self.directories.snapshots();
+        let entries =
+            self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
+        let (mut later_snapshots, mut earlier): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
+            .partition(|(at, _)| *at > zxid && !mutant!(SnapshotNotCut));
+        later_snapshots.sort();
+        earlier.retain(|(_, name)| names::is_plain_snapshot(name));
+        earlier.sort();
+
+        // The remaining history needs an intact snapshot to start from. The leader is waiting, so
+        // verification stops at the first one.
+        let is_intact = |name: &str| snapshot::verify(&self.disk, &directory.join(name)).is_ok();
+        let Some(&(base, _)) = earlier.iter().rfind(|(_, name)| is_intact(name)) else {
+            return refuse("there is no snapshot at or below it");
+        };
+
+        let log_error = |error| OpenError::Io(self.directories.logs(), error);
+        let (earlier_logs, later_logs): (Vec<_>, Vec<_>) =
+            self.logs().map_err(log_error)?.into_iter().partition(|(first, _)| *first <= zxid);
+        let last_record = match earlier_logs.last() {
+            Some((_, log)) => self.find_record(log, zxid).map_err(log_error)?,
+            None => None,
+        };
+        // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
+        match &last_record {
+            None if base != zxid => refuse("it is not there"),
+            Some(ours) if ours.mark.differs(to.mark) => {
+                refuse("the leader has another transaction there")
+            }
+            _ => Ok(Truncation { later_snapshots, later_logs, last_record }),
+        }
+    }
+
+    fn find_record(&self, log: &str, zxid: Zxid) -> io::Result<Option<LastRecord>> {
+        let file = LogFile::open(&self.disk, &self.directories.logs(), log)?;
+        let mut found = None;
+        scan_bytes(&mut file.bytes(), |record| {
+            if record.zxid == zxid {
+                // Java may repeat a zxid in an error record. All such records stay, and the first
+                // one is the transaction, as in recovery.
+                let mark = found.map_or_else(|| Mark::of(record.payload), |(_, mark)| mark);
+                found = Some((record.end() as u64, mark));
+            }
+        })?;
+        Ok(found.map(|(end, mark)| LastRecord { log: log.to_owned(), end, mark }))
+    }
+}
