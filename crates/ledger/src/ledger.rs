@@ -435,10 +435,7 @@ mod tests {
     }
 
     fn open(disk: &DiskRef) -> oxkeeper_store::Opened<oxkeeper_tree::Tree> {
-        let load = |reader: &mut _| {
-            oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
-                .map_err(|error| error.to_string())
-        };
+        let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
         Store::open(disk, &Directories::one("/data"), &OpenOptions::default(), load).expect("opens")
     }
 

@@ -18,9 +18,7 @@ pub fn open(
     tree: TreeOptions,
 ) -> Result<Opened<Tree>, OpenError> {
     let open = |foreign: &[String]| {
-        Store::open_without(disk, directories, options, foreign, |reader| {
-            crate::load(reader, tree).map_err(|error| error.to_string())
-        })
+        Store::open_without(disk, directories, options, foreign, |reader| crate::load(reader, tree))
     };
     let mut foreign = Vec::new();
     loop {

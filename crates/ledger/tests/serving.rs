@@ -73,10 +73,7 @@ impl Leader {
     fn behind(base: u32, count: u32, bytes: usize) -> Self {
         let disk = SimDisk::new();
         let shared: DiskRef = Arc::new(disk.clone());
-        let load = |reader: &mut _| {
-            oxkeeper_tree::snapshot::load(reader, TreeOptions::default())
-                .map_err(|error| error.to_string())
-        };
+        let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
         let mut store =
             Store::open(&shared, &Directories::one("/data"), &OpenOptions::default(), load)
                 .expect("opens")

@@ -533,10 +533,16 @@ fn parse_epoch(bytes: &[u8]) -> Option<i64> {
 }
 
 /// Reads the number in `<dataDir>/myid`: the first line, which is not trimmed, as in Java.
-pub fn read_my_id(disk: &DiskRef, data: &Path) -> Result<i64, String> {
+///
+/// # Errors
+/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it has no server id.
+pub fn read_my_id(disk: &DiskRef, data: &Path) -> io::Result<i64> {
     let path = data.join("myid");
-    let bytes = disk.read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let error =
+        |kind, reason: String| io::Error::new(kind, format!("{}: {reason}", path.display()));
+    let bytes = disk.read(&path).map_err(|cause| error(cause.kind(), cause.to_string()))?;
     let text = String::from_utf8_lossy(&bytes);
     let line = text.split(['\n', '\r']).next().unwrap_or_default();
-    line.parse().map_err(|_| format!("{}: {line:?} is not a server id", path.display()))
+    line.parse()
+        .map_err(|_| error(io::ErrorKind::InvalidData, format!("{line:?} is not a server id")))
 }

@@ -547,10 +547,10 @@ struct Snapshots<T> {
 }
 
 /// Loads the newest snapshot that can be read.
-fn load_newest<T>(
+fn load_newest<T, E: fmt::Display>(
     place: &Place<'_>,
     foreign: &[String],
-    mut load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
+    mut load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     notes: &mut Vec<String>,
 ) -> Result<Snapshots<T>, OpenError> {
     let entries = place
@@ -581,7 +581,8 @@ fn load_newest<T>(
             if !looks_complete(place.disk, &path).map_err(text)? {
                 return Err("it is not complete".to_owned());
             }
-            let (state, end) = load(SnapshotReader::open(place.disk, &path).map_err(text)?)?;
+            let reader = SnapshotReader::open(place.disk, &path).map_err(text)?;
+            let (state, end) = load(reader).map_err(|error| error.to_string())?;
             Ok(Loaded {
                 state,
                 zxid,
@@ -660,11 +661,11 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
 /// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
 /// and is called again for an older one if the body or its end is damaged. The `foreign` snapshots
 /// count as damaged.
-pub(crate) fn recover_in<T>(
+pub(crate) fn recover_in<T, E: fmt::Display>(
     place: &Place<'_>,
     options: &OpenOptions,
     foreign: &[String],
-    load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
+    load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
 ) -> Result<Recovered<T>, OpenError> {
     let log_entries =
         place.disk.list(place.logs).map_err(|error| OpenError::Io(place.logs.to_owned(), error))?;
@@ -748,10 +749,13 @@ pub fn recover(
 }
 
 /// Reads a whole snapshot and returns its body as bytes, for tools and tests.
-pub fn read_opaque_body(mut reader: SnapshotReader) -> Result<(Vec<u8>, SnapshotEnd), String> {
+///
+/// # Errors
+/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is damaged.
+pub fn read_opaque_body(mut reader: SnapshotReader) -> io::Result<(Vec<u8>, SnapshotEnd)> {
     let mut bytes = FILE_HEADER[..4].to_vec();
     bytes.extend_from_slice(&reader.header_rest());
-    reader.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    reader.read_to_end(&mut bytes)?;
     let framing = decode_snapshot_framing(&bytes)?;
     bytes.truncate(framing.body.end);
     bytes.drain(..framing.body.start);

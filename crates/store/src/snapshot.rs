@@ -15,6 +15,7 @@ use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
 use oxkeeper_proto::zxid::Zxid;
 use simd_adler32::Adler32;
+use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -97,6 +98,58 @@ pub struct SnapshotFile {
     pub size_bytes: u64,
 }
 
+/// What is wrong with the frame around a snapshot's body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FramingError {
+    /// The file does not begin with the magic.
+    NoMagic,
+    /// The last bytes are no valid sections, in any of the possible layouts.
+    NoValidEnd,
+    /// The file ends within the sections after the body.
+    Truncated,
+    /// A seal has the wrong checksum.
+    Checksum {
+        /// The checksum in the seal.
+        stored: i64,
+        /// The checksum of the bytes before it.
+        actual: u32,
+    },
+    /// A seal lacks its terminator.
+    UnterminatedSeal,
+    /// A digest in text form has a negative length.
+    NoDigestText,
+    /// A digest in text form is not a hexadecimal number.
+    DigestNotANumber,
+    /// This many bytes follow the last seal.
+    TrailingBytes(usize),
+}
+
+impl fmt::Display for FramingError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoMagic => f.write_str("it does not begin with ZKSN"),
+            Self::NoValidEnd => f.write_str("its checksum does not fit, or it is cut short"),
+            Self::Truncated => f.write_str("it is cut short behind the nodes"),
+            Self::Checksum { stored, actual } => {
+                write!(f, "its checksum is {stored:#x} and should be {actual:#x}")
+            }
+            Self::UnterminatedSeal => f.write_str("a seal does not end with \"/\""),
+            Self::NoDigestText => f.write_str("its digest has no text"),
+            Self::DigestNotANumber => f.write_str("its digest is not a number"),
+            Self::TrailingBytes(count) => write!(f, "{count} bytes follow its last seal"),
+        }
+    }
+}
+
+impl std::error::Error for FramingError {}
+
+impl From<FramingError> for io::Error {
+    fn from(error: FramingError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
 fn damaged(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
@@ -105,10 +158,13 @@ fn ended() -> io::Error {
     damaged("the snapshot ends too early")
 }
 
-/// Parses an uncompressed snapshot. The error says what is wrong with it.
-pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, String> {
+/// Parses an uncompressed snapshot.
+///
+/// # Errors
+/// When its header, a checksum or a section after the body is damaged.
+pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingError> {
     if bytes.len() < FILE_HEADER.len() || bytes[..4] != FILE_HEADER[..4] {
-        return Err("it does not begin with ZKSN".to_owned());
+        return Err(FramingError::NoMagic);
     }
     let held = bytes.len().saturating_sub(HELD_BYTES);
     let mut sum = Adler32::new();
@@ -122,7 +178,7 @@ const HELD_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST
 
 /// Finds the sections at the end of `held`, the last bytes of a snapshot. `sum` covers the bytes
 /// before them.
-fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), String> {
+fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), FramingError> {
     const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
     for tail in [
         SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
@@ -140,20 +196,20 @@ fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), String>
             return Ok((tail, end));
         }
     }
-    Err("its checksum does not fit, or it is cut short".to_owned())
+    Err(FramingError::NoValidEnd)
 }
 
 /// Reads the seals and sections behind a body with the checksum `sum`, which includes the header.
-fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
-    fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], String> {
-        let (taken, left) = rest.split_at_checked(n).ok_or("it is cut short behind the nodes")?;
+fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, FramingError> {
+    fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], FramingError> {
+        let (taken, left) = rest.split_at_checked(n).ok_or(FramingError::Truncated)?;
         *rest = left;
         Ok(taken)
     }
-    fn long(rest: &mut &[u8]) -> Result<i64, String> {
+    fn long(rest: &mut &[u8]) -> Result<i64, FramingError> {
         Ok(i64::from_be_bytes(take(rest, 8)?.try_into().expect("eight bytes")))
     }
-    fn int(rest: &mut &[u8]) -> Result<i32, String> {
+    fn int(rest: &mut &[u8]) -> Result<i32, FramingError> {
         Ok(i32::from_be_bytes(take(rest, 4)?.try_into().expect("four bytes")))
     }
     let sum_before = |rest: &[u8]| {
@@ -165,10 +221,10 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         let actual = sum_before(rest);
         let stored = long(rest)?;
         if stored != i64::from(actual) {
-            return Err(format!("its checksum is {stored:#x} and should be {actual:#x}"));
+            return Err(FramingError::Checksum { stored, actual });
         }
         if take(rest, TERMINATOR.len())? != TERMINATOR {
-            Err("a seal does not end with \"/\"".to_owned())
+            Err(FramingError::UnterminatedSeal)
         } else {
             Ok(())
         }
@@ -182,9 +238,9 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         let digest = if version < 2 {
             let length = int(&mut rest)?;
             let text =
-                take(&mut rest, usize::try_from(length).map_err(|_| "its digest has no text")?)?;
-            let text = std::str::from_utf8(text).map_err(|_| "its digest is not a number")?;
-            u64::from_str_radix(text, 16).map_err(|_| "its digest is not a number")?
+                take(&mut rest, usize::try_from(length).map_err(|_| FramingError::NoDigestText)?)?;
+            let text = std::str::from_utf8(text).map_err(|_| FramingError::DigestNotANumber)?;
+            u64::from_str_radix(text, 16).map_err(|_| FramingError::DigestNotANumber)?
         } else {
             long(&mut rest)? as u64
         };
@@ -195,11 +251,7 @@ fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, String> {
         end.last_zxid = Some(Zxid(long(&mut rest)?));
         seal(&mut rest)?;
     }
-    if rest.is_empty() {
-        Ok(end)
-    } else {
-        Err(format!("{} bytes follow its last seal", rest.len()))
-    }
+    if rest.is_empty() { Ok(end) } else { Err(FramingError::TrailingBytes(rest.len())) }
 }
 
 /// Returns the compression of a snapshot by its first bytes, for files without a telling name.
@@ -274,7 +326,8 @@ fn verify_all(
         reader.consume(n);
         rest()?;
     }
-    find_tail(&sum, &held).map(|(_, end)| end).map_err(damaged)
+    let (_, end) = find_tail(&sum, &held)?;
+    Ok(end)
 }
 
 /// Reads the uncompressed bytes behind the header and sums them. Read the body (this is a

@@ -18,6 +18,7 @@ use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -133,48 +134,48 @@ impl Store {
     /// log.
     ///
     /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
-    /// one if a snapshot is damaged.
-    pub fn open<T>(
+    /// one if a snapshot is damaged, and its error becomes one of [`Opened::notes`].
+    pub fn open<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
-        load: impl FnMut(&mut SnapshotReader) -> Result<T, String>,
+        load: impl FnMut(&mut SnapshotReader) -> Result<T, E>,
     ) -> Result<Opened<T>, OpenError> {
         Self::open_without(disk, directories, options, &[], load)
     }
 
     /// Does the same as [`Store::open`] without these snapshots, which belong to another history.
     /// The log must prove the state without them, as without damaged ones.
-    pub fn open_without<T>(
+    pub fn open_without<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
         foreign: &[String],
-        mut load: impl FnMut(&mut SnapshotReader) -> Result<T, String>,
+        mut load: impl FnMut(&mut SnapshotReader) -> Result<T, E>,
     ) -> Result<Opened<T>, OpenError> {
         Self::open_all(disk, directories, options, foreign, |mut reader| {
-            let state = load(&mut reader)?;
-            Ok((state, reader.finish().map_err(|error| error.to_string())?))
+            let state = load(&mut reader).map_err(|error| error.to_string())?;
+            Ok::<_, String>((state, reader.finish().map_err(|error| error.to_string())?))
         })
     }
 
     /// Does the same as [`Store::open`] for a `load` that reads to the end of the file (see
     /// [`recovery::read_opaque_body`]).
-    pub fn open_with<T>(
+    pub fn open_with<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
-        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
+        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     ) -> Result<Opened<T>, OpenError> {
         Self::open_all(disk, directories, options, &[], load)
     }
 
-    fn open_all<T>(
+    fn open_all<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
         options: &OpenOptions,
         foreign: &[String],
-        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), String>,
+        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     ) -> Result<Opened<T>, OpenError> {
         let (snapshots, logs) = (directories.snapshots(), directories.logs());
         make_directories(disk, directories, options)?;

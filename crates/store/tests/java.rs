@@ -99,7 +99,6 @@ fn snapshots_are_written_byte_for_byte_as_java_writes_them() {
                 .filter(|(name, _)| is_plain_snapshot(name))
             {
                 let (body, end) = SnapshotReader::open(&RealDisk::shared(), &directory.join(&name))
-                    .map_err(|error| error.to_string())
                     .and_then(read_opaque_body)
                     .unwrap();
                 assert_eq!(
