@@ -11,13 +11,13 @@
 //! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
 //! removes them only if the new history reaches at least as far (`given-up-is-kept`).
 
+use crate::atomic_file::write_atomically;
 use crate::disk::DiskRef;
 use crate::epochs::begin_as_new_member;
 use crate::log_bytes::LogFile;
 use crate::log_format::scan_bytes;
 use crate::names::{self, Compression};
 use crate::store::{Directories, Store};
-use crate::txn_log::write_atomically;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::BTreeSet;
 use std::io;

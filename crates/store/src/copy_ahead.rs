@@ -1,11 +1,12 @@
 //! Writes the last log anew while a start still reads the snapshot, if the log will probably need
 //! it (see [`crate::repair`]).
 
+use crate::atomic_file::{put_in_place, write_durably};
 use crate::disk::DiskRef;
 use crate::log_bytes::LogFile;
 use crate::names;
 use crate::repair::copy_records;
-use crate::txn_log::{CleanMark, put_in_place, write_durably};
+use crate::txn_log::CleanMark;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -151,7 +152,7 @@ mod tests {
             end: end as u64,
             last: oxkeeper_proto::Zxid(RECORDS as i64),
         };
-        crate::txn_log::write_atomically(&disk, logs, names::CLEAN, mark.text().as_bytes())
+        crate::atomic_file::write_atomically(&disk, logs, names::CLEAN, mark.text().as_bytes())
             .unwrap();
         assert!(CopyAhead::begin(&disk, logs).is_none());
         disk.open(&logs.join("log.1388"), crate::disk::OpenMode::Create).unwrap();

@@ -111,6 +111,11 @@ pub const LONGEST_SMALL_FILE_BYTES: u64 = 16 << 20;
 /// The step in which the data of a padded file are searched.
 const DATA_STEP_BYTES: u64 = 1 << 20;
 
+/// Returns whether an error means that the disk or a quota is full.
+pub(crate) fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// Reads until the buffer is full or the file ends; returns the bytes read.
 pub fn read_full(file: &dyn DiskFile, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut done = 0;

@@ -8,12 +8,12 @@
 //! Each file is replaced atomically, but no two are replaced together. The writes here are ordered
 //! so that after a crash between any two of them the member claims no more than it may.
 
-use crate::disk::DiskRef;
+use crate::atomic_file::{replace, write_atomically};
+use crate::disk::{DiskRef, is_no_space};
 use crate::names;
 use crate::recovery::Damaged;
 use crate::standing::{EpochNumbers, Judgement, Record, StartFindings, judge};
 use crate::store::Logged;
-use crate::txn_log::{is_no_space, replace, write_atomically};
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;

@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod adopt;
+mod atomic_file;
 mod chunk;
 mod copy_ahead;
 pub mod disk;

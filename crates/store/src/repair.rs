@@ -1,13 +1,14 @@
 //! Repairs the end of a log, so that both programs can read it, before a server appends to the
 //! history.
 
+use crate::atomic_file::replace_with;
 use crate::copy_ahead::CopyAhead;
-use crate::disk::{DiskFile, DiskRef, OpenMode};
+use crate::disk::{DiskFile, DiskRef, OpenMode, is_no_space};
 use crate::log_bytes::{LogBytes as _, LogFile};
 use crate::log_format::{END_OF_RECORD, FILE_HEADER, known_record_at};
 use crate::names;
 use crate::recovery::{Recovered, Tail};
-use crate::txn_log::{CleanMark, is_no_space, replace_with};
+use crate::txn_log::CleanMark;
 use oxkeeper_proto::mutant;
 use std::io;
 use std::path::Path;

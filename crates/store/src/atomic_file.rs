@@ -1,0 +1,70 @@
+//! Replaces a file so that a crash leaves either the old content or the whole new one.
+
+use crate::disk::{DiskFile, DiskRef, OpenMode};
+use crate::names;
+use std::io;
+use std::path::Path;
+
+/// Replaces a small file atomically and durably: writes a temporary file, syncs and renames it, and
+/// syncs the directory.
+pub(crate) fn write_atomically(
+    disk: &DiskRef,
+    directory: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
+    replace(disk, directory, &temporary, name, bytes)
+}
+
+/// Does the same as [`write_atomically`] with a temporary name of the caller's choice.
+pub(crate) fn replace(
+    disk: &DiskRef,
+    directory: &Path,
+    temporary: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
+    replace_with(disk, directory, temporary, name, |file| file.write_all_at(bytes, 0))
+}
+
+/// Does the same with content that `fill` writes.
+pub(crate) fn replace_with(
+    disk: &DiskRef,
+    directory: &Path,
+    temporary: &Path,
+    name: &str,
+    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+) -> io::Result<()> {
+    // The content must be durable before the rename. Otherwise a power cut could leave the final
+    // name on an empty or partial file, with the old content gone.
+    write_durably(disk, temporary, fill)?;
+    put_in_place(disk, directory, temporary, name)
+}
+
+/// Creates and syncs a file. Nothing is left of it after an error.
+pub(crate) fn write_durably(
+    disk: &DiskRef,
+    path: &Path,
+    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+) -> io::Result<()> {
+    let write = || -> io::Result<()> {
+        let file = disk.open(path, OpenMode::Create)?;
+        fill(&*file)?;
+        file.sync_data()
+    };
+    write().inspect_err(|_| drop(disk.remove(path)))
+}
+
+/// Gives a synced file its name, which may be that of an older one, and syncs the directory.
+pub(crate) fn put_in_place(
+    disk: &DiskRef,
+    directory: &Path,
+    temporary: &Path,
+    name: &str,
+) -> io::Result<()> {
+    // Until the directory is durable a power cut can undo the rename, even if later writes survive.
+    // Callers rely on this fsync for the order of their writes.
+    disk.rename(temporary, &directory.join(name))?;
+    disk.sync_directory(directory)
+}

@@ -1,0 +1,393 @@
+//! Checks that the logs after a snapshot form one history without a hole.
+
+use super::{Damaged, OpenError, damaged};
+use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};
+use crate::log_format::{ERROR_TYPE, LogEnd, Record, Scan, known_record_at, scan_bytes};
+use crate::log_index::{LogIndex, Waypoint};
+use oxkeeper_proto::lineage::{Begins, Mark};
+use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
+use oxkeeper_proto::zxid::Zxid;
+use std::io;
+use std::path::PathBuf;
+
+/// The part of a log that counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Index of the file.
+    pub file: usize,
+    /// The offset of the first new record.
+    pub from: usize,
+    /// The end of the last valid record.
+    pub to: usize,
+}
+
+/// A log without a hole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// The last zxid; that of the snapshot if no record follows.
+    pub last: Zxid,
+    /// The parts of the files with the records behind the snapshot. Repeated records are still
+    /// among them.
+    pub pieces: Vec<Piece>,
+    /// The first and last zxid of each epoch. None is missing between them.
+    pub epochs: Vec<(Zxid, Zxid)>,
+    /// The digest of the tree at the snapshot's zxid, if that transaction is in the log and has
+    /// one.
+    pub digest_at_base: Option<u64>,
+    /// The offsets of some records, some megabytes apart.
+    pub(crate) places: Vec<Waypoint>,
+    /// The first transaction of each epoch.
+    pub begins: Begins,
+    /// The mark of the last record; unknown without one.
+    pub last_mark: Mark,
+    /// The last file with records.
+    pub tail: Option<Tail>,
+    /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to
+    /// be. A Java member leaves one behind when it is killed while it receives its leader's.
+    pub unfinished: Option<Zxid>,
+    /// The files behind that one, which have no record and are to be removed.
+    pub empty: Vec<usize>,
+    /// Remarks for the log.
+    pub notes: Vec<String>,
+}
+
+/// The end of the last file with records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tail {
+    /// Index of the file.
+    pub file: usize,
+    /// The end of its last valid record.
+    pub end: usize,
+    /// The end of its data. Those behind `end` do not count.
+    pub data_end: usize,
+    /// Whether the last record lacks its end mark.
+    pub mark_is_missing: bool,
+}
+
+impl Tail {
+    /// Returns whether nothing but zeros follows the last record.
+    pub fn is_clean(&self) -> bool {
+        !self.mark_is_missing && self.data_end <= self.end
+    }
+}
+
+/// Returns whether `next` can directly follow `last` (`successor-is-next`).
+pub fn follows(last: Zxid, next: Zxid) -> bool {
+    next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
+}
+
+const REMEDY_LOG: &str = "While the other members serve: move the version-2 directories aside, \
+                          keep them, and let the server synchronise. Standalone: restore a \
+                          backup, or move the file away together with all later ones if losing \
+                          what they hold is acceptable.";
+
+/// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
+/// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them
+/// the history is proven only if the log runs through their zxids. Reads each log once, through a
+/// window.
+pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
+    let mut history = History::default();
+    let begins = if base == Zxid::ZERO { Begins::of_nothing() } else { Begins::default() };
+    let mut chain = Chain {
+        base,
+        last: base,
+        epochs: Vec::new(),
+        begins,
+        places: Vec::new(),
+        last_mark: Mark::default(),
+        digest_at_base: None,
+        repeated: None,
+    };
+    let mut headless: Option<&str> = None;
+    for (index, file) in logs.iter().enumerate() {
+        let Examined { scan, from, end, mark_is_missing } =
+            examine_log(&mut chain, logs, index, &mut history.notes)?;
+        let last = chain.last;
+        if scan.first.is_none() && !mark_is_missing {
+            history.empty.push(index);
+            if !scan.has_header {
+                headless.get_or_insert(&file.name);
+            }
+            if file.zxid > last && !follows(last, file.zxid) {
+                return Err(damaged_log(&format!(
+                    "{} was begun, but the history ends with zxid {last}",
+                    file.name
+                )));
+            }
+            continue;
+        }
+        if let Some(name) = headless {
+            return Err(damaged_log(&format!("{name} is empty, though later logs exist")));
+        }
+        history.empty.clear();
+        history.tail = Some(Tail { file: index, end, data_end: scan.data_end, mark_is_missing });
+        if let Some(from) = from {
+            history.pieces.push(Piece { file: index, from, to: end });
+        }
+    }
+    history.last = chain.last;
+    (history.begins, history.last_mark, history.digest_at_base) =
+        (chain.begins, chain.last_mark, chain.digest_at_base);
+    let epochs = chain.epochs;
+    for zxid in failed {
+        if !proves(&epochs, *zxid) {
+            return Err(unproven(*zxid, base, history.last).into());
+        }
+        history.notes.push(format!(
+            "the snapshot of zxid {zxid} cannot be read; the log proves the history without it"
+        ));
+    }
+    (history.epochs, history.places) = (epochs, chain.places);
+    Ok(history)
+}
+
+fn damaged_log(reason: &str) -> OpenError {
+    damaged(format!("The transaction log is damaged: {reason}."), REMEDY_LOG).into()
+}
+
+/// What one log adds to a history.
+struct Examined {
+    scan: Scan,
+    /// The offset of the first new record.
+    from: Option<usize>,
+    /// The end of the last record that counts.
+    end: usize,
+    mark_is_missing: bool,
+}
+
+/// Adds the records of one log to a chain, until one does not fit.
+struct Acceptor<'a> {
+    chain: &'a mut Chain,
+    logs: &'a [LogFile],
+    index: usize,
+    /// The offset of the first new record.
+    from: Option<usize>,
+    /// Why a record, or the end of the log, does not fit.
+    wrong: Option<String>,
+    unread: Option<io::Error>,
+}
+
+impl Acceptor<'_> {
+    fn accept(&mut self, record: &Record<'_>) {
+        if self.wrong.is_some() || self.unread.is_some() {
+            return;
+        }
+        match self.chain.accept(self.logs, self.index, record) {
+            Ok(Accepted::New) => {
+                self.from.get_or_insert(record.offset);
+            }
+            Ok(Accepted::Known) => {}
+            Ok(Accepted::Wrong(reason)) => self.wrong = Some(reason),
+            Err(error) => self.unread = Some(error),
+        }
+    }
+}
+
+/// Examines one log, which continues the chain.
+fn examine_log(
+    chain: &mut Chain,
+    logs: &[LogFile],
+    index: usize,
+    notes: &mut Vec<String>,
+) -> Result<Examined, OpenError> {
+    let file = &logs[index];
+    let next_name = logs.get(index + 1).map(|next| next.zxid);
+    let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
+    let mut records = Acceptor { chain, logs, index, from: None, wrong: None, unread: None };
+    let mut bytes = file.bytes();
+    let scan = scan_bytes(&mut bytes, |record| records.accept(record)).map_err(io_error)?;
+    let last = records.chain.last;
+    let (mut end, mut mark_is_missing) = (scan.good_end, false);
+    match &scan.end {
+        _ if records.wrong.is_some() => {}
+        LogEnd::Clean => {}
+        LogEnd::MarkMissing { zxid, end: whole_end } => {
+            // Java ignores such a record. If it has gone on since, the next file tells whether the
+            // record counts.
+            let counts = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
+            let is_dropped = next_name.is_none_or(|next| next == last.next()) || *zxid <= last;
+            if counts {
+                if let Some(record) =
+                    known_record_at(&mut bytes, scan.good_end).map_err(io_error)?
+                {
+                    records.accept(&record);
+                }
+                (end, mark_is_missing) = (*whole_end, true);
+            } else if !is_dropped {
+                let name = &file.name;
+                records.wrong = Some(format!(
+                    "the last record of {name} lacks its end mark, and the next file does not \
+                     tell whether it counts"
+                ));
+            }
+        }
+        LogEnd::Torn { records_follow } => match next_name {
+            None => notes.push(format!(
+                "{} ends with an interrupted write at offset {end}, after zxid {last}; {} bytes \
+                 do not count",
+                file.name,
+                scan.data_end - end
+            )),
+            Some(next) if next <= last || next == last.next() => {}
+            Some(next) if follows(last, next) && !records_follow => {}
+            Some(next) => {
+                let name = &file.name;
+                records.wrong = Some(format!(
+                    "{name} ends with an interrupted write after zxid {last}, and the next log \
+                     begins with {next}"
+                ));
+            }
+        },
+        LogEnd::Damaged(reason) => match next_name {
+            Some(next) if next == last.next() && scan.has_header => {
+                notes.push(format!(
+                    "{}: {reason}; the next log goes on after the last good record",
+                    file.name
+                ));
+            }
+            _ => records.wrong = Some(format!("{}: {reason}", file.name)),
+        },
+    }
+    if let Some(error) = records.unread {
+        return Err(io_error(error));
+    }
+    match records.wrong {
+        Some(wrong) => Err(damaged_log(&wrong)),
+        None => Ok(Examined { from: records.from, scan, end, mark_is_missing }),
+    }
+}
+
+/// Returns whether logs with these epochs can stand in for an unreadable snapshot at `zxid`.
+///
+/// That snapshot may have come from a leader and replaced a tail that the logs still have. So the
+/// logs must contain `zxid`, and must either end in its epoch or go from exactly `zxid` to the next
+/// epoch. Records between `zxid` and a later epoch could be such a tail.
+pub(super) fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
+    let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
+    position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
+}
+
+pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Damaged {
+    let reason = format!(
+        "The snapshot of zxid {zxid} cannot be read, and the older snapshot of zxid {base} with \
+         the logs after it (up to {last}) does not prove the same history."
+    );
+    let remedy = "While the other members serve: move the version-2 directories aside, keep them, \
+                  and let the server synchronise. Standalone: restore the snapshot from a backup, \
+                  or remove it to go on from the older one.";
+    damaged(reason, remedy)
+}
+
+/// The zxids seen so far.
+struct Chain {
+    base: Zxid,
+    last: Zxid,
+    /// First and last zxid of each epoch.
+    epochs: Vec<(Zxid, Zxid)>,
+    begins: Begins,
+    places: Vec<Waypoint>,
+    last_mark: Mark,
+    digest_at_base: Option<u64>,
+    /// The earlier log in which the last repeated record was found, and where the next one is to be
+    /// expected.
+    repeated: Option<(usize, LogWindow, usize)>,
+}
+
+/// How a record continues the chain.
+enum Accepted {
+    /// It is the next record.
+    New,
+    /// It repeats an earlier record.
+    Known,
+    /// It does not fit, for this reason.
+    Wrong(String),
+}
+
+impl Chain {
+    fn accept(
+        &mut self,
+        logs: &[LogFile],
+        index: usize,
+        record: &Record<'_>,
+    ) -> io::Result<Accepted> {
+        let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
+        let wrong = |reason: String| Ok(Accepted::Wrong(reason));
+        if offset == crate::log_format::FILE_HEADER.len() && zxid != logs[index].zxid {
+            return wrong(format!("{name} begins with zxid {zxid}"));
+        }
+        if zxid == self.base && record.kind != ERROR_TYPE {
+            let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
+            self.digest_at_base = digest
+                .filter(|digest| digest.version == DIGEST_VERSION)
+                .map(|digest| digest.tree_digest as u64);
+        }
+        if zxid <= last {
+            let is_known = zxid <= self.base
+                || (zxid == last && record.kind == ERROR_TYPE)
+                || self.is_repeated(logs, index, record)?;
+            return if is_known {
+                Ok(Accepted::Known)
+            } else {
+                wrong(format!("in {name} at offset {offset} zxid {zxid} comes after {last}"))
+            };
+        }
+        if !follows(last, zxid) {
+            return wrong(format!(
+                "in {name} at offset {offset} zxid {zxid} comes after {last}: what lies between \
+                 is missing"
+            ));
+        }
+        match self.epochs.last_mut() {
+            Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
+            _ => self.epochs.push((zxid, zxid)),
+        }
+        self.begins.note(last, zxid, record.payload);
+        let last_offset = self
+            .places
+            .last()
+            .filter(|place| place.log == logs[index].zxid)
+            .map_or(0, |place| place.offset);
+        if LogIndex::is_due(last_offset, offset as u64) {
+            self.places.push(Waypoint { log: logs[index].zxid, zxid, offset: offset as u64 });
+        }
+        self.last_mark = Mark::of(record.payload);
+        self.last = zxid;
+        Ok(Accepted::New)
+    }
+
+    /// Returns whether the same record is in these files already. Records are repeated in order, so
+    /// the place behind the last one is tried first.
+    fn is_repeated(
+        &mut self,
+        logs: &[LogFile],
+        index: usize,
+        record: &Record<'_>,
+    ) -> io::Result<bool> {
+        let is_same =
+            |earlier: &Record<'_>| earlier.zxid == record.zxid && earlier.payload == record.payload;
+        if let Some((_, bytes, next)) = self.repeated.as_mut().filter(|(file, ..)| *file < index)
+            && *next < bytes.length()
+            && let Some(found) = known_record_at(bytes, *next)?.filter(is_same)
+        {
+            *next = found.end();
+            return Ok(true);
+        }
+        for (at, file) in
+            logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid)
+        {
+            let mut found = None;
+            let mut bytes = file.bytes();
+            scan_bytes(&mut bytes, |earlier| {
+                let is_itself = at == index && earlier.offset >= record.offset;
+                if found.is_none() && !is_itself && is_same(earlier) {
+                    found = Some(earlier.end());
+                }
+            })?;
+            if let Some(next) = found {
+                self.repeated = Some((at, bytes, next));
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

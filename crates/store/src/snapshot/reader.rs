@@ -1,0 +1,368 @@
+//! Reads and verifies snapshot files. Threads read and decode a large one ahead.
+
+use super::{
+    FILE_HEADER, HELD_BYTES, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, damaged, find_tail, packing,
+    read_tail,
+};
+use crate::chunk::Chunk;
+use crate::disk::{DiskRef, FileRef, OpenMode};
+use crate::names::Compression;
+use simd_adler32::Adler32;
+use std::io::{self, BufRead, Read};
+use std::path::Path;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+/// The most bytes of the sections behind the body, also with a digest in text form (version 1).
+const LONGEST_TAIL_BYTES: usize = 1024;
+/// The size of a reader's chunk. At most four are in flight.
+const CHUNK_BYTES: usize = 512 << 10;
+/// The number of decoded pieces that wait for their reader.
+const PIECES_AHEAD: usize = 4;
+/// The size below which a thread that reads ahead costs more than it saves.
+const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
+/// Verification reads small chunks, because a disk serves reads before the log's syncs.
+const READ_BACK_BYTES: usize = 128 << 10;
+/// The longest block of any writer. Java's are 32 KiB.
+const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
+
+fn ended() -> io::Error {
+    damaged("the snapshot ends too early")
+}
+
+/// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
+pub fn verify(disk: &DiskRef, path: &Path) -> io::Result<SnapshotEnd> {
+    verify_resting(disk, path, &mut || Ok(()))
+}
+
+/// Does the same as [`verify`], and calls `rest` after every piece, which may end the verification.
+pub fn verify_resting(
+    disk: &DiskRef,
+    path: &Path,
+    rest: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<SnapshotEnd> {
+    verify_all(SnapshotReader::open(disk, path)?, rest)
+}
+
+pub(super) fn verify_all(
+    mut reader: SnapshotReader,
+    rest: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<SnapshotEnd> {
+    let mut sum = Adler32::from_checksum(reader.sum());
+    let mut held: Vec<u8> = Vec::with_capacity(2 * HELD_BYTES);
+    loop {
+        let chunk = reader.fill_buf()?;
+        if chunk.is_empty() {
+            break;
+        }
+        let n = chunk.len();
+        let (front, back) = chunk.split_at(n.saturating_sub(HELD_BYTES));
+        if !front.is_empty() {
+            sum.write(&held);
+            held.clear();
+            sum.write(front);
+        }
+        held.extend_from_slice(back);
+        let excess = held.len().saturating_sub(HELD_BYTES);
+        sum.write(&held[..excess]);
+        held.drain(..excess);
+        reader.consume(n);
+        rest()?;
+    }
+    let (_, end) = find_tail(&sum, &held)?;
+    Ok(end)
+}
+
+/// Reads the uncompressed bytes behind the header and sums them. Read the body (this is a
+/// [`BufRead`]) up to and including its terminator, then call [`SnapshotReader::finish`].
+pub struct SnapshotReader {
+    feed: Feed,
+    /// The chunk of a file that is not read ahead.
+    chunk_bytes: usize,
+    chunk: Chunk,
+    position: usize,
+    /// The Adler-32 of all bytes before the chunk.
+    sum_before: u32,
+    /// The version and database id, which the checksum covers and nobody checks.
+    header_rest: [u8; 12],
+}
+
+enum Feed {
+    Inline(Box<dyn Read + Send>),
+    /// A thread reads, decompresses and sums chunks ahead, and gets the empty ones back.
+    Ahead {
+        full: Receiver<io::Result<(Chunk, u32)>>,
+        empty: SyncSender<Chunk>,
+    },
+}
+
+impl SnapshotReader {
+    /// Opens a snapshot and reads its header. A thread reads a large one ahead.
+    pub fn open(disk: &DiskRef, path: &Path) -> io::Result<Self> {
+        Self::open_ahead(disk, path, true)
+    }
+
+    pub(super) fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
+        let file = disk.open(path, OpenMode::Read)?;
+        let size = file.size()?;
+        let compression = packing(&*file)?;
+        let bytes = FileReader { file, offset: 0 };
+        let unpacked: Box<dyn Read + Send> = match compression {
+            Compression::None => Box::new(bytes),
+            Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(
+                io::BufReader::with_capacity(64 << 10, bytes),
+            )),
+            Compression::Snappy => {
+                Box::new(SnappyReader::new(io::BufReader::with_capacity(64 << 10, bytes)))
+            }
+        };
+        let feed = if ahead && size >= READ_AHEAD_FROM_BYTES {
+            read_ahead(unpacked)?
+        } else {
+            Feed::Inline(unpacked)
+        };
+        let chunk_bytes = if ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
+        let mut reader = Self {
+            feed,
+            chunk_bytes,
+            chunk: Chunk::default(),
+            position: 0,
+            sum_before: Adler32::new().finish(),
+            header_rest: [0; 12],
+        };
+        let mut header = [0; FILE_HEADER.len()];
+        reader.read_exact(&mut header).map_err(|error| {
+            if error.kind() == io::ErrorKind::UnexpectedEof { ended() } else { error }
+        })?;
+        // Java checks neither version nor database id.
+        if header[..4] != FILE_HEADER[..4] {
+            return Err(damaged("the snapshot does not begin with ZKSN"));
+        }
+        reader.header_rest.copy_from_slice(&header[4..]);
+        Ok(reader)
+    }
+
+    /// Decodes the body in pieces, and passes them to `take` in order. `decode` fills a piece, and
+    /// returns false when there is none left. It gets used pieces back, whose memory it may use
+    /// again. A large body is decoded on a thread of its own, at most `PIECES_AHEAD` pieces
+    /// ahead.
+    ///
+    /// # Errors
+    /// As `decode` or `take`, which ends the decoding, or when there can be no further thread.
+    pub fn in_pieces<P: Default + Send, E: From<io::Error> + Send>(
+        &mut self,
+        mut decode: impl FnMut(&mut Self, &mut P) -> Result<bool, E> + Send,
+        mut take: impl FnMut(&mut P) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if matches!(self.feed, Feed::Inline(_)) {
+            let mut piece = P::default();
+            while decode(self, &mut piece)? {
+                take(&mut piece)?;
+            }
+            return Ok(());
+        }
+        self.in_pieces_ahead(decode, take)
+    }
+
+    fn in_pieces_ahead<P: Default + Send, E: From<io::Error> + Send>(
+        &mut self,
+        mut decode: impl FnMut(&mut Self, &mut P) -> Result<bool, E> + Send,
+        mut take: impl FnMut(&mut P) -> Result<(), E>,
+    ) -> Result<(), E> {
+        std::thread::scope(|scope| {
+            let (decoded, pieces) = sync_channel(PIECES_AHEAD);
+            let (used, empty) = sync_channel::<P>(PIECES_AHEAD + 2);
+            let decoder = std::thread::Builder::new().name("snapshot-decode".to_owned());
+            decoder.spawn_scoped(scope, move || {
+                loop {
+                    let mut piece = empty.try_recv().unwrap_or_default();
+                    let outcome = decode(self, &mut piece);
+                    let is_last = !matches!(outcome, Ok(true));
+                    if decoded.send(outcome.map(|is_filled| is_filled.then_some(piece))).is_err()
+                        || is_last
+                    {
+                        return;
+                    }
+                }
+            })?;
+            for piece in pieces {
+                let Some(mut piece) = piece? else { break };
+                take(&mut piece)?;
+                let _ = used.try_send(piece);
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the Adler-32 of the consumed bytes.
+    fn sum(&self) -> u32 {
+        let mut sum = Adler32::from_checksum(self.sum_before);
+        sum.write(&self.chunk[..self.position]);
+        sum.finish()
+    }
+
+    /// Returns the version and database id in the header.
+    pub(crate) fn header_rest(&self) -> [u8; 12] {
+        self.header_rest
+    }
+
+    /// Reads and checks the sections behind the body.
+    pub fn finish(mut self) -> io::Result<SnapshotEnd> {
+        let sum = self.sum();
+        let mut tail = Vec::new();
+        (&mut self).take(LONGEST_TAIL_BYTES as u64).read_to_end(&mut tail)?;
+        read_tail(sum, &tail)
+            .map_err(|reason| damaged(format!("the snapshot is damaged: {reason}")))
+    }
+}
+
+impl BufRead for SnapshotReader {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.position == self.chunk.len() {
+            if matches!(self.feed, Feed::Inline(_)) {
+                self.sum_before = self.sum();
+            }
+            match &mut self.feed {
+                Feed::Inline(bytes) => {
+                    self.position = 0;
+                    self.chunk.fill(bytes, self.chunk_bytes)?;
+                }
+                Feed::Ahead { full, empty } => match full.recv() {
+                    Ok(Ok((chunk, sum_before))) => {
+                        let used = std::mem::replace(&mut self.chunk, chunk);
+                        let _ = empty.try_send(used);
+                        self.sum_before = sum_before;
+                        self.position = 0;
+                    }
+                    Ok(Err(error)) => return Err(error),
+                    // The thread has ended with the file.
+                    Err(_) => {}
+                },
+            }
+        }
+        Ok(&self.chunk[self.position..])
+    }
+
+    fn consume(&mut self, n: usize) {
+        self.position += n;
+        debug_assert!(self.position <= self.chunk.len());
+    }
+}
+
+impl Read for SnapshotReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let ready = self.fill_buf()?;
+        let n = ready.len().min(buffer.len());
+        buffer[..n].copy_from_slice(&ready[..n]);
+        self.consume(n);
+        Ok(n)
+    }
+}
+
+fn read_ahead(mut bytes: Box<dyn Read + Send>) -> io::Result<Feed> {
+    const IN_FLIGHT: usize = 3;
+    let (full_in, full) = sync_channel(IN_FLIGHT);
+    let (empty, empty_out) = sync_channel::<Chunk>(IN_FLIGHT + 1);
+    std::thread::Builder::new().name("snapshot-read".to_owned()).spawn(move || {
+        let mut sum = Adler32::new();
+        loop {
+            let mut chunk = empty_out.try_recv().unwrap_or_default();
+            match chunk.fill(&mut bytes, CHUNK_BYTES) {
+                Ok(()) if chunk.is_empty() => return,
+                Ok(()) => {
+                    let before = sum.finish();
+                    sum.write(&chunk);
+                    if full_in.send(Ok((chunk, before))).is_err() {
+                        return;
+                    }
+                }
+                Err(error) => {
+                    let _ = full_in.send(Err(error));
+                    return;
+                }
+            }
+        }
+    })?;
+    Ok(Feed::Ahead { full, empty })
+}
+
+/// Reads a file from front to back.
+struct FileReader {
+    file: FileRef,
+    offset: u64,
+}
+
+impl Read for FileReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let n = self.file.read_at(buffer, self.offset)?;
+        self.offset += n as u64;
+        Ok(n)
+    }
+}
+
+struct SnappyReader<R> {
+    bytes: R,
+    packed: Vec<u8>,
+    block: Vec<u8>,
+    position: usize,
+    begun: bool,
+}
+
+impl<R: BufRead> SnappyReader<R> {
+    fn new(bytes: R) -> Self {
+        Self { bytes, packed: Vec::new(), block: Vec::new(), position: 0, begun: false }
+    }
+
+    /// Decompresses the next block. Returns false at the end of the file.
+    fn next_block(&mut self) -> io::Result<bool> {
+        let broken = |_| damaged("a block of the compressed snapshot is damaged");
+        if !self.begun {
+            let mut header = [0; SNAPPY_HEADER.len()];
+            self.bytes.read_exact(&mut header).map_err(|_| ended())?;
+            if header[..8] != SNAPPY_MAGIC {
+                return Err(damaged("the snapshot does not begin as snappy-java's streams do"));
+            }
+            self.begun = true;
+        }
+        loop {
+            if self.bytes.fill_buf()?.is_empty() {
+                return Ok(false);
+            }
+            let mut length = [0; 4];
+            self.bytes.read_exact(&mut length).map_err(|_| ended())?;
+            // Streams may be concatenated, with a header in place of a length.
+            if length == SNAPPY_MAGIC[..4] {
+                let mut rest = [0; SNAPPY_HEADER.len() - 4];
+                self.bytes.read_exact(&mut rest).map_err(|_| ended())?;
+                continue;
+            }
+            let length = u32::from_be_bytes(length) as usize;
+            if length > LONGEST_SNAPPY_BLOCK_BYTES {
+                return Err(damaged(format!("a compressed block of {length} bytes")));
+            }
+            self.packed.resize(length, 0);
+            self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
+            let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
+            if unpacked > LONGEST_SNAPPY_BLOCK_BYTES {
+                return Err(damaged(format!("a block of {unpacked} bytes")));
+            }
+            self.block.resize(unpacked, 0);
+            snap::raw::Decoder::new().decompress(&self.packed, &mut self.block).map_err(broken)?;
+            self.position = 0;
+            if unpacked > 0 {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+impl<R: BufRead> Read for SnappyReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.position == self.block.len() && !self.next_block()? {
+            return Ok(0);
+        }
+        let n = buffer.len().min(self.block.len() - self.position);
+        buffer[..n].copy_from_slice(&self.block[self.position..self.position + n]);
+        self.position += n;
+        Ok(n)
+    }
+}

@@ -1,0 +1,300 @@
+//! Writes snapshot files, which get their name only when they are durable and verified.
+
+use super::reader::verify_all;
+use super::{
+    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, SnapshotReader, TERMINATOR, damaged,
+};
+use crate::disk::{DiskRef, FileRef, OpenMode};
+use crate::names::{self, Compression};
+use oxkeeper_proto::zxid::Zxid;
+use simd_adler32::Adler32;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// A snapshot is synced in pieces, so that the log's fdatasync waits for no more than one of them
+/// (the longest sync beside a snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the
+/// system writes back).
+const SYNC_EVERY_BYTES: u64 = 256 << 10;
+/// Snapshots up to this size are verified without a pause.
+const RESTS_FROM_BYTES: u64 = 2 << 20;
+const LONGEST_REST: Duration = Duration::from_millis(20);
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
+const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
+
+/// Writes a snapshot. The file gets its name when it is whole, durable and verified, and is removed
+/// if this is dropped before. The body is written by [`io::Write`].
+pub struct SnapshotWriter {
+    disk: DiskRef,
+    directory: PathBuf,
+    zxid: Zxid,
+    name: String,
+    temporary: PathBuf,
+    packer: Option<Packer>,
+    sum: Adler32,
+    /// The uncompressed bytes.
+    written: u64,
+    named: bool,
+}
+
+enum Packer {
+    None(FileWriter),
+    Gz(Box<flate2::write::GzEncoder<FileWriter>>),
+    Snappy(SnappyWriter),
+}
+
+impl SnapshotWriter {
+    /// Begins a snapshot in a `version-2` directory.
+    pub fn create(
+        disk: &DiskRef,
+        directory: &Path,
+        zxid: Zxid,
+        compression: Compression,
+    ) -> io::Result<Self> {
+        Self::create_as(disk, directory, zxid, names::snapshot_name(zxid, compression), compression)
+    }
+
+    /// Begins the snapshot of a staged history.
+    pub(crate) fn create_staged(disk: &DiskRef, directory: &Path, zxid: Zxid) -> io::Result<Self> {
+        let name =
+            format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
+        Self::create_as(disk, directory, zxid, name, Compression::None)
+    }
+
+    fn create_as(
+        disk: &DiskRef,
+        directory: &Path,
+        zxid: Zxid,
+        name: String,
+        compression: Compression,
+    ) -> io::Result<Self> {
+        let temporary = free_name(disk, directory, &name)?;
+        let file = FileWriter {
+            file: disk.open(&temporary, OpenMode::Create)?,
+            offset: 0,
+            unsynced: 0,
+            buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
+        };
+        let packer = match compression {
+            Compression::None => Packer::None(file),
+            Compression::Gz => Packer::Gz(Box::new(flate2::write::GzEncoder::new(
+                file,
+                flate2::Compression::default(),
+            ))),
+            Compression::Snappy => Packer::Snappy(SnappyWriter::new(file)),
+        };
+        let mut writer = Self {
+            disk: disk.clone(),
+            directory: directory.to_owned(),
+            zxid,
+            name,
+            temporary,
+            packer: Some(packer),
+            sum: Adler32::new(),
+            written: 0,
+            named: false,
+        };
+        if let Some(Packer::Snappy(snappy)) = &mut writer.packer {
+            snappy.file.write_all(&SNAPPY_HEADER)?;
+        }
+        writer.write_all(&FILE_HEADER)?;
+        Ok(writer)
+    }
+
+    fn seal(&mut self) -> io::Result<()> {
+        let sum = u64::from(self.sum.finish());
+        self.write_all(&sum.to_be_bytes())?;
+        self.write_all(&TERMINATOR)
+    }
+
+    /// Ends the body, whose terminator was written, writes the sections asked for, and makes the
+    /// file durable under its name. Java readers with default settings want both sections, neither,
+    /// or the digest only. A large file is verified in a third of the disk's time, and the rest is
+    /// left to others.
+    pub fn finish(self, end: SnapshotEnd) -> io::Result<SnapshotFile> {
+        if self.written < RESTS_FROM_BYTES {
+            return self.finish_resting(end, &mut || Ok(()));
+        }
+        let mut since = Instant::now();
+        self.finish_resting(end, &mut || {
+            std::thread::sleep((since.elapsed() * 2).min(LONGEST_REST));
+            since = Instant::now();
+            Ok(())
+        })
+    }
+
+    /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece.
+    /// The callback can pause, or end the verification with an error.
+    pub fn finish_resting(
+        mut self,
+        end: SnapshotEnd,
+        rest: &mut dyn FnMut() -> io::Result<()>,
+    ) -> io::Result<SnapshotFile> {
+        self.seal()?;
+        if let Some(digest) = end.digest {
+            debug_assert!(digest.version >= 2, "older versions wrote text");
+            self.write_all(&digest.zxid.0.to_be_bytes())?;
+            self.write_all(&digest.version.to_be_bytes())?;
+            self.write_all(&digest.digest.to_be_bytes())?;
+            self.seal()?;
+        }
+        if let Some(zxid) = end.last_zxid {
+            self.write_all(&zxid.0.to_be_bytes())?;
+            self.seal()?;
+        }
+        let mut file = match self.packer.take().expect("taken only here") {
+            Packer::None(file) => file,
+            Packer::Gz(gz) => gz.finish()?,
+            Packer::Snappy(snappy) => snappy.finish()?,
+        };
+
+        // 1. The bytes come before the name. A start takes a snapshot's name as proof that the
+        // history reached its zxid, so a power cut must not leave that name on a partial file.
+        file.flush()?;
+        file.file.sync_data()?;
+
+        // 2. Read the file back, from the disk and not from the cache. Once it has its name, the
+        // purge may remove the older snapshots that could replace it (`read-back-before-purge`).
+        let _ = file.file.evict();
+        let read_back =
+            verify_all(SnapshotReader::open_ahead(&self.disk, &self.temporary, false)?, rest)?;
+        if read_back != end {
+            return Err(damaged("the snapshot reads back with another end than was written"));
+        }
+
+        // 3. Make the name durable before the caller builds on it. A power cut must not undo the
+        // rename after the first log was begun (`snapshot-before-log`) or older files were purged.
+        self.disk.rename(&self.temporary, &self.directory.join(&self.name))?;
+        self.named = true;
+        self.disk.sync_directory(&self.directory)?;
+        Ok(SnapshotFile { zxid: self.zxid, name: self.name.clone(), size_bytes: file.offset })
+    }
+}
+
+impl Write for SnapshotWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.packer.as_mut().expect("taken only by finish") {
+            Packer::None(file) => file.write_all(bytes)?,
+            Packer::Gz(gz) => gz.write_all(bytes)?,
+            Packer::Snappy(snappy) => snappy.write_all(bytes)?,
+        }
+        self.sum.write(bytes);
+        self.written += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Returns an unused path for an unfinished snapshot. A cancelled attempt at the same zxid may
+/// still be running, and will remove its own file when it ends.
+fn free_name(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf> {
+    let mut path = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
+    let mut number = 0;
+    while disk.exists(&path)? {
+        number += 1;
+        path = directory.join(format!("{}{number}.{name}", names::TEMPORARY_PREFIX));
+    }
+    Ok(path)
+}
+
+impl Drop for SnapshotWriter {
+    fn drop(&mut self) {
+        if !self.named {
+            // A dropped GzEncoder writes its trailer, which does no harm to a file that is removed.
+            self.packer = None;
+            if let Err(error) = self.disk.remove(&self.temporary) {
+                log::warn!("could not remove the unfinished {}: {error}", self.temporary.display());
+            }
+        }
+    }
+}
+
+/// Writes a file from front to back.
+struct FileWriter {
+    file: FileRef,
+    offset: u64,
+    unsynced: u64,
+    buffer: Vec<u8>,
+}
+
+impl FileWriter {
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, self.offset)?;
+        self.offset += bytes.len() as u64;
+        self.unsynced += bytes.len() as u64;
+        if self.unsynced >= SYNC_EVERY_BYTES {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        Ok(())
+    }
+}
+
+impl Write for FileWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.buffer.len() + bytes.len() > WRITE_BUFFER_BYTES {
+            self.flush()?;
+        }
+        if bytes.len() >= WRITE_BUFFER_BYTES {
+            self.put(bytes)?;
+        } else {
+            self.buffer.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let buffer = std::mem::take(&mut self.buffer);
+        let done = if buffer.is_empty() { Ok(()) } else { self.put(&buffer) };
+        self.buffer = buffer;
+        self.buffer.clear();
+        done
+    }
+}
+
+struct SnappyWriter {
+    file: FileWriter,
+    block: Vec<u8>,
+    packed: Vec<u8>,
+}
+
+impl SnappyWriter {
+    fn new(file: FileWriter) -> Self {
+        Self {
+            file,
+            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
+            packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
+        }
+    }
+
+    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
+            self.block.extend_from_slice(&bytes[..n]);
+            bytes = &bytes[n..];
+            if self.block.len() == SNAPPY_BLOCK_BYTES {
+                self.pack()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn pack(&mut self) -> io::Result<()> {
+        let n = snap::raw::Encoder::new()
+            .compress(&self.block, &mut self.packed)
+            .map_err(io::Error::other)?;
+        self.block.clear();
+        self.file.write_all(&(n as u32).to_be_bytes())?;
+        self.file.write_all(&self.packed[..n])
+    }
+
+    fn finish(mut self) -> io::Result<FileWriter> {
+        if !self.block.is_empty() {
+            self.pack()?;
+        }
+        Ok(self.file)
+    }
+}

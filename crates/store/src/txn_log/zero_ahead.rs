@@ -1,0 +1,258 @@
+//! Prepares space for the transaction log on a helper thread.
+//!
+//! An fdatasync is cheapest when it changes no metadata, so the log writes into space that was
+//! filled with zeros before. A hole, or space reserved with fallocate, costs a commit of the file
+//! system's journal in each sync. The first chunk is small, so that a new server's first write is
+//! quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
+//! would give it, and its rest is a hole. The next file is prepared in the same way while a long
+//! one is written, under a temporary name. Otherwise the batches that come when it begins would
+//! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
+
+use super::{TxnLog, padded_size, unpoisoned};
+use crate::disk::{DiskRef, FileRef, OpenMode};
+use crate::log_format::FILE_HEADER;
+use crate::names;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+/// The size of one write of the helper that fills space ahead. The log may have to wait for one.
+const ZERO_CHUNK_BYTES: usize = 64 << 10;
+/// The helper syncs after so many bytes, since a sync of the log waits for its zeros, too.
+const ZERO_SYNC_BYTES: u64 = 256 << 10;
+/// The space that is filled ahead of the log: more than a fast client can use while the helper
+/// sleeps (100 MB/s for 80 ms).
+const ZERO_AHEAD_BYTES: u64 = 8 << 20;
+/// The space that is filled beyond the expected end of a file. Half of it must be used up before
+/// more is filled.
+const ZERO_SPARE_BYTES: u64 = 512 << 10;
+/// With such a backlog no space is filled: writing each byte twice then costs more than the
+/// metadata that it saves a sync.
+const SATURATED_BYTES: u64 = 48 << 10;
+/// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves
+/// it.
+const CACHED_BYTES: u64 = 8 << 20;
+const EVICTED_BYTES: u64 = 2 << 20;
+
+/// The next file is prepared when this part of the current one is used. A log of few transactions
+/// needs none.
+const NEXT_FROM_PART: u64 = 16;
+
+/// The file that is prepared for the records behind the current one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Next {
+    #[default]
+    Missing,
+    /// A helper is to make it.
+    Begun,
+    /// It could not be made.
+    Failed,
+    /// It has this length, and is filled with zeros up to here.
+    Ready { size: u64, filled: u64 },
+}
+
+/// The state shared with the helper, which must never write zeros over a record.
+#[derive(Debug)]
+pub(super) struct Frontier {
+    /// The end of what the log has written or is about to write.
+    pub(super) written: u64,
+    /// The end of the space that is filled with zeros.
+    pub(super) zeroed: u64,
+    /// Whether a helper is running.
+    pub(super) busy: bool,
+}
+
+/// Prepares space for a log, on a thread that may wait for the disk.
+pub struct ZeroAhead(Task);
+
+enum Task {
+    Fill(Filling),
+    Begin(Beginning),
+    Evict { file: FileRef, until: u64 },
+}
+
+impl ZeroAhead {
+    /// Prepares the space. An error costs speed and not safety, since the log then writes into a
+    /// hole and finds a full disk itself.
+    pub fn run(self) -> io::Result<()> {
+        match self.0 {
+            Task::Fill(filling) => filling.run(),
+            Task::Begin(beginning) => beginning.run(),
+            Task::Evict { file, until } => file.evict_before(until),
+        }
+    }
+}
+
+/// Makes the next file.
+struct Beginning {
+    disk: DiskRef,
+    path: PathBuf,
+    size: u64,
+    next: Arc<Mutex<Next>>,
+}
+
+impl Beginning {
+    fn run(self) -> io::Result<()> {
+        let filled = self.size.min(ZERO_AHEAD_BYTES);
+        let made = self.make(filled);
+        if made.is_err() {
+            let _ = self.disk.remove(&self.path);
+        }
+        *unpoisoned(&self.next) =
+            if made.is_ok() { Next::Ready { size: self.size, filled } } else { Next::Failed };
+        made
+    }
+
+    fn make(&self, filled: u64) -> io::Result<()> {
+        // Create a new file rather than truncate an old one, which a helper may still have open.
+        let _ = self.disk.remove(&self.path);
+        let file = self.disk.open(&self.path, OpenMode::Create)?;
+        let zeros = vec![0; ZERO_CHUNK_BYTES];
+        let mut unsynced = 0;
+        for start in (0..filled).step_by(ZERO_CHUNK_BYTES) {
+            let n = (filled - start).min(ZERO_CHUNK_BYTES as u64);
+            file.write_all_at(&zeros[..n as usize], start)?;
+            unsynced += n;
+            if unsynced >= ZERO_SYNC_BYTES {
+                file.sync_data()?;
+                unsynced = 0;
+            }
+        }
+        file.set_size(self.size)?;
+        file.sync_data()
+    }
+}
+
+/// Fills space of the current file with zeros.
+struct Filling {
+    disk: DiskRef,
+    path: PathBuf,
+    frontier: Arc<Mutex<Frontier>>,
+    until: u64,
+}
+
+impl Filling {
+    fn run(self) -> io::Result<()> {
+        // The helper opens the file again, because Linux reports a write error only once to each
+        // open file. Through the log's own one, the helper's fsync could consume the error, and the
+        // log would acknowledge records that were never written (`first-sync-counts`).
+        let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
+        let zeros = vec![0; ZERO_CHUNK_BYTES];
+        let mut unsynced = 0;
+        loop {
+            {
+                let mut frontier = unpoisoned(&self.frontier);
+                let start = frontier.zeroed.max(frontier.written);
+                if start >= self.until {
+                    break;
+                }
+                let n = (self.until - start).min(ZERO_CHUNK_BYTES as u64);
+                file.write_all_at(&zeros[..n as usize], start)?;
+                frontier.zeroed = start + n;
+                unsynced += n;
+            }
+            if unsynced >= ZERO_SYNC_BYTES {
+                file.sync_data()?;
+                unsynced = 0;
+            }
+        }
+        if unsynced > 0 { file.sync_data() } else { Ok(()) }
+    }
+}
+
+impl Drop for Filling {
+    fn drop(&mut self) {
+        unpoisoned(&self.frontier).busy = false;
+    }
+}
+
+impl TxnLog {
+    /// Returns work for a helper thread if more space should be prepared. To be called after each
+    /// append; costs nothing otherwise.
+    pub fn prepare_ahead(&mut self) -> Option<ZeroAhead> {
+        self.prepare_for(u64::MAX)
+    }
+
+    /// As [`TxnLog::prepare_ahead`], for a caller that will roll the log after so many further
+    /// transactions. Zeros behind them would take the disk's time and space for nothing.
+    pub fn prepare_for(&mut self, txns: u64) -> Option<ZeroAhead> {
+        if self.backlog_bytes >= SATURATED_BYTES {
+            return self.prepare_cache();
+        }
+        let current =
+            self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
+        let mut frontier = unpoisoned(&current.frontier);
+        if self.failed.is_some() || frontier.busy {
+            return None;
+        }
+        let expected = txns.saturating_mul(current.position.div_ceil(current.records));
+        let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
+        let least = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
+        let until = (current.position + ahead).min(current.size);
+        if frontier.zeroed >= until || frontier.zeroed >= current.position + least {
+            let enough_until = frontier.zeroed.saturating_sub(least);
+            drop(frontier);
+            return self.prepare_next(enough_until);
+        }
+        frontier.busy = true;
+        let (path, frontier) = (current.path.clone(), current.frontier.clone());
+        Some(ZeroAhead(Task::Fill(Filling { disk: self.disk.clone(), path, frontier, until })))
+    }
+
+    /// Has old records of a saturated log dropped from the page cache. The next ones then get the
+    /// same pages, which is faster than new ones, and much faster in a virtual machine whose host
+    /// has to provide them first.
+    fn prepare_cache(&mut self) -> Option<ZeroAhead> {
+        let current = self.current.as_mut()?;
+        let until =
+            current.synced_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
+        (std::mem::replace(&mut current.evicted_until, until) < until)
+            .then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
+    }
+
+    /// The current file has enough space until `enough_until`.
+    fn prepare_next(&mut self, enough_until: u64) -> Option<ZeroAhead> {
+        let current = self.current.as_mut()?;
+        let size = padded_size(
+            FILE_HEADER.len() as u64,
+            FILE_HEADER.len() as u64,
+            self.options.pre_alloc_bytes,
+        );
+        let is_long = size > FILE_HEADER.len() as u64 && current.position >= size / NEXT_FROM_PART;
+        let mut next = unpoisoned(&self.next);
+        if !is_long || *next != Next::Missing || !self.prefix.is_empty() {
+            // A file that is not long yet may become so earlier.
+            current.prepared_until =
+                if is_long { enough_until } else { enough_until.min(size / NEXT_FROM_PART) };
+            return None;
+        }
+        *next = Next::Begun;
+        let path = self.directory.join(names::NEXT_LOG);
+        Some(ZeroAhead(Task::Begin(Beginning {
+            disk: self.disk.clone(),
+            path,
+            size,
+            next: self.next.clone(),
+        })))
+    }
+
+    /// Gives the prepared file this path if it has the length and room for the first records.
+    /// Returns it, and where its zeros end.
+    pub(super) fn take_next(
+        &mut self,
+        path: &Path,
+        wanted: u64,
+        records_end: u64,
+    ) -> Option<(FileRef, u64)> {
+        let mut next = unpoisoned(&self.next);
+        let Next::Ready { size, filled } = *next else { return None };
+        if size != wanted || filled < records_end {
+            return None;
+        }
+        *next = Next::Missing;
+        // The first `sync` makes this name durable, before anything is acknowledged. A crash until
+        // then can leave a log of zeros, which a start removes.
+        self.disk.rename(&self.directory.join(names::NEXT_LOG), path).ok()?;
+        Some((self.disk.open(path, OpenMode::ReadWrite).ok()?, filled))
+    }
+}
