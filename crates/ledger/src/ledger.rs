@@ -353,7 +353,7 @@ impl Ledger {
         if self.staged.take().is_none() {
             return Ok(Stepped::Unchanged);
         }
-        // The staged log is removed, so it is dropped without a sync.
+        // The staged log is removed, so it is dropped without an fsync.
         self.log = None;
         self.store()
             .drop_staged()

@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod catch_up;
 mod ledger;
 mod load;
 mod members;
@@ -17,8 +18,10 @@ mod reader;
 mod receive;
 mod replay;
 mod standing;
-mod sync;
 
+pub use catch_up::{
+    LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise, synchronise_within,
+};
 pub use ledger::{Ledger, LedgerError, LedgerOptions, Stepped, load_tree};
 pub use load::load;
 pub use members::{last_seen, show_members};
@@ -27,6 +30,3 @@ pub use reader::{Arrival, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
 pub use replay::{place, replay, write_whole};
 pub use standing::claims;
-pub use sync::{
-    LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise, synchronise_within,
-};

@@ -91,7 +91,7 @@ impl LinkReader {
 mod tests {
     use super::*;
 
-    /// What is held of a packet that is announced and never ends.
+    /// How much is buffered of a packet that is announced and never ends.
     #[test]
     fn a_packet_with_too_many_identities_is_refused() {
         const LONGEST: usize = 1 << 16;

@@ -5,8 +5,8 @@ use crate::names;
 use std::io;
 use std::path::Path;
 
-/// Replaces a small file atomically and durably: writes a temporary file, syncs and renames it, and
-/// syncs the directory.
+/// Replaces a small file atomically and durably: writes a temporary file, fsyncs and renames it,
+/// and fsyncs the directory.
 pub(crate) fn write_atomically(
     disk: &DiskRef,
     directory: &Path,
@@ -42,7 +42,7 @@ pub(crate) fn replace_with(
     put_in_place(disk, directory, temporary, name)
 }
 
-/// Creates and syncs a file. Nothing is left of it after an error.
+/// Creates and fsyncs a file. Nothing is left of it after an error.
 pub(crate) fn write_durably(
     disk: &DiskRef,
     path: &Path,
@@ -56,7 +56,7 @@ pub(crate) fn write_durably(
     write().inspect_err(|_| drop(disk.remove(path)))
 }
 
-/// Gives a synced file its name, which may be that of an older one, and syncs the directory.
+/// Gives a fsynced file its name, which may be that of an older one, and fsyncs the directory.
 pub(crate) fn put_in_place(
     disk: &DiskRef,
     directory: &Path,

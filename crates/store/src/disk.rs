@@ -234,7 +234,7 @@ impl Disk for RealDisk {
             let is_large = |metadata: fs::Metadata| {
                 metadata.nlink() == 0 && metadata.len() >= LARGE_FILE_BYTES
             };
-            // A backup or a synchronisation may still read the file.
+            // A backup or a catch-up may still read the file.
             file.metadata().is_ok_and(is_large) && oxkeeper_kernel::is_open_here_only(file)
         };
         if let Some(file) = file.filter(is_ours) {
@@ -244,7 +244,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        directory_synced(directory, fs::File::open(directory)?.sync_all())
+        check_directory_fsync(directory, fs::File::open(directory)?.sync_all())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
@@ -262,10 +262,10 @@ impl Disk for RealDisk {
     }
 }
 
-/// Judges the result of a directory's sync. Linux returns EINVAL where a file system does not
+/// Judges the result of a directory's fsync. Linux returns EINVAL where a file system does not
 /// support it (shared folders of virtual machines, some FUSE file systems). There a name is as
 /// durable as that system makes it, also for Java.
-fn directory_synced(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
+fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
     static TOLD: Once = Once::new();
     match outcome {
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::INVAL.raw_os_error()) => {
@@ -289,7 +289,7 @@ fn is_history(entry: &fs::DirEntry) -> bool {
 }
 
 /// Files from this size on are freed in steps of `RELEASE_BYTES`, with a pause of `RELEASE_REST`.
-/// On a disk with discards, removing 200 MB at once holds up the log's next sync for 130 ms.
+/// On a disk with discards, removing 200 MB at once holds up the log's next fsync for 130 ms.
 const LARGE_FILE_BYTES: u64 = 16 << 20;
 const RELEASE_BYTES: u64 = 8 << 20;
 const RELEASE_REST: Duration = Duration::from_millis(50);
@@ -377,9 +377,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_directory_that_cannot_be_synced_at_all_is_overlooked() {
+    fn only_a_directory_that_cannot_be_fsynced_at_all_is_overlooked() {
         let says =
-            |errno: rustix::io::Errno| directory_synced(Path::new("/data"), Err(errno.into()));
+            |errno: rustix::io::Errno| check_directory_fsync(Path::new("/data"), Err(errno.into()));
         assert!(says(rustix::io::Errno::INVAL).is_ok());
         for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::ACCESS] {
             assert_eq!(says(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));

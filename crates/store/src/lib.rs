@@ -2,7 +2,7 @@
 //! [`disk::Disk`].
 //!
 //! This crate knows file names, zxids and payloads as bytes. `tree` knows what they mean, and
-//! `replica` and the server decide when to sync, to roll or to take a snapshot.
+//! `replica` and the server decide when to fsync, to roll or to take a snapshot.
 //!
 //! Read in this order: [`names`] (the files of a directory), [`log_format`] and [`snapshot`] (the
 //! formats), [`recovery`] (what counts at a start), [`txn_log`] (appending), [`store`] (the whole

@@ -11,7 +11,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// The size of the window. A longer record is held as a whole, but only after its checksum was
+/// The size of the window. A longer record is read as a whole, but only after its checksum was
 /// verified, so that a damaged length costs no memory.
 pub const WINDOW_BYTES: usize = 256 << 10;
 
@@ -154,7 +154,7 @@ fn fill(file: &FileRef, buffer: &mut Vec<u8>, range: Range<usize>) -> io::Result
 }
 
 impl LogWindow {
-    fn held(&self) -> Range<usize> {
+    fn buffered(&self) -> Range<usize> {
         self.start..self.start + self.window.len()
     }
 }
@@ -169,8 +169,8 @@ impl LogBytes for LogWindow {
     }
 
     fn get(&mut self, range: Range<usize>) -> io::Result<&[u8]> {
-        let held = self.held();
-        if range.start < held.start || range.end > held.end {
+        let buffered = self.buffered();
+        if range.start < buffered.start || range.end > buffered.end {
             let end = range.end.max((range.start + WINDOW_BYTES).min(self.length));
             // The window is empty if this fails.
             self.start = range.start;
@@ -187,8 +187,8 @@ impl LogBytes for LogWindow {
         range: Range<usize>,
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> io::Result<()> {
-        let held = self.held();
-        if range.start >= held.start && range.end <= held.end {
+        let buffered = self.buffered();
+        if range.start >= buffered.start && range.end <= buffered.end {
             visit(&self.window[range.start - self.start..range.end - self.start]);
             return Ok(());
         }

@@ -25,12 +25,12 @@ pub const TXN_HEADER_BYTES: usize = 32;
 pub const END_OF_RECORD: u8 = b'B';
 /// The type of a transaction that records a failed request.
 pub const ERROR_TYPE: i32 = -1;
-/// The most bytes that the writer leaves unsynced, and so the longest part of a log that one power
-/// cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry megabytes
-/// of data each.
+/// The most bytes that the writer leaves without an fsync, and so the longest part of a log that
+/// one power cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry
+/// megabytes of data each.
 pub const LONGEST_BATCH_BYTES: usize = 8 << 20;
 
-/// The length from which a batch is written and synced in pieces. On a shared disk no sync then
+/// The length from which a batch is written and fsynced in pieces. On a shared disk no fsync then
 /// waits for more than one piece, and a power cut leaves no more in doubt.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
@@ -334,16 +334,16 @@ fn judge(
         }
         _ => false,
     };
-    let unsynced = match data_end - offset {
+    let in_flight = match data_end - offset {
         ..=LONGEST_BATCH_BYTES => Some(offset),
-        // A record longer than a batch: all but its last piece was synced before.
+        // A record longer than a batch: all but its last piece was fsynced before.
         _ if whole_to + PIECE_BYTES > data_end => {
             Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
         }
         _ => None,
     };
-    if let (Some(unsynced), false) = (unsynced, explained_by_one_byte)
-        && lacks_a_sector(bytes, unsynced, extent)?
+    if let (Some(in_flight), false) = (in_flight, explained_by_one_byte)
+        && lacks_a_sector(bytes, in_flight, extent)?
     {
         return Ok(LogEnd::Torn { records_follow });
     }

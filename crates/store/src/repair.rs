@@ -13,7 +13,7 @@ use oxkeeper_proto::mutant;
 use std::io;
 use std::path::Path;
 
-/// A log is copied in pieces of this length, each synced by itself, since other processes use the
+/// A log is copied in pieces of this length, each fsynced by itself, since other processes use the
 /// disk, too.
 const COPIED_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
@@ -110,12 +110,12 @@ struct Copy<'a> {
     to: &'a dyn DiskFile,
     at: u64,
     buffer: Vec<u8>,
-    unsynced: usize,
+    dirty_bytes: usize,
 }
 
 impl<'a> Copy<'a> {
     fn new(to: &'a dyn DiskFile) -> Self {
-        Self { to, at: 0, buffer: Vec::new(), unsynced: 0 }
+        Self { to, at: 0, buffer: Vec::new(), dirty_bytes: 0 }
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -124,13 +124,13 @@ impl<'a> Copy<'a> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.unsynced >= COPIED_BYTES {
+        if self.dirty_bytes >= COPIED_BYTES {
             self.to.sync_data()?;
-            self.unsynced = 0;
+            self.dirty_bytes = 0;
         }
         self.to.write_all_at(&self.buffer, self.at)?;
         self.at += self.buffer.len() as u64;
-        self.unsynced += self.buffer.len();
+        self.dirty_bytes += self.buffer.len();
         self.buffer.clear();
         Ok(())
     }

@@ -23,8 +23,8 @@ pub struct SimDisk(Arc<Mutex<State>>);
 /// A planned failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// The n-th next sync fails (0 is the next).
-    Sync(u64),
+    /// The n-th next fsync fails (0 is the next).
+    Fsync(u64),
     /// The n-th next write fails.
     Write(u64),
 }
@@ -57,7 +57,7 @@ struct State {
 pub struct Counts {
     /// Writes to files, truncations included.
     pub writes: u64,
-    /// Syncs of files and of directories.
+    /// Fsyncs of files and of directories.
     pub syncs: u64,
     /// Bytes that were read from files.
     pub read_bytes: u64,
@@ -209,7 +209,7 @@ impl Inode {
         self.durable.cut(size);
     }
 
-    /// Simulates a failed sync: a part of the data is durable, and all of it looks clean from now
+    /// Simulates a failed fsync: a part of the data is durable, and all of it looks clean from now
     /// on.
     fn lose(&mut self, random: &mut Random) {
         for index in std::mem::take(&mut self.dirty).into_keys() {
@@ -240,8 +240,8 @@ impl Inode {
         let moment = first + random.below(last - first + 2);
         let share = random.below(5);
         for (index, number) in dirty {
-            let kept = if in_order { number < moment } else { random.below(4) < share };
-            if kept {
+            let survives = if in_order { number < moment } else { random.below(4) < share };
+            if survives {
                 self.persist(index);
             }
         }
@@ -300,7 +300,7 @@ impl SimDisk {
     }
 
     /// Ends the process (`kill -9`): open files and locks are gone, and written bytes remain
-    /// unsynced.
+    /// in the cache only.
     pub fn crash(&self) {
         let mut state = self.state();
         state.life += 1;
@@ -309,7 +309,7 @@ impl SimDisk {
         (state.power_left, state.power_ends_at, state.stopped_before) = (None, None, None);
     }
 
-    /// Cuts the power. The seed chooses which part of the unsynced data is left.
+    /// Cuts the power. The seed chooses which part of the data that was not fsynced is left.
     pub fn power_cut(&self, seed: u64) {
         self.crash();
         let mut state = self.state();
@@ -333,7 +333,7 @@ impl SimDisk {
         }
     }
 
-    /// Cuts the power so that nothing is left of what was not synced.
+    /// Cuts the power so that nothing is left of what was not fsynced.
     pub fn lose_unsynced(&self) {
         self.crash();
         let state = &mut *self.state();
@@ -348,10 +348,10 @@ impl SimDisk {
         }
     }
 
-    /// Lets the `nth` next sync fail with EIO (0 is the next). A part of its data is lost and looks
-    /// clean afterwards, as on Linux.
+    /// Lets the `nth` next fsync fail with EIO (0 is the next). A part of its data is lost and
+    /// looks clean afterwards, as on Linux.
     pub fn fail_sync(&self, nth: u64) {
-        self.state().faults.push(Fault::Sync(nth));
+        self.state().faults.push(Fault::Fsync(nth));
     }
 
     /// Lets the `nth` next write fail with EIO.
@@ -492,7 +492,7 @@ impl State {
 
     fn sync_is_due_to_fail(&mut self) -> bool {
         self.counts.syncs += 1;
-        self.due(|fault| if let Fault::Sync(left) = fault { Some(left) } else { None })
+        self.due(|fault| if let Fault::Fsync(left) = fault { Some(left) } else { None })
     }
 
     fn write_is_due_to_fail(&mut self) -> bool {

@@ -144,19 +144,19 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingE
     if bytes.len() < FILE_HEADER.len() || bytes[..4] != FILE_HEADER[..4] {
         return Err(FramingError::NoMagic);
     }
-    let held = bytes.len().saturating_sub(HELD_BYTES);
+    let start = bytes.len().saturating_sub(END_BYTES);
     let mut sum = Adler32::new();
-    sum.write(&bytes[..held]);
-    let (tail, end) = find_tail(&sum, &bytes[held..])?;
+    sum.write(&bytes[..start]);
+    let (tail, end) = find_tail(&sum, &bytes[start..])?;
     Ok(SnapshotFraming { body: FILE_HEADER.len()..bytes.len() - tail, end })
 }
 
 /// The longest end of a snapshot: a digest in binary form, and the terminator before it.
-const HELD_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST_ZXID_BYTES;
+const END_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST_ZXID_BYTES;
 
-/// Finds the sections at the end of `held`, the last bytes of a snapshot. `sum` covers the bytes
-/// before them.
-fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), FramingError> {
+/// Finds the sections at the end of `last_bytes`, with which a snapshot ends. `sum` covers the
+/// bytes before them.
+fn find_tail(sum: &Adler32, last_bytes: &[u8]) -> Result<(usize, SnapshotEnd), FramingError> {
     const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
     for tail in [
         SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
@@ -164,13 +164,13 @@ fn find_tail(sum: &Adler32, held: &[u8]) -> Result<(usize, SnapshotEnd), Framing
         SEAL_BYTES + LAST_ZXID_BYTES,
         SEAL_BYTES,
     ] {
-        let Some(body) = held.len().checked_sub(tail) else { continue };
-        if !held[..body].ends_with(&TERMINATOR) {
+        let Some(body) = last_bytes.len().checked_sub(tail) else { continue };
+        if !last_bytes[..body].ends_with(&TERMINATOR) {
             continue;
         }
         let mut sum = sum.clone();
-        sum.write(&held[..body]);
-        if let Ok(end) = read_tail(sum.finish(), &held[body..]) {
+        sum.write(&last_bytes[..body]);
+        if let Ok(end) = read_tail(sum.finish(), &last_bytes[body..]) {
             return Ok((tail, end));
         }
     }

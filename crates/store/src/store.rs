@@ -130,7 +130,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the directories: locks them, syncs and reads the files, and repairs the end of the
+    /// Opens the directories: locks them, fsyncs and reads the files, and repairs the end of the
     /// log.
     ///
     /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
@@ -373,8 +373,8 @@ impl Store {
             .find(|log| logs.iter().all(|(zxid, _)| zxid != log)))
     }
 
-    /// Returns the transactions behind a zxid, those that are not synced included. They are checked
-    /// here and read again later, also if a purge removes the files meanwhile.
+    /// Returns the transactions behind a zxid, those that are not fsynced included. They are
+    /// checked here and read again later, also if a purge removes the files meanwhile.
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
@@ -407,8 +407,8 @@ impl Store {
     /// a power cut can then leave a snapshot with transactions that the log never got. So the log
     /// must also have the zxid of each snapshot on the way.
     ///
-    /// The transactions may include some that are not synced or not committed. The caller knows how
-    /// far to go.
+    /// The transactions may include some that are not fsynced or not committed. The caller knows
+    /// how far to go.
     pub fn read_from(&self, peer: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);

@@ -1,6 +1,6 @@
 //! Appending to the transaction log.
 //!
-//! The logging thread owns a [`TxnLog`]. It appends batches and syncs them, and only the return of
+//! The logging thread owns a [`TxnLog`]. It appends batches and fsyncs them, and only the return of
 //! [`TxnLog::sync`] proves that they are durable. After an error that leaves this in doubt nothing
 //! more is written.
 //!
@@ -35,10 +35,10 @@ const AVERAGED_BATCHES: u64 = 16;
 pub struct LogOptions {
     /// `preAllocSize` in bytes; 0 or less for no padding.
     pub pre_alloc_bytes: i64,
-    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after a sync, padding included, is
+    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after an fsync, padding included, is
     /// followed by another.
     pub size_limit_bytes: Option<u64>,
-    /// `forceSync`: whether [`TxnLog::sync`] syncs at all.
+    /// `forceSync`: whether [`TxnLog::sync`] fsyncs at all.
     pub force_sync: bool,
     /// The size of the reserve file, which is removed when the disk is full; 0 for none.
     pub reserve_bytes: u64,
@@ -65,9 +65,9 @@ pub enum AppendError {
     Fatal(String),
 }
 
-/// The reason why a sync has failed. The process must end without writing anything more: a second
-/// sync would succeed and prove nothing, since the system has forgotten the pages that it could not
-/// write.
+/// The reason why an fsync has failed. The process must end without writing anything more: a second
+/// fsync would succeed and prove nothing, since the system has forgotten the pages that it could
+/// not write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncError(pub String);
 
@@ -95,7 +95,7 @@ impl From<SyncError> for AppendError {
     }
 }
 
-/// The result of a sync.
+/// The result of an fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Synced {
     /// The last durable zxid (without `force_sync`: the last one given to the system).
@@ -105,7 +105,7 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// Returns Java's warning about a slow sync, which tools search for, if this one took longer
+    /// Returns Java's warning about a slow fsync, which tools search for, if this one took longer
     /// than the threshold.
     pub fn warning(
         &self,
@@ -149,7 +149,7 @@ pub struct TxnLog {
     /// The last zxid, appended or found at the start.
     last: Option<Zxid>,
     /// The last durable zxid.
-    synced: Option<Zxid>,
+    last_durable: Option<Zxid>,
     earlier_bytes: u64,
     buffer: Vec<u8>,
     failed: Option<String>,
@@ -159,7 +159,7 @@ pub struct TxnLog {
     prefix: &'static str,
     next: Arc<Mutex<Next>>,
     /// Moving average of the bytes of a batch behind its first record. They have queued up during
-    /// the sync before.
+    /// the fsync before.
     backlog_bytes: u64,
 }
 
@@ -172,7 +172,7 @@ struct Current {
     indexed_offset: u64,
     /// The offset of the next record.
     position: u64,
-    synced_position: u64,
+    durable_position: u64,
     /// The number of records before `position`.
     records: u64,
     /// The length of the file.
@@ -207,7 +207,7 @@ impl TxnLog {
             options,
             current: None,
             last,
-            synced: last,
+            last_durable: last,
             earlier_bytes,
             buffer: Vec::new(),
             failed: None,
@@ -230,7 +230,7 @@ impl TxnLog {
     }
 
     /// Appends transactions (header, body, digest; in order of their zxids), usually with one
-    /// write. They are durable when [`TxnLog::sync`] has returned. Syncs by itself when more than
+    /// write. They are durable when [`TxnLog::sync`] has returned. Fsyncs by itself when more than
     /// [`LONGEST_BATCH_BYTES`] are not durable.
     ///
     /// # Panics
@@ -241,11 +241,11 @@ impl TxnLog {
         let first = zxid_of(first.as_ref()).expect("a transaction has a header");
         let bytes: usize =
             payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
-        let unsynced =
-            self.current.as_ref().map_or(0, |current| current.position - current.synced_position);
+        let dirty_bytes =
+            self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
         // Recovery accepts lost sectors only in the last `LONGEST_BATCH_BYTES` of a log. With more
         // than that in flight, a power cut could leave something that looks like damage.
-        if unsynced > 0 && unsynced + bytes as u64 > LONGEST_BATCH_BYTES as u64 {
+        if dirty_bytes > 0 && dirty_bytes + bytes as u64 > LONGEST_BATCH_BYTES as u64 {
             self.sync()?;
         }
         let mut last = self.last;
@@ -270,7 +270,7 @@ impl TxnLog {
         let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
         self.backlog_bytes =
             (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
-        // The buffer of an unusually long record is not kept.
+        // The buffer of an unusually long record is given back.
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);
         Ok(())
@@ -331,7 +331,7 @@ impl TxnLog {
                     first,
                     indexed_offset: 0,
                     position: records_end,
-                    synced_position: 0,
+                    durable_position: 0,
                     records: payloads.len() as u64,
                     size,
                     frontier: Arc::new(Mutex::new(Frontier {
@@ -445,17 +445,17 @@ impl TxnLog {
     pub fn sync(&mut self) -> Result<Synced, SyncError> {
         self.check()?;
         let Some(current) = &mut self.current else {
-            return Ok(Synced { through: self.synced, file_bytes: 0 });
+            return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
-        if self.options.force_sync && current.synced_position < current.position {
+        if self.options.force_sync && current.durable_position < current.position {
             // The fsync of a file does not make its name durable. Without the fsync of the
             // directory a power cut could lose a new log with all its acknowledged records. A
             // failure of either is final: see `SyncError`.
-            let mut synced = current.file.sync_data();
-            if synced.is_ok() && !current.is_named {
-                synced = self.disk.sync_directory(&self.directory);
+            let mut outcome = current.file.sync_data();
+            if outcome.is_ok() && !current.is_named {
+                outcome = self.disk.sync_directory(&self.directory);
             }
-            if let Err(error) = synced {
+            if let Err(error) = outcome {
                 let reason =
                     format!("cannot bring the log {} to the disk: {error}", current.path.display());
                 return Err(match self.fail(reason) {
@@ -469,16 +469,16 @@ impl TxnLog {
             current.is_named || !self.options.force_sync,
             "first-sync-counts: records count only in a file whose name is durable"
         );
-        current.synced_position = current.position;
-        self.synced = self.last;
-        let synced = Synced { through: self.synced, file_bytes: current.size };
+        current.durable_position = current.position;
+        self.last_durable = self.last;
+        let synced = Synced { through: self.last_durable, file_bytes: current.size };
         if self.options.size_limit_bytes.is_some_and(|limit| current.size > limit) {
             self.leave_file();
         }
         Ok(synced)
     }
 
-    /// Syncs and ends the current file. The next append begins another.
+    /// Fsyncs and ends the current file. The next append begins another.
     pub fn roll(&mut self) -> Result<Synced, SyncError> {
         // This file must be durable before the next one exists, or a power cut could leave a hole
         // between them.
@@ -542,7 +542,7 @@ impl TxnLog {
         Ok(true)
     }
 
-    /// Syncs, and leaves a mark that the log was closed, so that the next start trusts its end.
+    /// Fsyncs, and leaves a mark that the log was closed, so that the next start trusts its end.
     pub fn close(mut self) -> Result<(), SyncError> {
         // The records come before the mark. A start does not rewrite a log that has the mark, so
         // after a crash in the other order it would trust records that are only in the page cache.
@@ -553,7 +553,7 @@ impl TxnLog {
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
         }
         if let (Some(current), Some(last), true) =
-            (&self.current, self.synced, self.options.force_sync)
+            (&self.current, self.last_durable, self.options.force_sync)
         {
             let name = current.path.file_name().unwrap_or_default().to_string_lossy();
             let mark = CleanMark { log: name.into_owned(), end: current.position, last };
@@ -583,7 +583,7 @@ impl TxnLog {
 
     /// Whether everything appended is durable (without `force_sync`: was given to the system).
     pub fn is_durable(&self) -> bool {
-        self.synced == self.last
+        self.last_durable == self.last
     }
 
     fn check(&self) -> Result<(), SyncError> {
@@ -599,7 +599,7 @@ impl TxnLog {
     }
 }
 
-/// Writes a batch in pieces of whole records, with a sync between them.
+/// Writes a batch in pieces of whole records, with an fsync between them.
 struct Pieces<'a> {
     file: &'a dyn DiskFile,
     /// The bytes that are not written yet.

@@ -292,7 +292,7 @@ impl Contents {
             page.is_open = true;
             open.push(number as u32);
         }
-        // One empty page is kept, since a single node may change its size again and again.
+        // One empty page stays, since a single node may change its size again and again.
         if page.used == 0 && open.len() > 1 {
             let bytes = std::mem::take(bytes);
             page.free = 0;

@@ -224,7 +224,7 @@ pub struct Watches {
     data_watches: usize,
     /// Number of pairs of path and watcher in the child table.
     child_watches: usize,
-    /// Watchers of the present event, and those that have already got it. Kept for their memory.
+    /// Watchers of the present event, and those that have already got it. Their memory is reused.
     fired: Vec<u32>,
     notified: Vec<u32>,
 }

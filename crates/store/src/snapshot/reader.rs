@@ -1,7 +1,7 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
 
 use super::{
-    FILE_HEADER, HELD_BYTES, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, damaged, find_tail, packing,
+    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, damaged, find_tail, packing,
     read_tail,
 };
 use crate::chunk::Chunk;
@@ -20,7 +20,7 @@ const CHUNK_BYTES: usize = 512 << 10;
 const PIECES_AHEAD: usize = 4;
 /// The size below which a thread that reads ahead costs more than it saves.
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
-/// Verification reads small chunks, because a disk serves reads before the log's syncs.
+/// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
 /// The longest block of any writer. Java's are 32 KiB.
 const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
@@ -48,27 +48,27 @@ pub(super) fn verify_all(
     rest: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<SnapshotEnd> {
     let mut sum = Adler32::from_checksum(reader.sum());
-    let mut held: Vec<u8> = Vec::with_capacity(2 * HELD_BYTES);
+    let mut last_bytes: Vec<u8> = Vec::with_capacity(2 * END_BYTES);
     loop {
         let chunk = reader.fill_buf()?;
         if chunk.is_empty() {
             break;
         }
         let n = chunk.len();
-        let (front, back) = chunk.split_at(n.saturating_sub(HELD_BYTES));
+        let (front, back) = chunk.split_at(n.saturating_sub(END_BYTES));
         if !front.is_empty() {
-            sum.write(&held);
-            held.clear();
+            sum.write(&last_bytes);
+            last_bytes.clear();
             sum.write(front);
         }
-        held.extend_from_slice(back);
-        let excess = held.len().saturating_sub(HELD_BYTES);
-        sum.write(&held[..excess]);
-        held.drain(..excess);
+        last_bytes.extend_from_slice(back);
+        let excess = last_bytes.len().saturating_sub(END_BYTES);
+        sum.write(&last_bytes[..excess]);
+        last_bytes.drain(..excess);
         reader.consume(n);
         rest()?;
     }
-    let (_, end) = find_tail(&sum, &held)?;
+    let (_, end) = find_tail(&sum, &last_bytes)?;
     Ok(end)
 }
 

@@ -12,10 +12,10 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A snapshot is synced in pieces, so that the log's fdatasync waits for no more than one of them
-/// (the longest sync beside a snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the
+/// A snapshot is fsynced in pieces, so that the log's fdatasync waits for no more than one of them
+/// (the longest fsync beside a snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the
 /// system writes back).
-const SYNC_EVERY_BYTES: u64 = 256 << 10;
+const FSYNC_EVERY_BYTES: u64 = 256 << 10;
 /// Snapshots up to this size are verified without a pause.
 const RESTS_FROM_BYTES: u64 = 2 << 20;
 const LONGEST_REST: Duration = Duration::from_millis(20);
@@ -72,7 +72,7 @@ impl SnapshotWriter {
         let file = FileWriter {
             file: disk.open(&temporary, OpenMode::Create)?,
             offset: 0,
-            unsynced: 0,
+            dirty_bytes: 0,
             buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
         };
         let packer = match compression {
@@ -216,7 +216,7 @@ impl Drop for SnapshotWriter {
 struct FileWriter {
     file: FileRef,
     offset: u64,
-    unsynced: u64,
+    dirty_bytes: u64,
     buffer: Vec<u8>,
 }
 
@@ -224,10 +224,10 @@ impl FileWriter {
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;
-        self.unsynced += bytes.len() as u64;
-        if self.unsynced >= SYNC_EVERY_BYTES {
+        self.dirty_bytes += bytes.len() as u64;
+        if self.dirty_bytes >= FSYNC_EVERY_BYTES {
             self.file.sync_data()?;
-            self.unsynced = 0;
+            self.dirty_bytes = 0;
         }
         Ok(())
     }

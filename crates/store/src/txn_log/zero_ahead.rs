@@ -2,7 +2,7 @@
 //!
 //! An fdatasync is cheapest when it changes no metadata, so the log writes into space that was
 //! filled with zeros before. A hole, or space reserved with fallocate, costs a commit of the file
-//! system's journal in each sync. The first chunk is small, so that a new server's first write is
+//! system's journal in each fsync. The first chunk is small, so that a new server's first write is
 //! quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
 //! would give it, and its rest is a hole. The next file is prepared in the same way while a long
 //! one is written, under a temporary name. Otherwise the batches that come when it begins would
@@ -18,8 +18,8 @@ use std::sync::{Arc, Mutex};
 
 /// The size of one write of the helper that fills space ahead. The log may have to wait for one.
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
-/// The helper syncs after so many bytes, since a sync of the log waits for its zeros, too.
-const ZERO_SYNC_BYTES: u64 = 256 << 10;
+/// The helper fsyncs after so many bytes, since an fsync of the log waits for its zeros, too.
+const ZERO_FSYNC_BYTES: u64 = 256 << 10;
 /// The space that is filled ahead of the log: more than a fast client can use while the helper
 /// sleeps (100 MB/s for 80 ms).
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
@@ -27,7 +27,7 @@ const ZERO_AHEAD_BYTES: u64 = 8 << 20;
 /// more is filled.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
 /// With such a backlog no space is filled: writing each byte twice then costs more than the
-/// metadata that it saves a sync.
+/// metadata that it saves an fsync.
 const SATURATED_BYTES: u64 = 48 << 10;
 /// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves
 /// it.
@@ -108,14 +108,14 @@ impl Beginning {
         let _ = self.disk.remove(&self.path);
         let file = self.disk.open(&self.path, OpenMode::Create)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
-        let mut unsynced = 0;
+        let mut dirty_bytes = 0;
         for start in (0..filled).step_by(ZERO_CHUNK_BYTES) {
             let n = (filled - start).min(ZERO_CHUNK_BYTES as u64);
             file.write_all_at(&zeros[..n as usize], start)?;
-            unsynced += n;
-            if unsynced >= ZERO_SYNC_BYTES {
+            dirty_bytes += n;
+            if dirty_bytes >= ZERO_FSYNC_BYTES {
                 file.sync_data()?;
-                unsynced = 0;
+                dirty_bytes = 0;
             }
         }
         file.set_size(self.size)?;
@@ -138,7 +138,7 @@ impl Filling {
         // log would acknowledge records that were never written (`first-sync-counts`).
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
-        let mut unsynced = 0;
+        let mut dirty_bytes = 0;
         loop {
             {
                 let mut frontier = unpoisoned(&self.frontier);
@@ -149,14 +149,14 @@ impl Filling {
                 let n = (self.until - start).min(ZERO_CHUNK_BYTES as u64);
                 file.write_all_at(&zeros[..n as usize], start)?;
                 frontier.zeroed = start + n;
-                unsynced += n;
+                dirty_bytes += n;
             }
-            if unsynced >= ZERO_SYNC_BYTES {
+            if dirty_bytes >= ZERO_FSYNC_BYTES {
                 file.sync_data()?;
-                unsynced = 0;
+                dirty_bytes = 0;
             }
         }
-        if unsynced > 0 { file.sync_data() } else { Ok(()) }
+        if dirty_bytes > 0 { file.sync_data() } else { Ok(()) }
     }
 }
 
@@ -205,7 +205,7 @@ impl TxnLog {
     fn prepare_cache(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
         let until =
-            current.synced_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
+            current.durable_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
         (std::mem::replace(&mut current.evicted_until, until) < until)
             .then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
     }

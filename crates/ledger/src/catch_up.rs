@@ -21,15 +21,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The bytes of packets that are sent at once.
 const PIECE_BYTES: usize = 64 << 10;
-/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner holds
-/// everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer snapshot is
-/// better beyond that.
+/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner
+/// buffers everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
+/// snapshot is better beyond that.
 pub const LONGEST_LOG_BYTES: u64 = 16 << 20;
 /// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
 /// from the last indexed record.
 const SPARE_BYTES: u64 = 16 << 20;
 
-/// The reason why a synchronisation has failed.
+/// The reason why a catch-up has failed.
 #[derive(Debug)]
 pub enum SyncError {
     /// The files lack something that the learner needs.
@@ -68,7 +68,7 @@ impl From<io::Error> for SyncError {
 /// written. Fails while the tree may hold transactions that are not committed.
 pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<()>;
 
-/// The means of a synchronisation.
+/// The limits and resources of a catch-up.
 #[derive(Default)]
 pub struct Means<'a> {
     /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
@@ -82,7 +82,7 @@ pub struct Means<'a> {
     pub take: Option<TakeSnapshot<'a>>,
 }
 
-/// The outcome of a synchronisation.
+/// The outcome of a catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
     /// Its first step.
@@ -212,7 +212,7 @@ pub fn synchronise_within(
     Ok(Served { plan, last: out.last })
 }
 
-/// Plans a synchronisation from the log alone; `None` if a snapshot is needed.
+/// Plans a catch-up from the log alone; `None` if a snapshot is needed.
 fn plan_by_log(
     store: &Mutex<Store>,
     job: &SyncJob,
