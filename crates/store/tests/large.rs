@@ -3,64 +3,71 @@
 use oxkeeper_store::disk::{Disk, OpenMode, RealDisk};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 
 const BYTES: usize = 20 << 20;
 
 /// A file of more than 16 MiB in a directory that goes with it.
 struct Large {
-    directory: PathBuf,
+    directory: TempDir,
     path: PathBuf,
 }
 
 impl Large {
-    fn new(name: &str) -> Self {
-        let directory =
-            std::env::temp_dir().join(format!("oxkeeper-large-{}-{name}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let path = directory.join("file");
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        // `/proc/self/fd` shows paths without symbolic links.
+        let path = directory.path().canonicalize().unwrap().join("file");
         std::fs::write(&path, vec![7; BYTES]).unwrap();
         Self { directory, path }
     }
+
+    /// Waits until this process no longer has the file open, which frees a removed one's space.
+    fn wait_until_closed(&self) {
+        let is_open = || {
+            let open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
+                .any(|target| target.parent() == self.path.parent())
+        };
+        let begun = Instant::now();
+        while is_open() {
+            assert!(begun.elapsed() < Duration::from_secs(60), "the file stays open for ever");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
 }
 
-impl Drop for Large {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.directory);
-    }
+/// Returns when no file that was removed earlier can still be shortened. One thread shortens them
+/// in the order of their removal, so this removes another one and waits for its end.
+fn wait_for_earlier_removals() {
+    let witness = Large::new();
+    RealDisk.remove(&witness.path).unwrap();
+    witness.wait_until_closed();
 }
 
 #[test]
 fn a_removed_file_can_be_read_to_its_end() {
-    let large = Large::new("read");
+    let large = Large::new();
     let reader = RealDisk.open(&large.path, OpenMode::Read).unwrap();
     RealDisk.remove(&large.path).unwrap();
     assert!(!large.path.exists());
-    std::thread::sleep(Duration::from_millis(200));
+    wait_for_earlier_removals();
     assert_eq!(reader.size().unwrap(), BYTES as u64);
 }
 
 #[test]
 fn another_name_keeps_what_is_in_the_file() {
-    let large = Large::new("linked");
-    let other = large.directory.join("other");
+    let large = Large::new();
+    let other = large.directory.path().join("other");
     std::fs::hard_link(&large.path, &other).unwrap();
     RealDisk.remove(&large.path).unwrap();
-    std::thread::sleep(Duration::from_millis(200));
+    wait_for_earlier_removals();
     assert_eq!(std::fs::metadata(&other).unwrap().len(), BYTES as u64);
 }
 
 #[test]
 fn the_space_of_a_removed_file_comes_back() {
-    let large = Large::new("gone");
+    let large = Large::new();
     RealDisk.remove(&large.path).unwrap();
-    let begun = Instant::now();
-    let is_held = || {
-        let open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
-        open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
-            .any(|target| target.starts_with(&large.directory))
-    };
-    while is_held() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the file is held for ever");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    large.wait_until_closed();
 }

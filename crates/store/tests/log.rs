@@ -81,16 +81,10 @@ fn filling_ahead_never_touches_a_record() {
 fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
     use std::os::unix::fs::MetadataExt as _;
     const TXNS: i64 = 300;
-    let directory =
-        std::env::temp_dir().join(format!("oxkeeper-planned-roll-{}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
-    let mut log = TxnLog::new(
-        &oxkeeper_store::RealDisk::shared(),
-        &directory,
-        LogOptions::default(),
-        None,
-        0,
-    );
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path();
+    let mut log =
+        TxnLog::new(&oxkeeper_store::RealDisk::shared(), directory, LogOptions::default(), None, 0);
     let filled = || std::fs::metadata(directory.join("log.1")).unwrap().blocks() * 512;
     let mut written = 0;
     for zxid in 1..=TXNS {
@@ -104,7 +98,6 @@ fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
         assert!(filled() > written + (128 << 10), "{} bytes for {written}", filled());
     }
     assert!(filled() < written + (1 << 20), "{} bytes for {written}", filled());
-    std::fs::remove_dir_all(&directory).unwrap();
 }
 
 #[test]

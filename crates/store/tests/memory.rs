@@ -63,12 +63,12 @@ fn fill(disk: &DiskRef, directories: &Directories, closes: bool) {
 #[test]
 fn a_long_log_is_never_held() {
     let sim = SimDisk::new();
-    let directory = std::env::temp_dir().join(format!("oxkeeper-memory-{}", std::process::id()));
+    let directory = tempfile::tempdir().unwrap();
     // The simulated disk is in memory itself: what a start writes anew after a crash would count
     // there.
     let places = [
         (shared(&sim), directories(), true),
-        (RealDisk::shared(), Directories::one(&directory), false),
+        (RealDisk::shared(), Directories::one(directory.path()), false),
     ];
     for (disk, directories, closes) in places {
         fill(&disk, &directories, closes);
@@ -98,5 +98,4 @@ fn a_long_log_is_never_held() {
         within("a cut", || opened.store.truncate(Milestone::unmarked(Zxid(RECORDS - 1))))
             .expect("cuts");
     }
-    let _ = std::fs::remove_dir_all(directory);
 }

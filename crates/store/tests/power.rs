@@ -4,6 +4,7 @@
 mod common;
 
 use common::{open, options, payload};
+use fastrand::Rng;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::OpenMode;
 use oxkeeper_store::log_format::{FILE_HEADER, write_record};
@@ -12,17 +13,8 @@ use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{LogOptions, TxnLog};
 use std::path::Path;
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % bound
-    }
-}
-
-fn data(zxid: i64, random: &mut Random) -> Vec<u8> {
-    let length = [10, 200, 600, 3000, 20_000][random.below(5) as usize];
+fn data(zxid: i64, random: &mut Rng) -> Vec<u8> {
+    let length = [10, 200, 600, 3000, 20_000][random.u64(..5) as usize];
     let mut payload = payload(zxid, &vec![(zxid % 251) as u8 + 1; length]);
     // The zxid decides the rest, so that an invented history shows.
     payload.extend_from_slice(&zxid.to_be_bytes());
@@ -33,7 +25,7 @@ fn data(zxid: i64, random: &mut Random) -> Vec<u8> {
 fn live(
     disk: &SimDisk,
     seed: u64,
-    random: &mut Random,
+    random: &mut Rng,
     expect_at_least: i64,
     at_most: i64,
 ) -> (i64, i64) {
@@ -60,12 +52,12 @@ fn live(
         opened.store.txn_log(LogOptions { pre_alloc_bytes: 64 << 10, ..options() }).expect("lists");
     let mut zxid = last;
     let mut acknowledged = last;
-    for _ in 0..random.below(25) {
+    for _ in 0..random.u64(..25) {
         let batch: Vec<_> =
-            (0..1 + random.below(12)).map(|i| data(zxid + 1 + i as i64, random)).collect();
+            (0..1 + random.u64(..12)).map(|i| data(zxid + 1 + i as i64, random)).collect();
         log.append(&batch).expect("space");
         zxid += batch.len() as i64;
-        match random.below(12) {
+        match random.u64(..12) {
             0..=7 => acknowledged = sync(&mut log),
             8 => {
                 acknowledged =
@@ -74,7 +66,7 @@ fn live(
             9 => {
                 acknowledged = sync(&mut log);
                 let compression = [Compression::None, Compression::Gz, Compression::Snappy]
-                    [random.below(3) as usize];
+                    [random.u64(..3) as usize];
                 common::write_snapshot(&mut opened.store, Zxid(acknowledged), compression, 5000)
                     .expect("space");
                 opened.store.purge(3).expect("purges");
@@ -87,7 +79,7 @@ fn live(
             _ => {}
         }
     }
-    if random.below(10) == 0 {
+    if random.u64(..10) == 0 {
         acknowledged = zxid;
         log.close().expect("closes");
     }
@@ -102,22 +94,22 @@ fn sync(log: &mut TxnLog) -> i64 {
 fn nothing_acknowledged_is_lost_in_a_power_cut() {
     for seed in 0..250 {
         let disk = SimDisk::new();
-        let random = &mut Random(seed);
+        let random = &mut Rng::with_seed(seed);
         let (mut acknowledged, mut appended) = (0, 0);
         for life in 0..6 {
             (acknowledged, appended) = live(&disk, seed, random, acknowledged, appended);
             // A crash of the process alone loses nothing that was appended, unless the power goes
             // afterwards.
-            let only_the_process = random.below(4) == 0;
+            let only_the_process = random.u64(..4) == 0;
             if only_the_process {
                 disk.crash()
             } else {
                 disk.power_cut(seed * 100 + life)
             }
             // The power goes again while the server starts, at some write or sync.
-            if random.below(2) == 0 {
-                let nth = random.below(4);
-                if random.below(2) == 0 {
+            if random.u64(..2) == 0 {
+                let nth = random.u64(..4);
+                if random.u64(..2) == 0 {
                     disk.fail_sync(nth)
                 } else {
                     disk.fail_write(nth)

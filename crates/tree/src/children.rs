@@ -565,12 +565,9 @@ mod tests {
     fn names_come_and_go_as_in_the_model() {
         let (mut model, mut set) = (Model::new(), ChildNames::default());
         let mut places = BTreeMap::new();
-        let mut state = 7u64;
+        let mut rng = fastrand::Rng::with_seed(7);
         for round in 0..20_000u32 {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            let number = (state >> 33) as u32 % 200;
+            let number = rng.u32(..200);
             let name = match number {
                 0 => "wide \u{1F600}".to_owned(),
                 1..=7 => same_hash(number, 3),
@@ -633,12 +630,9 @@ mod tests {
         let mut model = BTreeMap::new();
         let mut names = ChildNames::default();
         let mut singles = 0;
-        let mut state = 7u64;
+        let mut rng = fastrand::Rng::with_seed(7);
         for round in 0..30_000u32 {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            let number = (state >> 33) % 3000;
+            let number = rng.u64(..3000);
             let name = match number {
                 0 => "x".repeat(10_000),
                 1 => "wide \u{1F600}".to_string(),

@@ -436,13 +436,8 @@ mod tests {
     fn contents_keep_their_fields_while_others_come_and_go() {
         let mut contents = Contents::default();
         let mut stored: Vec<(u32, Expected)> = Vec::new();
-        let mut state = 7u64;
-        let mut below = |n: u64| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) % n
-        };
+        let mut rng = fastrand::Rng::with_seed(7);
+        let mut below = |n: u64| rng.u64(..n);
         for round in 0..60_000_u64 {
             let length =
                 [0, below(4), below(300), below(300), below(6000)][below(5) as usize] as usize;

@@ -66,11 +66,10 @@ mod tests {
     fn it_behaves_as_an_ordered_set() {
         let mut model = BTreeSet::new();
         let mut free = FreeSlots::default();
-        let mut state = 12345u64;
+        let mut rng = fastrand::Rng::with_seed(12345);
         for round in 0..200_000u32 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let number = (state >> 33) as u32 % if round % 3 == 0 { 3_000_000 } else { 5000 };
-            if state >> 20 & 1 == 0 {
+            let number = rng.u32(..if round % 3 == 0 { 3_000_000 } else { 5000 });
+            if rng.bool() {
                 model.insert(number);
                 free.insert(number);
             } else {

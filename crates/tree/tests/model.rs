@@ -3,6 +3,7 @@
 //!
 //! Snapshots are written during the transactions and must contain the state at their beginning.
 
+use fastrand::Rng;
 use oxkeeper_proto::records::{
     Acl, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn, CreateTxn, DeleteTxn,
     ErrorTxn, Id, SetAclTxn, SetDataTxn, Stat, StatPersisted, TxnHeader,
@@ -13,16 +14,6 @@ use oxkeeper_tree::{
     Change, ChangeSink, Near, NoopSink, Tree, TreeOptions, View, digest, snapshot,
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 =
-            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 #[derive(Clone, Debug, PartialEq)]
 struct Node {
@@ -344,58 +335,58 @@ impl ChangeSink for Changes {
 const OPTIONS: TreeOptions =
     TreeOptions { extended_types: true, emulate_353_ttl: false, digest_enabled: true };
 
-fn some_path(r: &mut Random) -> String {
+fn some_path(r: &mut Rng) -> String {
     // Few names, so that transactions affect the same nodes. One parent has many children.
-    if r.below(3) == 0 {
-        return format!("/big/child-{}", r.below(900));
+    if r.u64(..3) == 0 {
+        return format!("/big/child-{}", r.u64(..900));
     }
-    let depth = 1 + r.below(4);
+    let depth = 1 + r.u64(..4);
     let mut path = String::new();
     for _ in 0..depth {
         path += ["/a", "/b", "/big", "/\u{fc}nicode", "/\u{20ac}uro", "/zookeeper"]
-            [r.below(6) as usize];
+            [r.u64(..6) as usize];
     }
     path
 }
 
 const DATA: &[u8] = &[b'd'; 3000];
 
-fn some_data(r: &mut Random) -> Option<&'static [u8]> {
-    match r.below(6) {
+fn some_data(r: &mut Rng) -> Option<&'static [u8]> {
+    match r.u64(..6) {
         0 => None,
-        1 => Some(&DATA[..r.below(3000) as usize]),
-        _ => Some(&DATA[..r.below(4) as usize]),
+        1 => Some(&DATA[..r.u64(..3000) as usize]),
+        _ => Some(&DATA[..r.u64(..4) as usize]),
     }
 }
 
-fn some_acl(r: &mut Random) -> Option<Vec<Acl<'static>>> {
+fn some_acl(r: &mut Rng) -> Option<Vec<Acl<'static>>> {
     let entry = |perms, id: String| Acl {
         perms,
         id: Id { scheme: Some("digest".into()), id: Some(id.into()) },
     };
-    match r.below(4) {
+    match r.u64(..4) {
         0 => None,
         1 => Some(vec![]),
         _ => Some(
-            (0..r.below(3))
-                .map(|_| entry(r.below(32) as i32, format!("user{}", r.below(5))))
+            (0..r.u64(..3))
+                .map(|_| entry(r.u64(..32) as i32, format!("user{}", r.u64(..5))))
                 .collect(),
         ),
     }
 }
 
 /// Returns a random transaction, including those that only occur in a replay over a fuzzy snapshot.
-fn some_txn(r: &mut Random, model: &Model, in_multi: bool) -> Txn<'static> {
+fn some_txn(r: &mut Rng, model: &Model, in_multi: bool) -> Txn<'static> {
     let path = some_path(r);
     let current = model.nodes.get(parent(&path)).map_or(0, |n| n.stat.cversion);
-    let parent_c_version = match r.below(8) {
+    let parent_c_version = match r.u64(..8) {
         0 => -1,
-        1 => current - r.below(3) as i32,
+        1 => current - r.u64(..3) as i32,
         _ => current + 1,
     };
-    let (data, acl, ephemeral) = (some_data(r), some_acl(r), r.below(4) == 0);
+    let (data, acl, ephemeral) = (some_data(r), some_acl(r), r.u64(..4) == 0);
     let path = Some(path.into());
-    match r.below(if in_multi { 12 } else { 17 }) {
+    match r.u64(..if in_multi { 12 } else { 17 }) {
         0..=3 => Txn::Create(CreateTxn { path, data, acl, ephemeral, parent_c_version }),
         4 => Txn::Create2(CreateTxn { path, data, acl, ephemeral, parent_c_version }),
         5 => Txn::CreateContainer(CreateContainerTxn { path, data, acl, parent_c_version }),
@@ -404,40 +395,40 @@ fn some_txn(r: &mut Random, model: &Model, in_multi: bool) -> Txn<'static> {
             data,
             acl,
             parent_c_version,
-            ttl: 1 + r.below(3) as i64,
+            ttl: 1 + r.u64(..3) as i64,
         }),
         7..=8 => Txn::Delete(DeleteTxn { path }),
-        9..=10 => Txn::SetData(SetDataTxn { path, data, version: r.below(9) as i32 }),
-        11 if in_multi && r.below(8) == 0 => Txn::Error(ErrorTxn { err: -101 }),
+        9..=10 => Txn::SetData(SetDataTxn { path, data, version: r.u64(..9) as i32 }),
+        11 if in_multi && r.u64(..8) == 0 => Txn::Error(ErrorTxn { err: -101 }),
         11 => Txn::SetData(SetDataTxn { path: Some("/".into()), data, version: 3 }),
-        12 => Txn::SetAcl(SetAclTxn { path, acl, version: r.below(3) as i32 }),
-        13 => Txn::CreateSession(CreateSessionTxn { time_out: 1000 + r.below(5) as i32 }),
+        12 => Txn::SetAcl(SetAclTxn { path, acl, version: r.u64(..3) as i32 }),
+        13 => Txn::CreateSession(CreateSessionTxn { time_out: 1000 + r.u64(..5) as i32 }),
         14 => {
-            let listed = (0..r.below(3)).map(|_| Some(some_path(r).into())).collect();
+            let listed = (0..r.u64(..3)).map(|_| Some(some_path(r).into())).collect();
             Txn::CloseSession(
-                (r.below(2) == 0).then_some(CloseSessionTxn { paths2_delete: Some(listed) }),
+                (r.u64(..2) == 0).then_some(CloseSessionTxn { paths2_delete: Some(listed) }),
             )
         }
         15 => Txn::Error(ErrorTxn { err: -110 }),
-        _ => Txn::Multi((0..r.below(5)).map(|_| some_txn(r, model, true)).collect()),
+        _ => Txn::Multi((0..r.u64(..5)).map(|_| some_txn(r, model, true)).collect()),
     }
 }
 
 /// Returns a transaction for one of many children of a parent, which are created and deleted in
 /// waves.
-fn some_wave(r: &mut Random, model: &Model, _: bool) -> Txn<'static> {
+fn some_wave(r: &mut Rng, model: &Model, _: bool) -> Txn<'static> {
     let path = Some(
-        format!("/big/child-{}-{}", r.below(1200), "x".repeat(r.below(2) as usize * 20)).into(),
+        format!("/big/child-{}-{}", r.u64(..1200), "x".repeat(r.u64(..2) as usize * 20)).into(),
     );
     let is_growing = model.nodes["/big"].stat.pzxid / 1500 % 2 == 0;
     let data = some_data(r);
-    match r.below(8) {
-        0 => Txn::SetData(SetDataTxn { path, data, version: r.below(9) as i32 }),
+    match r.u64(..8) {
+        0 => Txn::SetData(SetDataTxn { path, data, version: r.u64(..9) as i32 }),
         kind if is_growing == (kind != 1) => Txn::Create2(CreateTxn {
             path,
             data,
             acl: None,
-            ephemeral: r.below(9) == 0,
+            ephemeral: r.u64(..9) == 0,
             parent_c_version: -1,
         }),
         _ => Txn::Delete(DeleteTxn { path }),
@@ -458,15 +449,15 @@ fn finish(mut view: View, tree: &mut Tree, mut body: Vec<u8>, at: &(Model, i64))
     );
 }
 
-fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'static>) {
-    let mut r = Random(seed);
+fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'static>) {
+    let mut r = Rng::with_seed(seed);
     let mut model = Model::new();
     let mut tree = Tree::new(OPTIONS);
     let mut view: Option<(View, Vec<u8>, (Model, i64))> = None;
     let mut views = 0;
     for step in 1..=steps {
         let header = TxnHeader {
-            client_id: 1 + r.below(5) as i64,
+            client_id: 1 + r.u64(..5) as i64,
             zxid: i64::from(step),
             time: 7_000 + i64::from(step),
             ..TxnHeader::default()
@@ -500,7 +491,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
             model.compare(&tree);
         }
         match &mut view {
-            None if r.below(20) == 0 => {
+            None if r.u64(..20) == 0 => {
                 view = Some((
                     tree.begin_view().unwrap(),
                     Vec::new(),
@@ -511,8 +502,8 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
             None => {}
             Some((it, body, _)) => {
                 let is_done =
-                    r.below(2) == 0 && it.next_chunk(&tree, body, 1 + r.below(1000) as usize);
-                if is_done || r.below(200) == 0 {
+                    r.u64(..2) == 0 && it.next_chunk(&tree, body, 1 + r.u64(..1000) as usize);
+                if is_done || r.u64(..200) == 0 {
                     let (it, body, at) = view.take().unwrap();
                     finish(it, &mut tree, body, &at);
                     views += 1;
@@ -531,7 +522,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Random, &Model, bool) -> Txn<'st
     let mut loaded = loaded;
     for step in steps + 1..steps + 300 {
         let header = TxnHeader {
-            client_id: 1 + r.below(5) as i64,
+            client_id: 1 + r.u64(..5) as i64,
             zxid: i64::from(step),
             ..TxnHeader::default()
         };
@@ -561,11 +552,11 @@ fn children_that_come_and_go_keep_their_names() {
 
 #[test]
 fn damaged_bodies_cause_no_panic() {
-    let mut r = Random(99);
+    let mut r = Rng::with_seed(99);
     let mut model = Model::new();
     for step in 1..400 {
         let header =
-            TxnHeader { client_id: 1 + r.below(5) as i64, zxid: step, ..TxnHeader::default() };
+            TxnHeader { client_id: 1 + r.u64(..5) as i64, zxid: step, ..TxnHeader::default() };
         let txn = some_txn(&mut r, &model, false);
         model.apply(&header, &txn);
     }
@@ -575,12 +566,12 @@ fn damaged_bodies_cause_no_panic() {
     }
     for _ in 0..3000 {
         let mut damaged = body.clone();
-        for _ in 0..=r.below(3) {
-            let at = r.below(damaged.len() as u64) as usize;
-            damaged[at] = match r.below(3) {
+        for _ in 0..=r.u64(..3) {
+            let at = r.u64(..damaged.len() as u64) as usize;
+            damaged[at] = match r.u64(..3) {
                 0 => 0xff,
                 1 => 0,
-                _ => r.below(256) as u8,
+                _ => r.u64(..256) as u8,
             };
         }
         if let Ok(tree) =

@@ -109,13 +109,8 @@ const TYPES: [WatcherType; 5] = [
 #[test]
 fn random_watches_fire_as_in_the_model() {
     for seed in 1..20u64 {
-        let mut state = seed;
-        let mut below = |n: u64| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) % n
-        };
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut below = |n: u64| rng.u64(..n);
         let mut model = Model::default();
         let mut watches = Watches::new();
         let (mut fired, mut removed) = (0, 0);
