@@ -37,6 +37,8 @@ struct Model {
     nodes: BTreeMap<String, Node>,
     sessions: BTreeMap<i64, i32>,
     changes: Vec<String>,
+    /// The order in which to delete a session's ephemerals; see [`Model::apply`].
+    deletion_order: Vec<String>,
 }
 
 fn parent(path: &str) -> &str {
@@ -56,7 +58,12 @@ impl Model {
             ("/zookeeper/quota".into(), node(acl::open(), 0)),
             ("/zookeeper/config".into(), node(acl::read_only(), -1)),
         ];
-        Self { nodes: nodes.into(), sessions: BTreeMap::new(), changes: vec![] }
+        Self {
+            nodes: nodes.into(),
+            sessions: BTreeMap::new(),
+            changes: vec![],
+            deletion_order: vec![],
+        }
     }
 
     fn children(&self, path: &str) -> Vec<&str> {
@@ -155,8 +162,10 @@ impl Model {
                     self.delete(path, h.zxid);
                 }
                 let mut own = self.owned(h.client_id);
-                // The order of the other changes is unspecified, so only the last one is compared.
-                own.sort();
+                // The order is unspecified, so the model follows the tree's. It shows when these
+                // random transactions have put one ephemeral below another: deleting the upper one
+                // first takes the lower one along without an event.
+                own.sort_by_key(|path| self.deletion_order.iter().position(|other| other == path));
                 for path in own {
                     self.delete(&path, h.zxid);
                 }
@@ -473,6 +482,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
         };
         let mut heard = Changes::default();
         model.changes.clear();
+        model.deletion_order = tree.ephemerals(SessionId(header.client_id)).collect();
         let expected = model.apply(&header, &txn);
         let is_close = matches!(txn, Txn::CloseSession(_));
         let logged = LoggedTxn { header, txn, digest: None };
