@@ -56,7 +56,7 @@ pub(crate) fn write_durably(
     write().inspect_err(|_| drop(disk.remove(path)))
 }
 
-/// Gives a fsynced file its name, which may be that of an older one, and fsyncs the directory.
+/// Gives a durable file its name, which may be that of an older one, and fsyncs the directory.
 pub(crate) fn put_in_place(
     disk: &DiskRef,
     directory: &Path,

@@ -191,10 +191,9 @@ impl EpochFiles {
             self.write_accepted(new.accepted)?;
         }
 
-        // 4. Correct `currentEpoch`. A crash before this leaves the old number, which the next
-        //    start
-        // judges against the record. Java would believe it, so it must be right before the member
-        // logs anything.
+        // 4. Correct `currentEpoch`. A crash before this leaves the old number, which our next
+        // start judges against the record. Java would believe it, so it must be right before the
+        // member logs anything.
         if files.current != Some(new.current) {
             self.write_current(new.current)?;
         }
