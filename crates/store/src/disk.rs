@@ -130,7 +130,7 @@ pub fn read_full(file: &dyn DiskFile, buffer: &mut [u8], offset: u64) -> io::Res
     Ok(done)
 }
 
-/// Returns the end of the data in a padded file, rounded up to [`DATA_STEP_BYTES`].
+/// Returns the end of the data in a padded file, rounded up to a step of 1 MiB.
 pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
     let size = file.size()?;
     let mut end = 0;
