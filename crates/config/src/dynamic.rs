@@ -266,7 +266,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// The file cannot be read, or is damaged.
 pub(super) fn read_copy(path: &Path) -> io::Result<Option<ConfigCopy>> {
     match fs::read_to_string(path) {
-        Ok(text) => ConfigCopy::parse(&text).map(Some).map_err(io::Error::other),
+        Ok(text) => text.parse::<ConfigCopy>().map(Some).map_err(io::Error::other),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(failure) => Err(failure),
     }

@@ -5,7 +5,7 @@
 //! before it. That stops being true when an operator restores a backup, or copies a directory from
 //! another ensemble: both histories then count through the same zxids. So members also compare a
 //! hash of the transaction, its [`Mark`]. Equal zxids with different marks mean two histories. See
-//! `docs/internals/consensus.md`.
+//! `docs/internals/histories.md`.
 
 use crate::txn::HEADER_LENGTH;
 use crate::zxid::Zxid;

@@ -6,7 +6,7 @@
 //! (`oxkeeper.epochs`). Java ignores the record and may have run here since. So the files may be
 //! ahead of the record, but they must never be behind it.
 //!
-//! Nothing here touches the disk; [`crate::epochs`] does. `docs/internals/consensus.md` has the
+//! Nothing here touches the disk; [`crate::epochs`] does. `docs/internals/histories.md` has the
 //! rules as a table.
 
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};

@@ -125,14 +125,6 @@ impl ConfigCopy {
         config.with_hosts_from(&[&self.reached])
     }
 
-    /// Does the same as [`str::parse`], with the error as a message.
-    ///
-    /// # Errors
-    /// The text of a [`DamagedCopy`].
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Self::from_str(text).map_err(|damage| damage.to_string())
-    }
-
     /// The text of the file.
     pub fn to_text(&self) -> String {
         let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();

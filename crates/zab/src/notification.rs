@@ -118,8 +118,8 @@ pub fn encode_notification(
 }
 
 /// Says that the sender does not hear a leader. It stands behind the configuration in a
-/// notification, where neither Java nor release 1 of Oxkeeper reads, so they take the message for
-/// the sender's vote.
+/// notification, where neither Java nor an Oxkeeper without this extension reads, so they take the
+/// message for the sender's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The leader's epoch.

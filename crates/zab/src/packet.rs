@@ -223,7 +223,7 @@ pub struct LearnerInfo {
     pub config_version: Option<i64>,
     /// Whether the learner is an Oxkeeper server, which says so behind the bytes that Java reads.
     pub is_ours: bool,
-    /// The history of an Oxkeeper server. Those of version e6b81e1 do not send it.
+    /// The history of an Oxkeeper server. Those that write format 1 do not send it.
     pub past: Option<Past>,
     /// Whether the learner holds a lease if its leader grants one. It says so behind its history.
     pub takes_leases: bool,
@@ -298,7 +298,7 @@ impl LeaderInfo {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
-    /// of release 2 say that.
+    /// without leases say that.
     pub is_frequent: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,

@@ -1208,7 +1208,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
     assert_eq!(
         comes(&mut server, promised(2, None)),
         ["2> LEADERINFO 3:0 4 bytes"],
-        "of version e6b81e1"
+        "an Oxkeeper that does not describe its history"
     );
     let mut server = established(500);
     assert_eq!(

@@ -13,7 +13,7 @@
 //! 4. [`Core::resume`] asks the fronts which connections are still open, and [`Core::still_open`]
 //!    hands their requests on to the new leader.
 //!
-//! `docs/internals/consensus.md` has the invariants.
+//! `docs/internals/kept-clients.md` has the invariants.
 
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
 use crate::apply::{Commit, Outcome};

@@ -41,9 +41,9 @@ impl Following {
     pub(super) fn keep_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut vitals = shared.vitals.lock();
         if self.terms.is_frequent {
-            // A leader of release 2 grants no lease, but its followers replace it after 700 ms,
-            // which a follower on ZooKeeper would prevent. Its last packet is the best base there
-            // is. Observers get a PING only twice in a tick.
+            // An earlier Oxkeeper leader grants no lease, but its followers replace it after 700
+            // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
+            // there is. Observers get a PING only twice in a tick.
             let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
             vitals.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
         }

@@ -16,8 +16,8 @@ impl Peer {
     }
 
     /// Returns whether [`crate::Input::HandOver`] has an effect now, with a server that goes on.
-    /// Members on Java's server and on release 1 of this one do not understand it, so with one of
-    /// these the answer may be no.
+    /// Members on Java's server and on an Oxkeeper without hand-over do not understand it, so with
+    /// one of these the answer may be no.
     pub fn may_hand_over(&self, to: Option<Sid>) -> bool {
         match &self.state {
             State::Leading(leading) => {
