@@ -1,5 +1,15 @@
-//! What tests of all crates share.
+//! What tests of all crates share: waiting, ports, temporary directories, seeded randomness, and
+//! guards that let a failing test end without leaving anything behind.
 
 #![forbid(unsafe_code)]
 
+mod directory;
+mod guards;
 pub mod ports;
+mod random;
+mod wait;
+
+pub use directory::TemporaryDirectory;
+pub use guards::{ChildGuard, SetOnDrop};
+pub use random::{Rng, rng, seed};
+pub use wait::{TIMEOUT, Wait, wait_for, wait_for_ok, wait_until};

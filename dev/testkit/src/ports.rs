@@ -4,13 +4,14 @@
 //! A port chosen by the kernel lies in the range of outgoing connections, so it may be taken before
 //! a server binds it. These ports lie below that range. They are reserved in blocks: a process owns
 //! a block while it holds a lock on the block's file in the temporary directory, and the kernel
-//! releases the lock when the process ends.
+//! releases the lock when the process ends. All users share these files, as they share the ports.
 
 use rustix::fs::{FlockOperation, flock};
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -64,16 +65,16 @@ impl Ports {
 
     /// Reserves a free block, or reuses an own one if there is none.
     fn block(&mut self, directory: &Path, all: Range<u16>) -> io::Result<Range<u16>> {
-        fs::create_dir_all(directory)?;
+        create_shared_directory(directory)?;
         for first in all.clone().step_by(usize::from(BLOCK)) {
             if self.blocks.iter().any(|(block, _)| block.start == first) {
                 continue;
             }
-            let file = File::options()
-                .create(true)
-                .truncate(false)
-                .write(true)
-                .open(directory.join(first.to_string()))?;
+            let file = match open_lock(&directory.join(first.to_string())) {
+                // Another user has just created it, and is about to take the block.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => continue,
+                file => file?,
+            };
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
                 let block = first..all.end.min(first + BLOCK);
                 self.blocks.push((block.clone(), file));
@@ -91,6 +92,28 @@ impl Ports {
                 "other processes own all blocks of ports",
             )
         })
+    }
+}
+
+/// Creates a directory in which, as in `/tmp`, every user can create files.
+fn create_shared_directory(directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    // Only the owner may do this, and has done it.
+    let _ = fs::set_permissions(directory, Permissions::from_mode(0o1777));
+    Ok(())
+}
+
+/// Opens a lock file that may belong to another user.
+fn open_lock(path: &Path) -> io::Result<File> {
+    match File::create_new(path) {
+        Ok(file) => {
+            file.set_permissions(Permissions::from_mode(0o644))?;
+            Ok(file)
+        }
+        // `flock` needs no write access. With `fs.protected_regular`, even root may not open
+        // another user's file in a sticky directory with `O_CREAT`.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => File::open(path),
+        Err(error) => Err(error),
     }
 }
 
@@ -136,6 +159,15 @@ mod tests {
         );
         drop(one);
         assert!(third.next(scratch.path(), all).is_ok());
+    }
+
+    #[test]
+    fn every_user_can_create_and_open_locks() {
+        let scratch = tempfile::tempdir().expect("a directory");
+        let directory = scratch.path().join("locks");
+        none().block(&directory, FIRST..FIRST + BLOCK).expect("a block");
+        let mode = |path: &Path| fs::metadata(path).expect("created").permissions().mode() & 0o7777;
+        assert_eq!([mode(&directory), mode(&directory.join(FIRST.to_string()))], [0o1777, 0o644]);
     }
 
     #[test]

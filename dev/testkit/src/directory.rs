@@ -1,0 +1,57 @@
+//! Temporary directories.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// A new directory, which is deleted when the value is dropped unless `OXKEEPER_KEEP` is set.
+#[derive(Debug)]
+pub struct TemporaryDirectory {
+    pub path: PathBuf,
+    _guard: tempfile::TempDir,
+}
+
+impl TemporaryDirectory {
+    /// Creates a directory that all users can enter, since some tests start a server as another
+    /// user.
+    ///
+    /// # Panics
+    /// If it cannot be created.
+    pub fn new() -> TemporaryDirectory {
+        let guard = tempfile::Builder::new()
+            .prefix("oxkeeper-test-")
+            .disable_cleanup(std::env::var_os("OXKEEPER_KEEP").is_some())
+            .tempdir()
+            .expect("a temporary directory");
+        // The builder's permissions would be subject to the umask.
+        fs::set_permissions(guard.path(), Permissions::from_mode(0o755)).expect("its owner");
+        TemporaryDirectory { path: guard.path().to_owned(), _guard: guard }
+    }
+}
+
+impl Default for TemporaryDirectory {
+    fn default() -> TemporaryDirectory {
+        TemporaryDirectory::new()
+    }
+}
+
+impl AsRef<Path> for TemporaryDirectory {
+    fn as_ref(&self) -> &Path {
+        &self.path
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_open_to_all_users_and_is_deleted_with_its_files() {
+        let directory = TemporaryDirectory::new();
+        let path = directory.path.clone();
+        assert_eq!(fs::metadata(&path).expect("created").permissions().mode() & 0o777, 0o755);
+        fs::write(path.join("file"), "").expect("writable");
+        drop(directory);
+        assert_eq!(path.exists(), std::env::var_os("OXKEEPER_KEEP").is_some());
+    }
+}

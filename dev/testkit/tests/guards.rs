@@ -1,0 +1,35 @@
+//! Tests of the guards. They have a process of their own, because a child holds copies of all open
+//! files until its `exec`, which would keep the locks that the tests of `ports` release.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use oxkeeper_testkit::{ChildGuard, SetOnDrop, wait_until};
+
+#[test]
+fn a_dropped_child_is_killed_and_reaped() {
+    let mut child = ChildGuard::spawn(Command::new("sleep").arg("1000"));
+    let entry = format!("/proc/{}", child.id());
+    assert!(child.is_running());
+    drop(child);
+    assert!(!Path::new(&entry).exists());
+}
+
+#[test]
+fn a_child_that_has_ended_is_not_running() {
+    let mut child = ChildGuard::spawn(&mut Command::new("false"));
+    assert_eq!(child.wait_for_exit().code(), Some(1));
+    assert!(!child.is_running());
+}
+
+#[test]
+#[should_panic(expected = "the test fails")]
+fn a_panic_stops_the_threads_of_a_scope() {
+    let stop = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _stop = SetOnDrop(&stop);
+        scope.spawn(|| wait_until("the flag", || stop.load(Ordering::SeqCst)));
+        panic!("the test fails");
+    });
+}
