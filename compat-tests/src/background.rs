@@ -5,23 +5,24 @@
 //! `clients/curator/src/Latches.java` hold locks instead, and print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 use crate::c_library::{Implementation, Program, Threading, compile, on};
-use crate::ensemble::TIMEOUT;
 use crate::subject::{target_directory, workspace};
 
 /// A client program in a process of its own.
 pub struct BackgroundClient {
     name: String,
-    child: Child,
+    child: ChildGuard,
     input: Option<ChildStdin>,
     output: Arc<Mutex<Vec<String>>>,
     reader: Option<JoinHandle<()>>,
@@ -123,11 +124,8 @@ impl BackgroundClient {
     }
 
     fn run(name: &str, mut command: Command) -> BackgroundClient {
-        let log = std::env::temp_dir().join(format!("oxkeeper-{name}-{}.log", std::process::id()));
-        let log =
-            File::create(&log).inspect(|_| drop(fs::remove_file(&log))).expect("log of a client");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
-        let mut child = command.spawn().unwrap_or_else(|error| panic!("{name}: {error}"));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut child = ChildGuard::spawn(&mut command);
         let output = child.stdout.take().expect("output of a client");
         let lines_read = Arc::new(Mutex::new(Vec::new()));
         let lines = Arc::clone(&lines_read);
@@ -153,22 +151,18 @@ impl BackgroundClient {
     /// # Panics
     /// If that takes too long or the program ends.
     pub fn wait_until(&mut self, what: &str, holds: impl Fn(&[String]) -> bool) -> Vec<String> {
-        let begun = Instant::now();
-        loop {
+        let wait = Wait::USUAL.every(Duration::from_millis(20));
+        wait.for_ok(format!("{what:?} in the output of {}", self.name), || {
             let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
             if holds(&lines) {
-                return lines;
+                return Ok(lines);
             }
-            let ended = self.child.try_wait().expect("waitable");
-            let late = begun.elapsed() > TIMEOUT;
-            let last = &lines[lines.len().saturating_sub(20)..];
-            assert!(
-                ended.is_none() && !late,
-                "{}: no {what:?} in its output, exit status {ended:?}; last lines: {last:#?}",
-                self.name
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            let last = format!("last lines: {:#?}", &lines[lines.len().saturating_sub(20)..]);
+            if let Some(status) = self.child.try_wait().expect("waitable") {
+                panic!("{} ended with {status} before {what:?}; {last}", self.name);
+            }
+            Err(last)
+        })
     }
 
     pub fn name(&self) -> &str {
@@ -224,13 +218,6 @@ impl BackgroundClient {
             }
         }
         report
-    }
-}
-
-impl Drop for BackgroundClient {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 use crate::subject::{TemporaryDirectory, workspace};
 
@@ -205,18 +207,9 @@ pub fn output_within(command: &mut Command, timeout: Duration) -> (i32, String) 
     let file = directory.path.join("output");
     let log = std::fs::File::create(&file).expect("a file");
     command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
-    let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let start = Instant::now();
-    let code = loop {
-        if let Some(status) = child.try_wait().expect("waitable") {
-            break status.code().unwrap_or(-1);
-        }
-        if start.elapsed() > timeout {
-            let _ = child.kill();
-            let _ = child.wait();
-            break -1;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    };
+    let mut child = ChildGuard::spawn(command);
+    let has_ended = Wait::USUAL.within(timeout).holds(|| !child.is_running());
+    let code = if has_ended { child.wait_for_exit().code().unwrap_or(-1) } else { -1 };
+    drop(child);
     (code, String::from_utf8_lossy(&std::fs::read(file).expect("readable")).into_owned())
 }

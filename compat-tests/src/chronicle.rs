@@ -13,9 +13,11 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use oxkeeper_testkit::{Rng, Wait};
+
 use crate::connection::{Connect, Connected, Connection};
-use crate::ensemble::TIMEOUT;
-use crate::load::{Random, Session, header};
+use crate::ensemble::POLL;
+use crate::load::{Session, header};
 use crate::wire::{Reader, Request, Short, op, open, request};
 
 const BAD_VERSION: i32 = -103;
@@ -198,14 +200,12 @@ impl RecordedLoad {
     /// If it takes too long; the message contains `why`.
     pub fn wait_for(&self, more: u64, why: &str) -> Duration {
         let (begun, before) = (Instant::now(), self.acknowledged());
-        while self.acknowledged() < before + more {
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "{} of {more} writes acknowledged: {why}",
-                self.acknowledged() - before
-            );
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        let wait = Wait::USUAL.every(Duration::from_millis(5));
+        assert!(
+            wait.holds(|| self.acknowledged() >= before + more),
+            "{} of {more} writes acknowledged: {why}",
+            self.acknowledged() - before
+        );
         begun.elapsed()
     }
 
@@ -213,10 +213,10 @@ impl RecordedLoad {
     ///
     /// # Panics
     /// If a client panicked.
-    pub fn end(self) -> History {
+    pub fn end(mut self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut history = History { registers: self.shared.shape.registers, ..History::default() };
-        for thread in self.threads {
+        for thread in self.threads.drain(..) {
             let (events, summary) = thread.join().expect("a client of the load panicked");
             history.events.extend(events);
             history.summaries.push(summary);
@@ -226,36 +226,37 @@ impl RecordedLoad {
     }
 }
 
+impl Drop for RecordedLoad {
+    /// The clients of a failed test must not disturb the next one.
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
+    }
+}
+
 fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
     let mut paths = vec![REGISTERS.to_owned(), OWN.to_owned(), "/ephemeral".to_owned()];
     paths.extend((0..shape.registers).map(register_path));
-    let begun = Instant::now();
     let mut next = 0;
-    'again: loop {
-        assert!(begun.elapsed() < TIMEOUT, "the registers cannot be created");
+    POLL.for_some("the creation of the registers", || {
         next += 1;
-        let Some((mut connection, _)) =
-            crate::load::connect(addresses[next % addresses.len()], None, 10_000)
-        else {
-            std::thread::sleep(Duration::from_millis(100));
-            continue;
-        };
+        let (mut connection, _) =
+            crate::load::connect(addresses[next % addresses.len()], None, 10_000)?;
         for (xid, path) in (1..).zip(&paths) {
             connection.send(&request::create(path, "0").frame(xid));
-            let Ok(reply) = connection.receive(shape.timeout) else { continue 'again };
+            let reply = connection.receive(shape.timeout).ok()?;
             let error = header(&reply).2;
             assert!(error == 0 || error == NODE_EXISTS, "{path}: {error}");
         }
         connection.send(&request::bare(op::CLOSE_SESSION).frame(paths.len() as i32 + 1));
         let _ = connection.receive(shape.timeout);
-        return;
-    }
+        Some(())
+    });
 }
 
 struct Client {
     index: usize,
     shared: Arc<Shared>,
-    random: Random,
+    random: Rng,
     connection: Option<Connection>,
     session: Option<Session>,
     next_member: usize,
@@ -283,7 +284,7 @@ impl Client {
         };
         Client {
             index,
-            random: Random(shared.shape.seed.wrapping_mul(1000) + index as u64),
+            random: Rng::with_seed(shared.shape.seed.wrapping_mul(1000).wrapping_add(index as u64)),
             shared,
             connection: None,
             session: None,
@@ -364,9 +365,9 @@ impl Client {
         if self.summary.ephemeral.is_none() {
             self.make_ephemeral()?;
         }
-        let register = self.random.below(u64::from(self.shared.shape.registers)) as u32;
+        let register = self.random.u32(..self.shared.shape.registers);
         let creates = self.shared.shape.create_percent;
-        match self.random.below(100) {
+        match self.random.u64(..100) {
             0..40 => self.write(register, None),
             40..50 => {
                 let version = self.versions.get(&register).copied().unwrap_or(0);

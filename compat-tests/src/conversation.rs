@@ -4,15 +4,17 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use oxkeeper_testkit::Wait;
 
 use crate::connection::{Connect, Connected, Connection, ReceiveError};
 use crate::mask::{Names, session_password};
-use crate::subject::four_letter;
+use crate::subject::applied_zxid;
 use crate::wire::{self, ReplyHeader, Request, hex, op, op_name, render_reply, request};
 
 /// Time to wait for a reply before the transcript records its absence.
-const TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// Number of missing replies after which the script stops waiting for more.
 const MISSING_LIMIT: u32 = 3;
 
@@ -113,7 +115,7 @@ impl Conversation {
 
     /// Waits for the response to a connect request that has been sent.
     pub fn accept(&mut self, name: &str, mut connection: Connection) -> Option<Connected> {
-        match connection.receive(TIMEOUT) {
+        match connection.receive(REPLY_TIMEOUT) {
             Err(failure) => {
                 self.note(format!("< {name} {failure:?} instead of a connect response"));
                 if failure == ReceiveError::Timeout {
@@ -210,7 +212,7 @@ impl Conversation {
         let Some(open) = self.connections.get_mut(name) else {
             return self.note(format!("< {name} NO CONNECTION"));
         };
-        let text = match open.connection.receive(TIMEOUT) {
+        let text = match open.connection.receive(REPLY_TIMEOUT) {
             Ok(frame) => render_reply(op::PING, &frame, &self.names),
             Err(failure) => {
                 self.missing += 1;
@@ -271,16 +273,11 @@ impl Conversation {
     /// Waits until the leader has applied a transaction.
     fn wait_for_leader(&self, zxid: i64) {
         let Some(leader) = self.leader else { return };
-        let applied = || {
-            let text = four_letter(leader, b"srvr").ok()?;
-            i64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?, 16)
-                .ok()
-        };
-        let begun = Instant::now();
-        while applied().is_none_or(|applied| applied < zxid) {
-            assert!(begun.elapsed() < 4 * TIMEOUT, "the leader did not apply {zxid:#x}");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        Wait::USUAL
+            .every(Duration::from_millis(1))
+            .until(format!("{zxid:#x} at the leader"), || {
+                applied_zxid(leader).is_some_and(|applied| applied >= zxid)
+            });
     }
 
     /// Sends bytes without waiting; `reply` or `expect_close` must follow.
@@ -298,8 +295,11 @@ impl Conversation {
                 self.note(format!("< {name} NO CONNECTION"));
                 return None;
             };
-            let timeout =
-                if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
+            let timeout = if self.missing >= MISSING_LIMIT {
+                Duration::from_millis(200)
+            } else {
+                REPLY_TIMEOUT
+            };
             match open.connection.receive(timeout) {
                 Err(failure) => {
                     self.flush_events(name);
@@ -361,7 +361,7 @@ impl Conversation {
     /// Expects the server to close the connection, and records what it sends before.
     pub fn expect_close(&mut self, name: &str) {
         let timeout =
-            if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { TIMEOUT };
+            if self.missing >= MISSING_LIMIT { Duration::from_millis(200) } else { REPLY_TIMEOUT };
         loop {
             let Some(open) = self.connections.get_mut(name) else {
                 self.note(format!("< {name} Closed"));

@@ -4,6 +4,7 @@
 //! the links that can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -11,18 +12,18 @@ use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use oxkeeper_testkit::{Rng, TIMEOUT, Wait, seed};
+
 use crate::connection::Connection;
-use crate::load::{Random, header};
+use crate::load::header;
 use crate::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, workspace,
 };
 use crate::wire::{Reader, Request, op, request};
 
-/// Time limit for anything that must happen. Generous, because the machine may be busy.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
-/// Delay between two queries of a server: a Java server that starts answers slowly if it is asked
+/// A wait whose probes query servers: a Java server that starts answers slowly if it is asked
 /// often.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub const POLL: Wait = Wait::USUAL.every(Duration::from_millis(50));
 
 /// A member's mode (`Mode:` in `srvr`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -356,12 +357,7 @@ impl Ensemble {
     /// # Panics
     /// If the bytes do not appear in time.
     pub fn terminate_after_logging(&mut self, index: usize, bytes: &[u8]) -> ExitStatus {
-        assert!(
-            self.logs_within(index, bytes, TIMEOUT),
-            "server {} does not log {:?}",
-            index + 1,
-            bytes.escape_ascii().to_string()
-        );
+        self.wait_until_logged(index, bytes);
         self.terminate(index)
     }
 
@@ -369,14 +365,12 @@ impl Ensemble {
     pub fn pause(&self, index: usize) {
         self.signal(index, "-STOP");
         let status = format!("/proc/{}/status", self.members[index].server.process_id());
-        let begun = Instant::now();
-        while !std::fs::read_to_string(&status)
-            .expect("the state of the process")
-            .contains("\nState:\tT")
-        {
-            assert!(begun.elapsed() < TIMEOUT, "server {} does not stop", index + 1);
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        let state = || fs::read_to_string(&status).expect("the state of the process");
+        Wait::USUAL
+            .every(Duration::from_millis(1))
+            .until(format!("the pause of server {}", index + 1), || {
+                state().contains("\nState:\tT")
+            });
     }
 
     /// Resumes a paused member with SIGCONT.
@@ -450,28 +444,42 @@ impl Ensemble {
         self.all_members().into_iter().map(one).collect::<Vec<_>>().join(", ")
     }
 
+    /// Waits for a condition; a failure shows the members' modes.
+    #[track_caller]
+    pub fn wait_until(&self, what: impl Display, mut condition: impl FnMut() -> bool) {
+        self.wait_for(what, || condition().then_some(()));
+    }
+
+    /// Waits for a value; a failure shows the members' modes.
+    #[track_caller]
+    pub fn wait_for<T>(&self, what: impl Display, mut probe: impl FnMut() -> Option<T>) -> T {
+        match POLL.poll(|| probe().ok_or(())) {
+            Ok(value) => value,
+            Err(()) => panic!("timed out waiting for {what}; {}", self.modes()),
+        }
+    }
+
+    /// Waits until a member has logged this text since `positions`.
+    #[track_caller]
+    pub fn wait_for_log(&self, index: usize, positions: &LogPositions, text: &str) {
+        let is_logged = || self.log_since(index, positions).contains(text);
+        let what = format!("{text:?} in the log of server {}", index + 1);
+        self.members[index].server.wait_until(what, is_logged);
+    }
+
     /// Waits until the member serves clients.
     ///
     /// # Panics
     /// If it ends, or does not serve in time.
     pub fn wait_until_serving(&mut self, index: usize) {
-        let begun = Instant::now();
-        while self.mode(index).is_none() {
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "server {} does not serve; {}",
-                index + 1,
-                self.modes()
-            );
-            let ended = self.members[index].server.ended();
-            assert!(
-                ended.is_none(),
-                "server {} ended with {ended:?}:\n{}",
-                index + 1,
-                self.members[index].server.log_tail()
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let serves = POLL.holds(|| {
+            let server = &mut self.members[index].server;
+            if let Some(status) = server.ended() {
+                panic!("server {} ended with {status}:\n{}", index + 1, server.log_tail());
+            }
+            self.mode(index).is_some()
+        });
+        assert!(serves, "server {} does not serve; {}", index + 1, self.modes());
     }
 
     /// Waits until exactly one running member leads and a quorum follows. Returns the leader's
@@ -489,8 +497,7 @@ impl Ensemble {
     /// # Panics
     /// If that does not happen in time.
     pub fn wait_for_leader_among(&self, voters: &[usize]) -> usize {
-        let begun = Instant::now();
-        loop {
+        self.wait_for("a leader", || {
             let modes: Vec<Option<Mode>> = voters.iter().map(|index| self.mode(*index)).collect();
             let leaders: Vec<usize> = voters
                 .iter()
@@ -499,14 +506,9 @@ impl Ensemble {
                 .map(|(index, _)| *index)
                 .collect();
             let followers = modes.iter().filter(|mode| **mode == Some(Mode::Follower)).count();
-            if let [leader] = leaders[..]
-                && followers + 1 > self.plan.voters.len() / 2
-            {
-                return leader;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "no leader: {}", self.modes());
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            let has_quorum = followers + 1 > self.plan.voters.len() / 2;
+            (leaders.len() == 1 && has_quorum).then(|| leaders[0])
+        })
     }
 
     /// Returns the values of `mntr` by key, without the prefix `zk_`.
@@ -545,8 +547,7 @@ impl Ensemble {
         learner: usize,
         positions: &LogPositions,
     ) -> Synchronisation {
-        let begun = Instant::now();
-        loop {
+        let agreed = POLL.poll(|| {
             let sent = sent_synchronisations(&self.log_since(leader, positions));
             let sent = sent
                 .iter()
@@ -556,20 +557,21 @@ impl Ensemble {
             let got =
                 received_synchronisations(&self.log_since(learner, positions)).last().copied();
             match (sent, got) {
-                (Some(sent), Some(got)) if sent == got => return sent,
-                _ => assert!(
-                    begun.elapsed() < TIMEOUT,
-                    "server {} sent {sent:?}, server {} got {got:?}; {}\nlog of the \
-                     leader:\n{}\nlog of the learner:\n{}",
-                    leader + 1,
-                    learner + 1,
-                    self.modes(),
-                    self.members[leader].server.log_tail(),
-                    self.members[learner].server.log_tail()
-                ),
+                (Some(sent), Some(got)) if sent == got => Ok(sent),
+                differing => Err(differing),
             }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        });
+        agreed.unwrap_or_else(|(sent, got)| {
+            panic!(
+                "server {} sent {sent:?}, server {} got {got:?}; {}\nlog of the leader:\n{}\nlog \
+                 of the learner:\n{}",
+                leader + 1,
+                learner + 1,
+                self.modes(),
+                self.members[leader].server.log_tail(),
+                self.members[learner].server.log_tail()
+            )
+        })
     }
 
     /// Returns whether a member's transaction logs contain these bytes.
@@ -581,16 +583,13 @@ impl Ensemble {
             .any(|log| log.windows(bytes.len()).any(|window| window == bytes))
     }
 
-    /// Waits until a member's transaction logs contain these bytes. Returns false after `timeout`.
-    pub fn logs_within(&self, index: usize, bytes: &[u8], timeout: Duration) -> bool {
-        let begun = Instant::now();
-        while !self.has_logged(index, bytes) {
-            if begun.elapsed() >= timeout {
-                return false;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        true
+    /// Waits until a member's transaction logs contain these bytes.
+    #[track_caller]
+    pub fn wait_until_logged(&self, index: usize, bytes: &[u8]) {
+        Wait::USUAL.every(Duration::from_millis(5)).until(
+            format!("\"{}\" in the transaction log of server {}", bytes.escape_ascii(), index + 1),
+            || self.has_logged(index, bytes),
+        );
     }
 
     /// Compares the trees of all running members node by node, and the digests that they recorded
@@ -697,8 +696,7 @@ pub fn ours() -> Subject {
     }
 }
 
-/// Runs cases in random order until `budget` is used up, but at least `least` of them.
-/// `OXKEEPER_SEED`, or else the commit, determines the order. `OXKEEPER_CASES=all` runs every case,
+/// Runs `count` of the cases, drawn from the seed. `OXKEEPER_CASES=all` runs every case,
 /// `OXKEEPER_CASES=<text>` those whose name contains the text.
 ///
 /// # Panics
@@ -706,22 +704,20 @@ pub fn ours() -> Subject {
 pub fn run_cases<T>(
     what: &str,
     cases: Vec<(String, T)>,
-    least: usize,
-    budget: Duration,
+    count: usize,
     mut run: impl FnMut(&str, T),
 ) {
     let seed = seed();
-    let mut random = Random(seed);
+    let mut random = Rng::with_seed(seed);
     let wanted = std::env::var("OXKEEPER_CASES").ok();
     let (all, mut left) = (cases.len(), cases);
     let is_drawn = wanted.is_none();
     if let Some(text) = wanted.filter(|text| text != "all") {
         left.retain(|(name, _)| name.contains(&text));
     }
-    let begun = Instant::now();
     let mut done = 0;
-    while !left.is_empty() && (!is_drawn || done < least || begun.elapsed() < budget) {
-        let at = if is_drawn { random.below(left.len() as u64) as usize } else { 0 };
+    while !left.is_empty() && (!is_drawn || done < count) {
+        let at = if is_drawn { random.usize(..left.len()) } else { 0 };
         let (name, case) = left.remove(at);
         let since = Instant::now();
         println!("{what}: {name}");
@@ -747,19 +743,7 @@ pub fn run_fixed_cases<T>(
         cases.retain(|(name, _)| usual.contains(&name.as_str()));
         assert_eq!(cases.len(), usual.len(), "each of {usual:?} names one case");
     }
-    run_cases(what, cases, usual.len(), Duration::ZERO, run);
-}
-
-/// Returns `OXKEEPER_SEED`, or a number derived from the commit's hash.
-fn seed() -> u64 {
-    if let Ok(text) = std::env::var("OXKEEPER_SEED") {
-        return text.parse().unwrap_or_else(|_| panic!("OXKEEPER_SEED={text}"));
-    }
-    let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(workspace()).output();
-    let hash = output.ok().and_then(|output| {
-        u64::from_str_radix(String::from_utf8_lossy(&output.stdout).get(..12)?, 16).ok()
-    });
-    hash.unwrap_or(1)
+    run_cases(what, cases, usual.len(), run);
 }
 
 /// Directory that keeps the files of failed ensembles.
@@ -918,14 +902,10 @@ struct TreeReader {
 
 impl TreeReader {
     fn open(address: SocketAddr) -> TreeReader {
-        let begun = Instant::now();
-        loop {
-            if let Some((connection, _)) = crate::load::connect(address, None, 30_000) {
-                return TreeReader { connection, xid: 0 };
-            }
-            assert!(begun.elapsed() < TIMEOUT, "{address} gives no session");
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let (connection, _) = POLL.for_some(format!("a session at {address}"), || {
+            crate::load::connect(address, None, 30_000)
+        });
+        TreeReader { connection, xid: 0 }
     }
 
     /// Returns the bodies of the replies; a missing node has an empty one.

@@ -3,8 +3,9 @@
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+
+use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 use crate::subject::{TemporaryDirectory, free_port};
 
@@ -13,15 +14,9 @@ pub const REALM: &str = "TEST.LOCAL";
 
 /// A running KDC.
 pub struct Kdc {
-    directory: TemporaryDirectory,
+    process: ChildGuard,
     port: u16,
-    process: Child,
-}
-
-impl Drop for Kdc {
-    fn drop(&mut self) {
-        self.stop();
-    }
+    directory: TemporaryDirectory,
 }
 
 impl Kdc {
@@ -47,15 +42,11 @@ impl Kdc {
         fs::write(directory.path.join("krb5.conf"), client).expect("krb5.conf");
         fs::write(directory.path.join("kdc.conf"), server).expect("kdc.conf");
         run(&directory.path, "kdb5_util", &["create", "-s", "-r", REALM, "-P", "master"]);
-        let process = command(&directory.path, "krb5kdc", &["-n"]).spawn().expect("krb5kdc");
+        let process = ChildGuard::spawn(&mut command(&directory.path, "krb5kdc", &["-n"]));
         let kdc = Kdc { directory, port, process };
         kdc.add_principal("zookeeper/localhost", "zookeeper.keytab");
         kdc.add_principal("alice", "alice.keytab");
-        let start = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(start.elapsed() < Duration::from_secs(60), "the KDC does not listen");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        wait_for_ok("the port of the KDC", || TcpStream::connect(("127.0.0.1", port)));
         kdc
     }
 

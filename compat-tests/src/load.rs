@@ -10,6 +10,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use oxkeeper_testkit::{Rng, SetOnDrop, TIMEOUT, Wait};
+
 use crate::connection::{Connect, Connected, Connection, ReceiveError};
 use crate::wire::{Reader, Request, Writer, frame, multi_errors, op, open, request};
 
@@ -18,29 +20,12 @@ pub const SYSTEM_ERROR: i32 = -1;
 const NO_NODE: i32 = -101;
 const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
-/// Time limit of a reply. Generous: the machine may be busy, or the server run under strace.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Most children of a client, which keeps checks after each restart short.
 const MOST_CHILDREN: usize = 60;
 /// Session timeout of the clients, longer than any restart. Milliseconds.
 const LONG_TIMEOUT_MS: i32 = 60_000;
 /// Session timeout of abandoned sessions, the least that the tests' servers grant. Milliseconds.
 pub const SHORT_TIMEOUT_MS: i32 = 1000;
-
-/// SplitMix64 generator: the seed determines the load.
-#[derive(Clone, Debug)]
-pub struct Random(pub u64);
-
-impl Random {
-    /// Returns a number below `bound`.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
-    }
-}
 
 /// A write. Paths are relative to the client's node.
 #[derive(Clone, Debug)]
@@ -219,7 +204,7 @@ pub fn header(payload: &[u8]) -> (i32, i64, i32) {
 /// One client of the load.
 struct Client {
     name: String,
-    random: Random,
+    random: Rng,
     session: Option<Session>,
     /// State after the acknowledged writes.
     model: Model,
@@ -248,18 +233,16 @@ impl Client {
         if !model.exists {
             return Op::Create(String::new(), format!("base {number}"));
         }
-        let any = |random: &mut Random, model: &Model| {
-            let at = random.below(model.children.len() as u64) as usize;
+        let any = |random: &mut Rng, model: &Model| {
+            let at = random.usize(..model.children.len());
             model.children.keys().nth(at).expect("within").clone()
         };
         if model.children.len() >= MOST_CHILDREN {
             return Op::Delete(any(&mut self.random, model));
         }
-        match self.random.below(100) {
-            0..20 => Op::Create(format!("n{number}"), "x".repeat(self.random.below(300) as usize)),
-            20..50 => {
-                Op::Set(format!("set {number} {}", "y".repeat(self.random.below(500) as usize)), -1)
-            }
+        match self.random.u64(..100) {
+            0..20 => Op::Create(format!("n{number}"), "x".repeat(self.random.usize(..300))),
+            20..50 => Op::Set(format!("set {number} {}", "y".repeat(self.random.usize(..500))), -1),
             50..60 => Op::Set(format!("versioned {number}"), model.version),
             60..70 => Op::Sequential("s-".to_owned()),
             70..80 => Op::Ephemeral(format!("e{number}")),
@@ -276,7 +259,7 @@ impl Client {
             }
             90..99 if !model.children.is_empty() => Op::Delete(any(&mut self.random, model)),
             // Closes are rare, since each is followed by a new session.
-            99 if self.can_close && self.random.below(8) == 0 => Op::CloseSession,
+            99 if self.can_close && self.random.u64(..8) == 0 => Op::CloseSession,
             _ => Op::Set(format!("other {number}"), -1),
         }
     }
@@ -623,6 +606,15 @@ impl ReadSession {
     }
 }
 
+/// Waits until a running [`Load`] has this number of replies.
+#[track_caller]
+pub fn wait_for_replies(progress: &AtomicU64, replies: u64) {
+    Wait::USUAL.every(Duration::from_millis(1)).for_ok(format!("{replies} replies"), || {
+        let count = progress.load(Ordering::Relaxed);
+        if count >= replies { Ok(()) } else { Err(count) }
+    });
+}
+
 /// A session without a client, known by its ephemeral node.
 struct AbandonedSession {
     path: String,
@@ -644,7 +636,7 @@ impl Load {
     pub fn new(clients: usize, depth: usize, seed: u64) -> Load {
         let client = |index: usize| Client {
             name: format!("/client{index}"),
-            random: Random(seed.wrapping_mul(1000) + index as u64),
+            random: Rng::with_seed(seed.wrapping_mul(1000).wrapping_add(index as u64)),
             session: None,
             model: Model::default(),
             projected: Model::default(),
@@ -687,12 +679,12 @@ impl Load {
         let (stop, progress) = (AtomicBool::new(false), AtomicU64::new(0));
         let before = self.highest;
         std::thread::scope(|scope| {
+            let _stop = SetOnDrop(&stop);
             for client in &mut self.clients {
                 let (stop, progress, depth) = (&stop, &progress, self.depth);
                 scope.spawn(move || client.run(address, depth, stop, progress));
             }
             meanwhile(&progress);
-            stop.store(true, Ordering::Relaxed);
         });
         for client in &mut self.clients {
             for zxid in client.zxids.drain(..) {

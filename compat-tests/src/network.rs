@@ -9,8 +9,10 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use oxkeeper_testkit::ChildGuard;
 
 use crate::ensemble::Site;
 use crate::subject::workspace;
@@ -26,7 +28,7 @@ pub struct Network {
     /// Whether the router has rules of `iptables`.
     is_filtering: bool,
     /// The process that delays packets.
-    delay: Option<Child>,
+    delay: Option<ChildGuard>,
 }
 
 /// Runs a command to its end and returns its output.
@@ -218,7 +220,7 @@ impl Network {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let output =
-            self.delay.insert(command.spawn().expect("python3 runs")).stdout.take().expect("piped");
+            self.delay.insert(ChildGuard::spawn(&mut command)).stdout.take().expect("piped");
         assert!(BufReader::new(output).lines().next().is_some(), "delay.py cannot open its device");
         ip(&format!("-n {router} route add default dev far table 100"));
         for (from, to) in Network::links(self.members) {
@@ -319,10 +321,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        if let Some(mut delay) = self.delay.take() {
-            let _ = delay.kill();
-            let _ = delay.wait();
-        }
+        self.delay = None;
         // Deleting the namespaces deletes the devices. Errors are ignored, since a panic here would
         // hide the first failure.
         for name in (0..self.members).map(|index| self.namespace(index)).chain([self.router()]) {

@@ -18,6 +18,8 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use oxkeeper_testkit::{Rng, TIMEOUT};
+
 use crate::connection::{Connect, Connected, Connection};
 use crate::mask::{Names, session_password};
 use crate::wire::{
@@ -30,43 +32,29 @@ pub const CONNECTIONS: usize = 4;
 pub const WINDOW: usize = 16;
 /// Requests of a connection in one phase.
 const PHASE: usize = 64;
-const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// SplitMix64 generator: the seed determines the run.
-pub struct Random {
-    state: u64,
+/// Ways to draw requests.
+trait Draw {
+    /// Returns true with a probability of `percent`.
+    fn chance(&mut self, percent: usize) -> bool;
+
+    fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T;
+
+    /// Returns an index with a probability in proportion to its weight.
+    fn weighted(&mut self, weights: &[usize]) -> usize;
 }
 
-impl Random {
-    pub fn new(seed: u64) -> Random {
-        Random { state: seed }
-    }
-
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// Returns a number below `bound`.
-    pub fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
-
-    /// Returns true with a probability of `percent`.
-    pub fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
+impl Draw for Rng {
+    fn chance(&mut self, percent: usize) -> bool {
+        self.usize(..100) < percent
     }
 
     fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        &from[self.below(from.len())]
+        &from[self.usize(..from.len())]
     }
 
-    /// Returns an index with a probability in proportion to its weight.
     fn weighted(&mut self, weights: &[usize]) -> usize {
-        let mut at = self.below(weights.iter().sum());
+        let mut at = self.usize(..weights.iter().sum::<usize>());
         for (index, weight) in weights.iter().enumerate() {
             if at < *weight {
                 return index;
@@ -79,7 +67,7 @@ impl Random {
 
 const HASHED_U: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 
-fn path(random: &mut Random) -> String {
+fn path(random: &mut Rng) -> String {
     if random.chance(4) {
         let odd = [
             "/none/x",
@@ -97,16 +85,16 @@ fn path(random: &mut Random) -> String {
     }
     let mut path = "/r".to_owned();
     for _ in 0..1 + random.weighted(&[4, 4, 2]) {
-        path += ["/a", "/b", "/c"][random.below(3)];
+        path += ["/a", "/b", "/c"][random.usize(..3)];
     }
     path
 }
 
-fn access(random: &mut Random) -> Vec<Acl> {
+fn access(random: &mut Rng) -> Vec<Acl> {
     match random.weighted(&[84, 2, 3, 2, 2, 2, 2, 3]) {
         0 => open(),
         1 => vec![acl(31, "digest", HASHED_U)],
-        2 => vec![acl(1 + random.below(31) as i32, "world", "anyone")],
+        2 => vec![acl(1 + random.usize(..31) as i32, "world", "anyone")],
         3 => vec![acl(31, "auth", "")],
         4 => vec![],
         5 => vec![acl(31, "nonsense", "x")],
@@ -119,20 +107,20 @@ fn access(random: &mut Random) -> Vec<Acl> {
     }
 }
 
-fn data(random: &mut Random) -> Option<Vec<u8>> {
-    match random.below(8) {
+fn data(random: &mut Rng) -> Option<Vec<u8>> {
+    match random.usize(..8) {
         0 => None,
         1 => Some(vec![]),
-        2 => Some(vec![b'x'; random.below(2000)]),
-        _ => Some(format!("data-{}", random.below(1000)).into_bytes()),
+        2 => Some(vec![b'x'; random.usize(..2000)]),
+        _ => Some(format!("data-{}", random.usize(..1000)).into_bytes()),
     }
 }
 
-fn version(random: &mut Random) -> i32 {
-    [-1, -1, -1, 0, 0, 1, 2, 77][random.below(8)]
+fn version(random: &mut Rng) -> i32 {
+    [-1, -1, -1, 0, 0, 1, 2, 77][random.usize(..8)]
 }
 
-fn create(random: &mut Random) -> Request {
+fn create(random: &mut Rng) -> Request {
     let flags = [0, 1, 2, 3, 4, 5, 9][random.weighted(&[40, 20, 10, 8, 5, 2, 2])];
     let (path, data, access) = (path(random), data(random), access(random));
     match random.weighted(&[50, 25, 12, 13]) {
@@ -157,7 +145,7 @@ fn create(random: &mut Random) -> Request {
     }
 }
 
-fn change(random: &mut Random) -> Request {
+fn change(random: &mut Rng) -> Request {
     match random.weighted(&[40, 25, 20, 15]) {
         0 => create(random),
         1 => request::delete(&path(random), version(random)),
@@ -166,8 +154,8 @@ fn change(random: &mut Random) -> Request {
     }
 }
 
-fn multi(random: &mut Random) -> Request {
-    let count = 1 + random.below(4);
+fn multi(random: &mut Rng) -> Request {
+    let count = 1 + random.usize(..4);
     let mut parts: Vec<Request> = (0..count).map(|_| change(random)).collect();
     if random.chance(4) {
         parts.push(request::read(op::DATA, &path(random), false));
@@ -175,8 +163,8 @@ fn multi(random: &mut Random) -> Request {
     request::multi(op::MULTI, &parts)
 }
 
-fn multi_read(random: &mut Random) -> Request {
-    let count = random.below(4);
+fn multi_read(random: &mut Rng) -> Request {
+    let count = random.usize(..4);
     let mut parts: Vec<Request> = (0..count)
         .map(|_| {
             request::read(*random.pick(&[op::DATA, op::CHILDREN]), &path(random), random.chance(30))
@@ -188,10 +176,10 @@ fn multi_read(random: &mut Random) -> Request {
     request::multi(op::MULTI_READ, &parts)
 }
 
-fn set_watches(random: &mut Random) -> Request {
-    let count = [3, 5][random.below(2)];
+fn set_watches(random: &mut Rng) -> Request {
+    let count = [3, 5][random.usize(..2)];
     let lists: Vec<Vec<String>> =
-        (0..count).map(|_| (0..random.below(3)).map(|_| path(random)).collect()).collect();
+        (0..count).map(|_| (0..random.usize(..3)).map(|_| path(random)).collect()).collect();
     let lists: Vec<Vec<&str>> =
         lists.iter().map(|list| list.iter().map(String::as_str).collect()).collect();
     let lists: Vec<&[&str]> = lists.iter().map(Vec::as_slice).collect();
@@ -199,7 +187,7 @@ fn set_watches(random: &mut Random) -> Request {
 }
 
 /// Draws a request of any kind, mostly ones that change the tree.
-fn any(random: &mut Random) -> Request {
+fn any(random: &mut Rng) -> Request {
     let watch = random.chance(40);
     match random.weighted(&[24, 16, 10, 5, 8, 4, 6, 6, 4, 4, 4, 3, 4, 1, 1, 1, 1, 1, 1, 1]) {
         0 => create(random),
@@ -217,10 +205,10 @@ fn any(random: &mut Random) -> Request {
         11 => request::add_watch(&path(random), [0, 1, 2][random.weighted(&[5, 5, 1])]),
         12 => {
             let code = *random.pick(&[op::CHECK_WATCHES, op::REMOVE_WATCHES]);
-            request::watches(code, &path(random), random.below(7) as i32)
+            request::watches(code, &path(random), random.usize(..7) as i32)
         }
         13 => set_watches(random),
-        14 => request::path(op::EPHEMERALS, ["/", "/r/a", "/r/b/", ""][random.below(4)]),
+        14 => request::path(op::EPHEMERALS, ["/", "/r/a", "/r/b/", ""][random.usize(..4)]),
         15 => request::path(op::ALL_CHILDREN_NUMBER, &path(random)),
         16 => request::path(op::SYNC, &path(random)),
         17 => request::bare(op::WHO_AM_I),
@@ -767,7 +755,7 @@ pub fn compare(
     operations: usize,
 ) -> Result<Outcome, String> {
     let mut generator = Generator {
-        random: Random::new(seed),
+        random: Rng::with_seed(seed),
         directed: directed(),
         alive: [false; CONNECTIONS],
         phases: 0,
@@ -809,7 +797,7 @@ fn end_sessions(side: &mut Side, alive: &[bool]) {
 
 /// Draws the phases of a run from its seed.
 struct Generator {
-    random: Random,
+    random: Rng,
     directed: Vec<Vec<Request>>,
     /// Whether each connection has a session.
     alive: [bool; CONNECTIONS],
@@ -837,8 +825,8 @@ impl Generator {
         for index in 0..DIRECTED {
             // The sequence stays in one piece, and off the super user's connection, which no ACL
             // restricts.
-            let list = &mut requests[random.below(CONNECTIONS - 1)];
-            let at = random.below(list.len());
+            let list = &mut requests[random.usize(..CONNECTIONS - 1)];
+            let at = random.usize(..list.len());
             list.splice(
                 at..at,
                 self.directed[(number * DIRECTED + index) % self.directed.len()].iter().cloned(),
@@ -859,9 +847,9 @@ impl Generator {
         let random = &mut self.random;
         let mut quiet = Vec::new();
         if number > 0 {
-            let connection = random.below(CONNECTIONS - 1);
+            let connection = random.usize(..CONNECTIONS - 1);
             if self.alive[connection] {
-                match random.below(24) {
+                match random.usize(..24) {
                     0 => {
                         quiet.push(Quiet::TakeOver { connection });
                         authenticate(&mut quiet, connection);
@@ -890,7 +878,7 @@ impl Generator {
         for _ in 0..6 {
             let request = request::set_acl(&path(random), &access(random), version(random));
             quiet.push(Quiet::Ask {
-                connection: random.below(CONNECTIONS),
+                connection: random.usize(..CONNECTIONS),
                 request: Box::new(request),
             });
         }

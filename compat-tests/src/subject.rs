@@ -7,9 +7,11 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+pub use oxkeeper_testkit::TemporaryDirectory;
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// Which server to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -114,41 +116,6 @@ pub fn class_path(subject: Subject) -> String {
     }
 }
 
-/// A temporary directory, which is deleted when the value is dropped unless `OXKEEPER_KEEP` is set.
-#[derive(Debug)]
-pub struct TemporaryDirectory {
-    pub path: PathBuf,
-}
-
-impl TemporaryDirectory {
-    pub fn new() -> TemporaryDirectory {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!(
-            "oxkeeper-compat-{}-{}",
-            std::process::id(),
-            NEXT.fetch_add(1, Ordering::Relaxed)
-        );
-        let path = std::env::temp_dir().join(name);
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("temporary directory");
-        TemporaryDirectory { path }
-    }
-}
-
-impl Default for TemporaryDirectory {
-    fn default() -> TemporaryDirectory {
-        TemporaryDirectory::new()
-    }
-}
-
-impl Drop for TemporaryDirectory {
-    fn drop(&mut self) {
-        if std::env::var_os("OXKEEPER_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.path);
-        }
-    }
-}
-
 /// Copies a directory recursively.
 pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("create");
@@ -184,11 +151,8 @@ pub struct Server {
     /// Holds zoo.cfg, the log and, unless the options say otherwise, `data`.
     pub directory: PathBuf,
     owned: Option<TemporaryDirectory>,
-    child: Option<Child>,
+    child: Option<ChildGuard>,
 }
-
-/// Time limit for a server to start or end. Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Server {
     /// Starts a server on an empty directory and waits until it serves.
@@ -335,9 +299,7 @@ impl Server {
             File::options().create(true).append(true).open(self.log_path()).expect("log file");
         let mut command = self.command();
         command.args(arguments).stdout(log.try_clone().expect("log")).stderr(log);
-        let program = command.get_program().to_string_lossy().into_owned();
-        let child = command.spawn();
-        self.child = Some(child.unwrap_or_else(|error| panic!("{program}: {error}")));
+        self.child = Some(ChildGuard::spawn(&mut command));
     }
 
     fn launch(&mut self) {
@@ -348,7 +310,7 @@ impl Server {
     /// Waits until `srvr` shows a mode.
     ///
     /// # Panics
-    /// If the process ends or does not serve within a minute.
+    /// If the process ends or does not serve in time.
     pub fn wait_until_serving(&mut self) {
         let ended = self.wait_until_serving_or_ended();
         assert!(ended.is_none(), "{} ended with {ended:?}:\n{}", self.subject, self.log_tail());
@@ -357,26 +319,34 @@ impl Server {
     /// Waits until `srvr` shows a mode (`None`) or the process has ended.
     ///
     /// # Panics
-    /// If neither happens within a minute.
+    /// If neither happens in time.
     pub fn wait_until_serving_or_ended(&mut self) -> Option<ExitStatus> {
-        let start = Instant::now();
-        loop {
-            if four_letter(self.address(), b"srvr").is_ok_and(|text| text.contains("Mode:")) {
-                return None;
+        let (address, child) = (self.address(), self.child.as_mut().expect("spawned"));
+        let mut ended = None;
+        let is_decided = Wait::USUAL.holds(|| {
+            serves(address) || {
+                ended = child.try_wait().expect("waitable");
+                ended.is_some()
             }
-            let ended = self.child.as_mut().expect("spawned").try_wait().expect("waitable");
-            if ended.is_some() {
-                self.child = None;
-                return ended;
-            }
-            assert!(
-                start.elapsed() < TIMEOUT,
-                "{} does not serve:\n{}",
-                self.subject,
-                self.log_tail()
-            );
-            std::thread::sleep(Duration::from_millis(10));
+        });
+        assert!(is_decided, "{} does not serve:\n{}", self.subject, self.log_tail());
+        if ended.is_some() {
+            self.child = None;
         }
+        ended
+    }
+
+    /// Waits for a condition; a failure shows the end of the log.
+    #[track_caller]
+    pub fn wait_until(&self, what: impl fmt::Display, condition: impl FnMut() -> bool) {
+        let holds = Wait::USUAL.holds(condition);
+        assert!(holds, "{}: timed out waiting for {what}:\n{}", self.subject, self.log_tail());
+    }
+
+    /// Waits until the log contains this text.
+    #[track_caller]
+    pub fn wait_for_log(&self, text: &str) {
+        self.wait_until(format!("{text:?} in the log"), || self.log().contains(text));
     }
 
     /// Returns the exit status if the process has ended.
@@ -388,7 +358,12 @@ impl Server {
         self.directory.join("server.log")
     }
 
-    /// The end of the server's log.
+    /// The server's whole log.
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.log_path()).unwrap_or_default()).into_owned()
+    }
+
+    /// The end of the server's log, for messages. One stack trace can push a line out of it.
     pub fn log_tail(&self) -> String {
         let text = fs::read(self.log_path()).unwrap_or_default();
         String::from_utf8_lossy(&text[text.len().saturating_sub(4000)..]).into_owned()
@@ -400,10 +375,7 @@ impl Server {
 
     /// Kills the process with SIGKILL; the directory stays.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Sends SIGTERM and waits until the process has ended.
@@ -416,19 +388,9 @@ impl Server {
 
     /// Waits until the process ends by itself.
     pub fn wait_for_exit(&mut self) -> ExitStatus {
-        let start = Instant::now();
         let mut child = self.child.take().expect("running");
-        loop {
-            if let Some(status) = child.try_wait().expect("waitable") {
-                return status;
-            }
-            if start.elapsed() > TIMEOUT {
-                let _ = child.kill();
-                let _ = child.wait();
-                panic!("{} does not end:\n{}", self.subject, self.log_tail());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        self.wait_until("the end of the process", || !child.is_running());
+        child.wait_for_exit()
     }
 
     /// Starts the server again on the same directory and port.
@@ -443,6 +405,17 @@ impl Drop for Server {
         self.kill();
         self.owned.take();
     }
+}
+
+/// Returns whether `srvr` shows a mode.
+pub fn serves(address: SocketAddr) -> bool {
+    four_letter(address, b"srvr").is_ok_and(|text| text.contains("Mode:"))
+}
+
+/// Returns the last zxid that a server has applied, if it serves.
+pub fn applied_zxid(address: SocketAddr) -> Option<i64> {
+    let text = four_letter(address, b"srvr").ok()?;
+    i64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?, 16).ok()
 }
 
 /// Sends bytes on a new connection and reads until the server closes it.

@@ -1,11 +1,11 @@
 //! Helpers of the ensemble tests: a client that creates numbered nodes, and the checks after a
 //! load.
 
-use std::time::{Duration, Instant};
+use oxkeeper_testkit::TIMEOUT;
 
 use crate::chronicle::{RecordedLoad, missing_on};
 use crate::connection::Connection;
-use crate::ensemble::{Ensemble, TIMEOUT, tree_of};
+use crate::ensemble::{Ensemble, tree_of};
 use crate::load::{connect, header};
 use crate::subject::Subject;
 use crate::verdict::{Syncs, find_violations};
@@ -61,19 +61,11 @@ impl SequentialWriter {
     /// # Panics
     /// If that takes too long.
     pub fn open(ensemble: &Ensemble, index: usize, prefix: &'static str) -> SequentialWriter {
-        let begun = Instant::now();
-        loop {
-            if let Some((connection, _)) = connect(ensemble.address(index), None, 30_000) {
-                return SequentialWriter { connection, xid: 0, prefix, acknowledged: Vec::new() };
-            }
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "server {} accepts no session; {}",
-                index + 1,
-                ensemble.modes()
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let (connection, _) = ensemble
+            .wait_for(format!("a session at server {}", index + 1), || {
+                connect(ensemble.address(index), None, 30_000)
+            });
+        SequentialWriter { connection, xid: 0, prefix, acknowledged: Vec::new() }
     }
 
     /// Continues in a new session at this member.
@@ -169,11 +161,7 @@ pub fn depose_with_a_tail(ensemble: &mut Ensemble) -> Deposed {
     ensemble.pause(0);
     ensemble.pause(1);
     let lost = writer.send(5);
-    assert!(
-        ensemble.logs_within(2, lost[4].as_bytes(), Duration::from_secs(5)),
-        "the leader logs nothing: {}",
-        ensemble.modes()
-    );
+    ensemble.wait_until_logged(2, lost[4].as_bytes());
     [2, 0, 1].into_iter().for_each(|index| ensemble.kill(index));
     let marker = lost[4].as_bytes();
     assert!(

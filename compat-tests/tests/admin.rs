@@ -8,9 +8,11 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http::{self, Answer};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::TemporaryDirectory;
 use serde_json::Value;
 
 /// The names of every command in ZooKeeper 3.9.5.
@@ -416,7 +418,7 @@ fn a_port_in_use_ends_the_start() {
     let taken = std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port().to_string();
     for subject in [Subject::Java39, Subject::Oxkeeper] {
-        let directory = oxkeeper_compat_tests::subject::TemporaryDirectory::new();
+        let directory = TemporaryDirectory::new();
         let options =
             Options::usual().line("admin.enableServer", "true").line("admin.serverPort", &port);
         let mut server = Server::spawn_in(subject, &options, &directory.path);
@@ -642,7 +644,7 @@ fn the_list_is_complete() {
 /// Three members of ours report the same ensemble, and an isolated one reports its state.
 #[test]
 fn members_know_their_ensemble() {
-    let directory = oxkeeper_compat_tests::subject::TemporaryDirectory::new();
+    let directory = TemporaryDirectory::new();
     let ports: Vec<[u16; 4]> = (0..3).map(|_| std::array::from_fn(|_| free_port())).collect();
     let mut servers: Vec<Server> = (0..3)
         .map(|index| {
@@ -668,13 +670,7 @@ fn members_know_their_ensemble() {
         .collect();
     servers.iter_mut().for_each(Server::wait_until_serving);
     let get = |index: usize, target: &str| http::get(ports[index][3], target).expect("an answer");
-    let until = |what: &str, is_so: &dyn Fn() -> bool| {
-        let begun = Instant::now();
-        while !is_so() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{what}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
-    };
+    let until = |what: &str, is_so: &dyn Fn() -> bool| POLL.until(what, is_so);
     until("all serve", &|| (0..3).all(|index| get(index, "/quorumz").status == 200));
     let leaders: Vec<Value> = (0..3).map(|index| json(&get(index, "/commands/leader"))).collect();
     assert_eq!(
@@ -776,12 +772,10 @@ fn the_log_level_can_be_changed() {
     disconnect();
     assert!(!read().contains("\"level\":\"DEBUG\""));
     assert_eq!(level("POST", "?level=debug", login), (200, "debug".to_owned()));
-    let begun = Instant::now();
-    while !read().contains("\"level\":\"DEBUG\"") {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{}", read());
+    server.wait_until("a line at level DEBUG", || {
         disconnect();
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        read().contains("\"level\":\"DEBUG\"")
+    });
     assert_eq!(level("POST", "", login), (200, "info".to_owned()));
     for line in read().lines() {
         let entry: Value =

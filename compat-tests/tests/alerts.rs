@@ -4,24 +4,18 @@
 //! values.
 
 use std::collections::BTreeSet;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, workspace,
 };
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 struct Prometheus {
-    child: Child,
+    _child: ChildGuard,
     port: u16,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Prometheus {
@@ -52,15 +46,14 @@ impl Prometheus {
         std::fs::write(directory.path.join("prometheus.yml"), configuration)
             .expect("configuration");
         let port = free_port();
-        let child = Command::new("prometheus")
+        let mut command = Command::new("prometheus");
+        command
             .arg(format!("--config.file={}", directory.path.join("prometheus.yml").display()))
             .arg(format!("--storage.tsdb.path={}", directory.path.join("data").display()))
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("prometheus is installed: run `cargo xtask prerequisites`");
-        Prometheus { child, port }
+            .stderr(Stdio::null());
+        Prometheus { _child: ChildGuard::spawn(&mut command), port }
     }
 
     /// Returns the names of the firing alerts.
@@ -89,11 +82,8 @@ impl Prometheus {
     }
 
     fn until(&self, what: &str, is_so: impl Fn(&Prometheus) -> bool) {
-        let begun = Instant::now();
-        while !is_so(self) {
-            assert!(begun.elapsed() < Duration::from_secs(90), "{what}: {:?}", self.firing());
-            std::thread::sleep(Duration::from_millis(300));
-        }
+        let wait = Wait::USUAL.every(Duration::from_millis(300));
+        assert!(wait.holds(|| is_so(self)), "{what}: {:?}", self.firing());
     }
 }
 

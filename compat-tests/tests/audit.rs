@@ -3,6 +3,7 @@
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
+use oxkeeper_testkit::TemporaryDirectory;
 
 const SEQUENTIAL: i32 = 2;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
@@ -169,7 +170,7 @@ fn the_file_has_its_own_layout() {
         "the server's log contains it too"
     );
 
-    let directory = oxkeeper_compat_tests::subject::TemporaryDirectory::new();
+    let directory = TemporaryDirectory::new();
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let port = taken.local_addr().expect("bound").port().to_string();
     let options = Options::usual().line("audit.enable", "true").line("clientPort", &port);

@@ -175,9 +175,7 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
             fs::read_dir(server.data_directory().join("version-2")).expect("readable").flatten();
         names.any(|entry| entry.file_name().to_string_lossy().starts_with("oxkeeper.tmp.restore."))
     };
-    while !is_taken_in() {
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    server.wait_until("the file of the upload", is_taken_in);
     server.terminate();
     drop(stalled);
     assert!(

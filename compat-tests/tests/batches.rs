@@ -4,13 +4,9 @@
 use oxkeeper_compat_tests::load::{Load, connect, header};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::TIMEOUT;
 use std::collections::BTreeSet;
 use std::fs;
-use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::{Duration, Instant};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn start(reactors: &str, options: Options) -> Server {
     let mut options = options.line("forceSync", "yes");
@@ -58,17 +54,8 @@ fn a_burst_is_answered_without_further_requests() {
 fn a_snapshot_ends_where_the_next_log_begins() {
     let mut server = start("4", Options::usual().line("snapCount", "3000"));
     let mut load = Load::new(4, 200, 1);
-    load.run(server.address(), |progress| {
-        let begun = Instant::now();
-        while zxids(&server, "snapshot.").len() < 12 {
-            assert!(
-                begun.elapsed() < 4 * TIMEOUT,
-                "{} replies: {}",
-                progress.load(Ordering::Relaxed),
-                server.log_tail()
-            );
-            thread::sleep(Duration::from_millis(10));
-        }
+    load.run(server.address(), |_| {
+        server.wait_until("12 snapshots", || zxids(&server, "snapshot.").len() >= 12);
     });
     // Its sessions are transactions, so that the last snapshot has a log behind it.
     load.verify(server.address());

@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::c_library::{
     Implementation, Program, Threading, compile, compile_for_races, on, output_within,
     run_with_race_detector, under_valgrind,
 };
-use oxkeeper_compat_tests::load::Random;
+use oxkeeper_testkit::Rng;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -743,15 +743,14 @@ fn a_hostile_server_does_no_harm() {
         let program = watched_program(sanitizer, threading);
         for seed in 0..rounds {
             let address = play(move |number, peer| {
-                let mut random = Random(seed * 1000 + number as u64 + 1);
+                let mut random = Rng::with_seed(seed * 1000 + number as u64 + 1);
                 if seed % 4 == 0 {
-                    let bytes: Vec<u8> =
-                        (0..random.below(5000)).map(|_| random.below(256) as u8).collect();
+                    let bytes: Vec<u8> = (0..random.u64(..5000)).map(|_| random.u8(..)).collect();
                     let _ = peer.frame();
                     peer.raw(&bytes);
                     return;
                 }
-                peer.piece = 1 + random.below(200) as usize;
+                peer.piece = 1 + random.usize(..200);
                 if peer.welcome(5, Some(false)).is_none() {
                     return;
                 }
@@ -760,10 +759,10 @@ fn a_hostile_server_does_no_harm() {
                     frame.extend_from_slice(&[0; 12]);
                     frame.extend_from_slice(&body_of(op));
                     let mut frame = [&(frame.len() as u32).to_be_bytes()[..], &frame].concat();
-                    if random.below(4) == 0 {
-                        for _ in 0..=random.below(4) {
-                            let at = random.below(frame.len() as u64) as usize;
-                            frame[at] = random.below(256) as u8;
+                    if random.u64(..4) == 0 {
+                        for _ in 0..=random.u64(..4) {
+                            let at = random.usize(..frame.len());
+                            frame[at] = random.u8(..);
                         }
                     }
                     peer.raw(&frame);

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use oxkeeper_compat_tests::c_library::{
     Implementation, Threading, compile, compile_for_races, on, run_with_race_detector,
 };
-use oxkeeper_compat_tests::load::Random;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_testkit::{ChildGuard, rng};
 
 fn number(variable: &str, otherwise: u64) -> u64 {
     std::env::var(variable).ok().map_or(otherwise, |text| text.parse().expect("a number"))
@@ -39,22 +39,18 @@ fn run_during_kills(mut fire: Command, seconds: u64) {
     let handles = number("OXKEEPER_FIRE_HANDLES", 20);
     let options = Options::usual().line("maxClientCnxns", "0");
     let mut server = Server::start(Subject::Oxkeeper, &options);
-    let mut random = Random(number("OXKEEPER_SEED", 7));
+    let mut random = rng();
     // An unused port, so that the list always contains another server.
     fire.arg(format!("{},127.0.0.1:1", server.address()))
         .args([handles.to_string(), seconds.to_string()]);
-    let child = fire
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program runs");
+    let child =
+        ChildGuard::spawn(fire.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()));
     let over = Instant::now() + Duration::from_secs(seconds);
     let mut kills = 0;
     while Instant::now() < over {
-        std::thread::sleep(Duration::from_millis(200 + random.below(1500)));
+        std::thread::sleep(Duration::from_millis(200 + random.u64(..1500)));
         server.kill();
-        std::thread::sleep(Duration::from_millis(random.below(500)));
+        std::thread::sleep(Duration::from_millis(random.u64(..500)));
         server.spawn();
         server.wait_until_serving();
         kills += 1;

@@ -15,12 +15,13 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Plan, TIMEOUT, ours, run_cases};
-use oxkeeper_compat_tests::load::{Random, connect, header};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, POLL, Plan, ours, run_cases};
+use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::{Rng, Wait};
 
 fn plan() -> Plan {
     Plan { init_limit: 10, sync_limit: 4, ..Plan::new(&[ours(); 3], &[]).tick_ms(250) }
@@ -49,23 +50,16 @@ fn syncs() -> Syncs {
 fn ticks_to_commit(ensemble: &Ensemble, members: &BTreeSet<usize>, why: &str) -> f64 {
     let begun = Instant::now();
     let timeout = Duration::from_secs(2);
-    loop {
-        for index in members {
-            let attempt = || {
-                let mut connection = Connection::open(ensemble.address(*index)).ok()?;
-                connection.send(&Connect { timeout_ms: 4000, ..Connect::default() }.frame());
-                let connected = Connected::parse(&connection.receive(timeout).ok()?).ok()?;
-                connection.send(&request::set_data("/registers", Some(b"probe"), -1).frame(1));
-                let answer = header(&connection.receive(timeout).ok()?);
-                (connected.session != 0 && answer.2 == 0).then_some(())
-            };
-            if attempt().is_some() {
-                return begun.elapsed().as_secs_f64() * 1000.0 / f64::from(ensemble.plan.tick_ms);
-            }
-        }
-        assert!(begun.elapsed() < TIMEOUT, "no write is committed: {why}; {}", ensemble.modes());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let attempt = |index: &usize| {
+        let mut connection = Connection::open(ensemble.address(*index)).ok()?;
+        connection.send(&Connect { timeout_ms: 4000, ..Connect::default() }.frame());
+        let connected = Connected::parse(&connection.receive(timeout).ok()?).ok()?;
+        connection.send(&request::set_data("/registers", Some(b"probe"), -1).frame(1));
+        let answer = header(&connection.receive(timeout).ok()?);
+        (connected.session != 0 && answer.2 == 0).then_some(())
+    };
+    ensemble.wait_for(format!("a committed write: {why}"), || members.iter().find_map(attempt));
+    begun.elapsed().as_secs_f64() * 1000.0 / f64::from(ensemble.plan.tick_ms)
 }
 
 /// Checks the history and all trees after everything has been restored.
@@ -123,7 +117,7 @@ fn a_connected_majority_commits_whichever_links_are_cut() {
     ensemble.start_all();
     let load = RecordedLoad::begin(&ensemble.addresses(), &shape(1));
     let (mut slowest, mut late) = (0.0f64, Vec::new());
-    run_cases("lines cut", cases, 5, Duration::from_secs(40), |name, mask| {
+    run_cases("lines cut", cases, 12, |name, mask| {
         let cut = cut_of(mask);
         network.cut_only(&cut);
         let members: BTreeSet<usize> = Network::majorities(3, &cut).into_iter().flatten().collect();
@@ -159,8 +153,8 @@ fn a_connected_majority_commits_whichever_links_are_cut() {
 #[test]
 fn history_is_linearizable_under_random_disturbances() {
     let cases: Vec<(String, u64)> = (0..20).map(|seed| (format!("walk {seed}"), seed)).collect();
-    run_cases("chaos", cases, 1, Duration::from_secs(20), |name, seed| {
-        let mut random = Random(seed);
+    run_cases("chaos", cases, 2, |name, seed| {
+        let mut random = Rng::with_seed(seed);
         let mut network = Network::new(3);
         let plan = plan();
         let mut ensemble = Ensemble::at(&format!("chaos {name}"), &plan, network.site());
@@ -168,10 +162,10 @@ fn history_is_linearizable_under_random_disturbances() {
         let load = RecordedLoad::begin(&ensemble.addresses(), &shape(seed));
         let mut paused = BTreeSet::new();
         for _ in 0..12 {
-            let member = random.below(3) as usize;
-            let act = match random.below(8) {
+            let member = random.usize(..3);
+            let act = match random.u64(..8) {
                 0 | 1 => {
-                    let cut = cut_of(random.below(64));
+                    let cut = cut_of(random.u64(..64));
                     network.cut_only(&cut);
                     format!("cut [{}]", show(&cut))
                 }
@@ -197,7 +191,7 @@ fn history_is_linearizable_under_random_disturbances() {
                 }
             };
             println!("  {act}");
-            std::thread::sleep(Duration::from_millis(200 + random.below(2500)));
+            std::thread::sleep(Duration::from_millis(200 + random.u64(..2500)));
         }
         network.heal();
         paused.iter().for_each(|index| ensemble.resume(*index));
@@ -314,36 +308,27 @@ fn a_member_with_a_full_disk_does_not_stop_the_others() {
         load.wait_for(100, "the disk has space");
         disk.fill();
         let mark = ensemble.log_positions();
-        let begun = Instant::now();
-        // More than the preallocated space of any file.
-        let mut numbers = Random(5);
+        let mut numbers = 0..;
         let others: BTreeSet<usize> =
             ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
-        while !has_noticed(&mut ensemble, victim, &mark) {
-            write_nodes(&ensemble, &others, numbers.below(1 << 40));
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "the member does not report its full disk; {}",
-                ensemble.modes()
-            );
-        }
+        // Writes more than the preallocated space of any file.
+        let is_full = Wait::USUAL.holds(|| {
+            has_noticed(&mut ensemble, victim, &mark) || {
+                write_nodes(&ensemble, &others, numbers.next().expect("endless"));
+                false
+            }
+        });
+        assert!(is_full, "the member does not report its full disk; {}", ensemble.modes());
         load.wait_for(100, "one disk is full");
         ticks_to_commit(&ensemble, &others, "one disk is full");
         disk.make_room();
         // Java's server ends at once or at its next write; ours may recover by itself.
-        let begun = Instant::now();
-        let ended = loop {
-            let ended = ensemble.members[victim].server.ended();
-            if ended.is_some() || ensemble.mode(victim).is_some() {
-                break ended;
-            }
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "the member neither serves nor ends; {}",
-                ensemble.modes()
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        };
+        let mut ended = None;
+        let is_decided = POLL.holds(|| {
+            ended = ensemble.members[victim].server.ended();
+            ended.is_some() || ensemble.mode(victim).is_some()
+        });
+        assert!(is_decided, "the member neither serves nor ends; {}", ensemble.modes());
         println!(
             "  the server with the full disk led: {leads}; with space again it is {:?}, ended: \
              {ended:?}",

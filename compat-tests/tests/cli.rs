@@ -10,7 +10,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,6 +20,7 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
     workspace,
 };
+use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -126,16 +127,6 @@ impl Printed {
     }
 }
 
-/// A child process, killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Reads the lines of a stream on a thread.
 fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = mpsc::channel();
@@ -153,18 +144,13 @@ fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
 /// Sends a script to a program's input. `@until TEXT` waits for a line of output that begins with
 /// the text.
 fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
-    let mut child = Running(
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("start a command line"),
+    let mut child = ChildGuard::spawn(
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
     );
-    let mut input = child.0.stdin.take().expect("input");
+    let mut input = child.stdin.take().expect("input");
     let (out, err) = (
-        lines_of(child.0.stdout.take().expect("output")),
-        lines_of(child.0.stderr.take().expect("errors")),
+        lines_of(child.stdout.take().expect("output")),
+        lines_of(child.stderr.take().expect("errors")),
     );
     let end = Instant::now() + DEADLINE;
     let mut printed = Vec::new();
@@ -202,7 +188,7 @@ fn run_script(mut command: Command, script: &str, server: &str) -> Printed {
         }
     }
     let err: Vec<String> = err.iter().collect();
-    let code = child.0.wait().expect("wait").code();
+    let code = child.wait_for_exit().code();
     Printed::new(&printed.join("\n"), &err.join("\n"), code, server)
 }
 
@@ -263,18 +249,13 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
             let input: String =
                 lines.iter().map(|line| with_options(line).join("\t") + "\n").collect();
             let mut command = java("OneShots", Some(&directory.path));
-            let mut child = Running(
-                command
-                    .stdin(Stdio::piped())
-                    .stdout(Stdio::piped())
-                    .stderr(Stdio::piped())
-                    .spawn()
-                    .expect("java"),
+            let mut child = ChildGuard::spawn(
+                command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
             );
-            let mut stdin = child.0.stdin.take().expect("input");
+            let mut stdin = child.stdin.take().expect("input");
             let (out, err) = (
-                lines_of(child.0.stdout.take().expect("output")),
-                lines_of(child.0.stderr.take().expect("errors")),
+                lines_of(child.stdout.take().expect("output")),
+                lines_of(child.stderr.take().expect("errors")),
             );
             stdin.write_all(input.as_bytes()).expect("lines for java");
             drop(stdin);
@@ -558,11 +539,7 @@ fn the_reason_for_a_missing_session_is_named() {
     let mut ensemble = Ensemble::new("reasons", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
     ensemble.spawn(0);
     let lonely = ensemble.address(0).to_string();
-    let begun = Instant::now();
-    while TcpStream::connect(&lonely).is_err() {
-        assert!(begun.elapsed() < DEADLINE, "the member does not listen");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_for_ok("the port of the member", || TcpStream::connect(&lonely));
     for (address, reason) in [(web, "does not speak ZooKeeper"), (lonely, "is up, ")] {
         let output = Cli::Ours
             .command()
@@ -673,16 +650,10 @@ fn a_persistent_watch() {
     assert_eq!(run(&server, &["create", "/w"]).code, Some(0));
     let mut command = Cli::Ours.command();
     command.args(["-server", &host_port(&server), "--json", "watch", "-d", "-n", "4", "/w"]);
-    let mut child = Running(
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("start a watch"),
-    );
-    let lines = lines_of(child.0.stdout.take().expect("output"));
-    // Waits until the server counts the watch.
-    let end = Instant::now() + DEADLINE;
-    while !four_letters(&server, "wchs").contains("Total watches:1") {
-        assert!(Instant::now() < end, "nobody watches: {}", four_letters(&server, "wchs"));
-        thread::sleep(Duration::from_millis(20));
-    }
+    let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(Stdio::piped()));
+    let lines = lines_of(child.stdout.take().expect("output"));
+
+    server.wait_until("the watch", || four_letters(&server, "wchs").contains("Total watches:1"));
     for words in [
         &["set", "/w", "one"][..],
         &["create", "/w/a", "two"],
@@ -693,7 +664,7 @@ fn a_persistent_watch() {
         assert_eq!(run(&server, words).code, Some(0), "{words:?}");
     }
     let mut seen = Vec::new();
-    while let Ok(line) = lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
+    while let Ok(line) = lines.recv_timeout(DEADLINE) {
         let parts = ["event", "path"].map(|key| {
             line.split(&format!("\"{key}\":"))
                 .nth(1)
@@ -716,7 +687,7 @@ fn a_persistent_watch() {
             "\"NodeDeleted\" \"/w/a\""
         ]
     );
-    assert_eq!(child.0.wait().expect("wait").code(), Some(0));
+    assert_eq!(child.wait_for_exit().code(), Some(0));
 }
 
 fn four_letters(server: &Server, word: &str) -> String {
@@ -743,23 +714,21 @@ fn top_shows_two_servers() {
     // A client to be shown.
     let mut shell = Cli::Ours.command();
     shell.args(["-server", &host_port(&servers[0])]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut shell = Running(shell.spawn().expect("start a shell"));
-    let lines = lines_of(shell.0.stdout.take().expect("output"));
+    let mut shell = ChildGuard::spawn(&mut shell);
+    let lines = lines_of(shell.stdout.take().expect("output"));
     while !lines
         .recv_timeout(DEADLINE)
         .expect("the shell connects")
         .starts_with("WatchedEvent state:SyncConnected")
     {}
-    let mut input = shell.0.stdin.take().expect("input");
+    let mut input = shell.stdin.take().expect("input");
     input
         .write_all(
             format!("create /somewhere x\n{}delete /somewhere\n", "get /somewhere\n".repeat(50))
                 .as_bytes(),
         )
         .expect("a pipe");
-    let begun = Instant::now();
-    // Waits until the screen shows the change.
-    let (code, text) = loop {
+    let (code, text) = wait_for_ok("the change on the screen", || {
         let (code, text, _) = picture(&list);
         let rates: Vec<f64> =
             text.lines().rfind(|line| line.starts_with("/somewhere ")).map_or(Vec::new(), |line| {
@@ -767,10 +736,10 @@ fn top_shows_two_servers() {
             });
         if rates.len() == 2 && rates.iter().all(|rate| *rate > 0.0) {
             assert!(rates[0] > rates[1], "fifty reads and two writes: {text}");
-            break (code, text);
+            return Ok((code, text));
         }
-        assert!(begun.elapsed() < DEADLINE, "{text}");
-    };
+        Err(text)
+    });
     assert_eq!(code, Some(0), "{text}");
     assert!(text.starts_with("2 of 2 servers answer"), "{text}");
     for server in &servers {
@@ -840,15 +809,9 @@ fn lines_are_edited_on_a_terminal() {
     command
         .args(["--quiet", "--return", "--echo", "always", "--command", &program, "/dev/null"])
         .env("TERM", "xterm");
-    let mut child = Running(
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("script of util-linux starts"),
-    );
-    let mut input = child.0.stdin.take().expect("input");
-    let mut output = child.0.stdout.take().expect("output");
+    let mut child = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    let mut input = child.stdin.take().expect("input");
+    let mut output = child.stdout.take().expect("output");
     let (sender, chunks) = mpsc::channel();
     thread::spawn(move || {
         let mut buffer = [0; 4096];
@@ -882,5 +845,5 @@ fn lines_are_edited_on_a_terminal() {
     until("Node does not exist: /none");
     until("(CONNECTED) 4] ");
     input.write_all(b"\x04").expect("type");
-    assert_eq!(child.0.wait().expect("wait").code(), Some(1));
+    assert_eq!(child.wait_for_exit().code(), Some(1));
 }

@@ -13,15 +13,14 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::subject::free_port;
+use oxkeeper_testkit::{ChildGuard, TemporaryDirectory, Wait};
 
-/// Time limit for a server to start or stop.
-const SERVER_DEADLINE: Duration = Duration::from_secs(60);
 /// Time limit of a client program.
 const CLIENT_DEADLINE: Duration = Duration::from_secs(180);
 
@@ -114,53 +113,10 @@ fn oxkeeper() -> PathBuf {
     path
 }
 
-/// A temporary directory, deleted when dropped.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new(name: &str) -> Self {
-        let path =
-            std::env::temp_dir().join(format!("oxkeeper-clients-{}-{name}", std::process::id()));
-        fs::create_dir_all(&path).expect("scratch directory");
-        Self(path)
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-/// A child process, killed when dropped.
-struct Running(Child);
-
-impl Running {
-    /// Sends SIGTERM, then SIGKILL if the process does not end in time.
-    fn stop(&mut self) {
-        let pid = self.0.id().to_string();
-        let _ = Command::new("kill").args(["-TERM", &pid]).status();
-        let end = Instant::now() + SERVER_DEADLINE;
-        while Instant::now() < end {
-            if self.0.try_wait().expect("wait for a child").is_some() {
-                return;
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-        self.kill();
-        panic!("a server did not stop on SIGTERM");
-    }
-
-    fn kill(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.kill();
-    }
+/// Sends SIGTERM and waits until the process has ended.
+fn terminate(mut child: ChildGuard) {
+    let _ = Command::new("kill").args(["-TERM", &child.id().to_string()]).status();
+    child.wait_for_exit();
 }
 
 /// A server on one data directory, which can be restarted.
@@ -168,21 +124,21 @@ struct Server {
     subject: Subject,
     port: u16,
     log: PathBuf,
-    running: Option<Running>,
-    scratch: Scratch,
+    running: Option<ChildGuard>,
+    scratch: TemporaryDirectory,
 }
 
 impl Server {
     fn new(subject: Subject, name: &str) -> Self {
-        let scratch = Scratch::new(&format!("{name}-{subject:?}"));
+        let scratch = TemporaryDirectory::new();
         let port = free_port();
-        let data = scratch.0.join("data");
+        let data = scratch.path.join("data");
         let config = format!(
             "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\ntickTime=500\n\
              maxSessionTimeout=60000\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
             data.display()
         );
-        fs::write(scratch.0.join("zoo.cfg"), config).expect("zoo.cfg");
+        fs::write(scratch.path.join("zoo.cfg"), config).expect("zoo.cfg");
         let log = out().join(format!("{name}.{subject:?}.server.log"));
         let _ = fs::remove_file(&log);
         let mut server = Self { subject, port, log, running: None, scratch };
@@ -197,32 +153,23 @@ impl Server {
     fn start(&mut self) {
         assert!(self.running.is_none(), "started twice");
         let log = File::options().create(true).append(true).open(&self.log).expect("server log");
-        let mut command = self.subject.command(&self.scratch.0.join("zoo.cfg"));
+        let mut command = self.subject.command(&self.scratch.path.join("zoo.cfg"));
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("server log")).stderr(log);
-        let mut running =
-            Running(command.current_dir(&self.scratch.0).spawn().expect("start a server"));
-        let end = Instant::now() + SERVER_DEADLINE;
-        while !four_letters(self.port, "srvr")
-            .is_ok_and(|answer| answer.contains("Mode: standalone"))
-        {
-            if let Some(status) = running.0.try_wait().expect("wait for a server") {
+        let mut running = ChildGuard::spawn(command.current_dir(&self.scratch.path));
+        // Polls slowly: a Java server that is queried during its start sometimes leaves another
+        // connection unanswered.
+        let what = format!("an answer of {:?}; see {}", self.subject, self.log.display());
+        Wait::USUAL.every(Duration::from_secs(1)).until(what, || {
+            if let Some(status) = running.try_wait().expect("wait for a server") {
                 panic!("{:?} ended with {status}; see {}", self.subject, self.log.display());
             }
-            assert!(
-                Instant::now() < end,
-                "{:?} does not answer; see {}",
-                self.subject,
-                self.log.display()
-            );
-            // Polls slowly: a Java server that is queried during its start sometimes leaves another
-            // connection unanswered.
-            thread::sleep(Duration::from_millis(1_000));
-        }
+            four_letters(self.port, "srvr").is_ok_and(|answer| answer.contains("Mode: standalone"))
+        });
         self.running = Some(running);
     }
 
     fn stop(&mut self) {
-        self.running.take().expect("stopped twice").stop();
+        terminate(self.running.take().expect("stopped twice"));
     }
 
     fn execute(&mut self, command: &str) {
@@ -262,9 +209,9 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(File::create(&log).expect("client log"));
-    let mut child = Running(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
-    let mut answers = child.0.stdin.take().expect("input of a client");
-    let output = child.0.stdout.take().expect("output of a client");
+    let mut child = ChildGuard::spawn(&mut command);
+    let mut answers = child.stdin.take().expect("input of a client");
+    let output = child.stdout.take().expect("output of a client");
     let (sender, lines) = mpsc::channel();
     let reader = thread::spawn(move || {
         for line in BufReader::new(output).split(b'\n') {
@@ -297,7 +244,7 @@ fn converse(mut command: Command, server: &mut Server, name: &str) -> String {
         }
     }
     reader.join().expect("reader of a client");
-    let status = child.0.wait().expect("wait for a client");
+    let status = child.wait().expect("wait for a client");
     keep(name, server.subject, &transcript);
     assert!(
         status.success(),
@@ -512,9 +459,9 @@ fn dialogue(
     paced: bool,
 ) -> Vec<String> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
-    let mut child = Running(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
-    let mut input = child.0.stdin.take().expect("input of a client");
-    let output = child.0.stdout.take().expect("output of a client");
+    let mut child = ChildGuard::spawn(&mut command);
+    let mut input = child.stdin.take().expect("input of a client");
+    let output = child.stdout.take().expect("output of a client");
     let (sender, lines) = mpsc::channel();
     let reader = thread::spawn(move || {
         for line in BufReader::new(output).split(b'\n') {
@@ -574,7 +521,7 @@ fn dialogue(
         }
     }
     reader.join().expect("reader of a client");
-    let status = child.0.wait().expect("wait for a client");
+    let status = child.wait().expect("wait for a client");
     printed.push(format!("exit code {:?}", status.code()));
     let mut lines: Vec<String> = printed.iter().map(|line| masked(line, server)).collect();
     lines.retain(|line| !line.is_empty() && !line.starts_with("SLF4J"));

@@ -14,6 +14,7 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, workspace,
 };
 use oxkeeper_compat_tests::wire::{acl, op, request};
+use oxkeeper_testkit::SetOnDrop;
 
 fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
@@ -79,6 +80,7 @@ fn the_console_works_in_a_browser() {
     assert!(!client.is_lost());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
+        let _done = SetOnDrop(&done);
         scope.spawn(|| {
             let mut load = Conversation::begin(server.address());
             load.connect("load");
@@ -90,10 +92,7 @@ fn the_console_works_in_a_browser() {
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
-        let looked =
-            std::panic::catch_unwind(|| look("alone", &format!("http://127.0.0.1:{port}")));
-        done.store(true, Ordering::Relaxed);
-        looked.expect("the console works");
+        look("alone", &format!("http://127.0.0.1:{port}"));
     });
 }
 

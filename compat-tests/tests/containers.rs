@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::fs::{chown, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     TemporaryDirectory, free_port, oxkeeper_program, target_directory, workspace,
 };
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// User of the image's server.
 const USER: u32 = 1000;
@@ -65,7 +66,7 @@ struct Member {
     /// On loopback.
     address: String,
     home: PathBuf,
-    child: Option<Child>,
+    child: Option<ChildGuard>,
 }
 
 /// The members of one manifest, in a namespace that ends with the value.
@@ -184,8 +185,7 @@ impl Members {
             File::options().create(true).append(true).open(home.join("log")).expect("writable");
         let mut command =
             self.command(index, &["docker-entrypoint.sh", "zkServer.sh", "start-foreground"]);
-        let child =
-            command.stdout(log.try_clone().expect("a file")).stderr(log).spawn().expect("ip runs");
+        let child = ChildGuard::spawn(command.stdout(log.try_clone().expect("a file")).stderr(log));
         self.members[index].child = Some(child);
     }
 
@@ -193,7 +193,7 @@ impl Members {
     fn stop(&mut self, index: usize) {
         let mut child = self.members[index].child.take().expect("started");
         must(Command::new("kill").args(["-TERM", &child.id().to_string()]));
-        assert!(child.wait().expect("waitable").success(), "{}", self.log(index));
+        assert!(child.wait_for_exit().success(), "{}", self.log(index));
     }
 
     fn log(&self, index: usize) -> String {
@@ -217,25 +217,16 @@ impl Members {
     /// Waits until the members from `first` on, as far as they were started, answer a probe with
     /// 200.
     fn wait_for(&mut self, path: &str, first: usize) {
-        let begun = Instant::now();
         for index in (first..self.members.len())
             .filter(|index| self.members[*index].child.is_some())
             .collect::<Vec<_>>()
         {
-            while self.get(index, 8080, path).is_none_or(|answer| answer.status != 200) {
-                let ended = self.members[index]
-                    .child
-                    .as_mut()
-                    .expect("started")
-                    .try_wait()
-                    .expect("waitable");
-                assert!(
-                    ended.is_none() && begun.elapsed() < Duration::from_secs(90),
-                    "{path}, {ended:?}: {}",
-                    self.log(index)
-                );
-                std::thread::sleep(Duration::from_millis(100));
-            }
+            let answers = Wait::USUAL.every(Duration::from_millis(100)).holds(|| {
+                let is_running = self.members[index].child.as_mut().expect("started").is_running();
+                assert!(is_running, "it has ended before {path}: {}", self.log(index));
+                self.get(index, 8080, path).is_some_and(|answer| answer.status == 200)
+            });
+            assert!(answers, "{path}: {}", self.log(index));
         }
     }
 
@@ -271,10 +262,7 @@ impl Members {
 
 impl Drop for Members {
     fn drop(&mut self) {
-        for child in self.members.iter_mut().filter_map(|member| member.child.as_mut()) {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.members.clear();
         let _ = Command::new("ip").args(["netns", "del", &self.namespace]).output();
     }
 }
@@ -414,26 +402,16 @@ impl Protected {
 
     /// Runs the container until `with` returns.
     fn serving(&self, with: impl FnOnce(&str)) {
-        let mut child = self
-            .command(&["docker-entrypoint.sh"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("it runs");
-        let begun = Instant::now();
-        let mut status = String::new();
-        while !status.contains("Mode: standalone") {
-            let ended = child.try_wait().expect("waitable");
-            assert!(
-                ended.is_none() && begun.elapsed() < Duration::from_secs(60),
-                "{ended:?}: {status}"
-            );
-            std::thread::sleep(Duration::from_millis(100));
-            status = self.text(&["zkServer.sh", "status"]);
-        }
+        let mut command = self.command(&["docker-entrypoint.sh"]);
+        let mut child = ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()));
+        let status = Wait::USUAL.every(Duration::from_millis(100)).for_ok("a mode", || {
+            let status = self.text(&["zkServer.sh", "status"]);
+            assert!(child.is_running(), "the container has ended: {status}");
+            if status.contains("Mode: standalone") { Ok(status) } else { Err(status) }
+        });
         with(&status);
         must(Command::new("kill").args(["-TERM", &child.id().to_string()]));
-        assert!(child.wait().expect("waitable").success());
+        assert!(child.wait_for_exit().success());
     }
 }
 
@@ -574,7 +552,7 @@ struct ApiServer {
     programs: PathBuf,
     directory: TemporaryDirectory,
     port: u16,
-    children: Vec<Child>,
+    children: Vec<ChildGuard>,
 }
 
 impl ApiServer {
@@ -633,14 +611,14 @@ impl ApiServer {
                 .stdin(Stdio::null())
                 .stdout(log.try_clone().expect("a file"))
                 .stderr(log);
-            server.children.push(command.spawn().expect("it runs"));
+            server.children.push(ChildGuard::spawn(command));
         }
-        let begun = Instant::now();
-        while !server.kubectl(&["get", "--raw", "/readyz"]).status.success() {
-            let log = fs::read_to_string(file("kube-apiserver.log")).unwrap_or_default();
-            assert!(begun.elapsed() < Duration::from_secs(180), "{log}");
-            std::thread::sleep(Duration::from_millis(500));
-        }
+        let wait = Wait::USUAL.within(Duration::from_secs(180)).every(Duration::from_millis(500));
+        assert!(
+            wait.holds(|| server.kubectl(&["get", "--raw", "/readyz"]).status.success()),
+            "{}",
+            fs::read_to_string(file("kube-apiserver.log")).unwrap_or_default()
+        );
         Some(server)
     }
 
@@ -657,10 +635,8 @@ impl ApiServer {
 
 impl Drop for ApiServer {
     fn drop(&mut self) {
-        for child in self.children.iter_mut().rev() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // The API server ends before its database.
+        while self.children.pop().is_some() {}
     }
 }
 

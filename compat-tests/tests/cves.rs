@@ -10,12 +10,11 @@ use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
+use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 
 const NO_AUTH: i32 = -102;
 /// The digest id of `u` with the password `p`.
 const HASHED: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
-/// Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a script on both servers, checks each transcript, and compares them.
 fn on_both(
@@ -419,12 +418,14 @@ fn a_slow_handshake_has_an_absolute_deadline() {
         connection.send(beginning);
         let start = Instant::now();
         // Sends a byte after each silence, much more often than the deadline.
-        while connection.receive(Duration::from_millis(50)) != Err(ReceiveError::Closed) {
-            assert!(start.elapsed() < TIMEOUT, "{beginning:?} keeps a connection open");
+        wait_until(format!("the close after {beginning:?}"), || {
+            let is_closed =
+                connection.receive(Duration::from_millis(50)) == Err(ReceiveError::Closed);
             if beginning != b"stmk" || start.elapsed() < Duration::from_millis(300) {
                 connection.send(&[0]);
             }
-        }
+            is_closed
+        });
     }
 }
 
@@ -447,26 +448,17 @@ fn limits_on_connections_are_those_of_java() {
             };
             // The connection of the readiness check may still be open.
             let mut kept = Vec::new();
-            let start = Instant::now();
-            while kept.len() < served {
-                match connect() {
-                    Ok(connection) => kept.push(connection),
-                    Err(_) => assert!(
-                        start.elapsed() < TIMEOUT,
-                        "{subject} serves only {} of {served}",
-                        kept.len()
-                    ),
-                }
-            }
+            let is_full = Wait::USUAL.every(Duration::ZERO).holds(|| {
+                kept.extend(connect());
+                kept.len() == served
+            });
+            assert!(is_full, "{subject} serves only {} of {served}", kept.len());
             assert!(
                 matches!(connect(), Err(ReceiveError::Closed)),
                 "{subject} serves more than {served}"
             );
             kept.pop();
-            let start = Instant::now();
-            while connect().is_err() {
-                assert!(start.elapsed() < TIMEOUT, "{subject}: a closed connection still counts");
-            }
+            server.wait_until("the place of a closed connection", || connect().is_ok());
         }
     }
 }

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::load::{Random, ReadSession};
+use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory,
 };
 use oxkeeper_compat_tests::wire::{Reader, op, request};
+use oxkeeper_testkit::rng;
 
 /// Nodes created by each of the server's two runs.
 const NODES: usize = 40;
@@ -60,15 +60,9 @@ fn make(directory: &Path) {
     server.terminate();
     server.restart();
     fill(&server, NODES);
-    let begun = Instant::now();
-    while files(directory).iter().filter(|(name, _)| name.starts_with("snapshot.")).count() < 2 {
-        assert!(
-            begun.elapsed() < Duration::from_secs(60),
-            "no second snapshot: {}",
-            server.log_tail()
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    server.wait_until("a second snapshot", || {
+        files(directory).iter().filter(|(name, _)| name.starts_with("snapshot.")).count() >= 2
+    });
     server.kill();
 }
 
@@ -154,15 +148,14 @@ fn damage_never_leads_to_a_wrong_tree() {
         |name: &str| name.strip_prefix("log.").and_then(|zxid| i64::from_str_radix(zxid, 16).ok());
     let last_log = files.iter().filter_map(|(name, _)| zxid(name)).max().expect("a log");
     let last_log = format!("log.{last_log:x}");
-    let mut random =
-        Random(std::env::var("OXKEEPER_SEED").map_or(1, |seed| seed.parse().expect("a number")));
+    let mut random = rng();
     let places =
         std::env::var("OXKEEPER_PLACES").map_or(PLACES, |places| places.parse().expect("a number"));
     let (mut whole, mut refused, mut shorter) = (0, 0, 0);
     for (name, used) in &files {
         for _ in 0..places {
-            let at = random.below(*used as u64) as usize;
-            for kind in [Damage::Flip(random.below(8) as u8), Damage::Zero, Damage::Truncate] {
+            let at = random.usize(..*used);
+            for kind in [Damage::Flip(random.u8(..8)), Damage::Zero, Damage::Truncate] {
                 match outcome(&base.path, name, at, kind) {
                     None => refused += 1,
                     Some(count) if count == 2 * NODES => whole += 1,
@@ -205,11 +198,9 @@ fn a_snapshot_replaces_logs_removed_from_a_running_server() {
             fs::remove_file(directory.path.join("data/version-2").join(name)).expect("removed");
         }
     }
-    let begun = Instant::now();
-    while !files(&directory.path).iter().any(|(name, _)| name.starts_with("snapshot.")) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no snapshot: {}", server.log_tail());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    server.wait_until("a snapshot", || {
+        files(&directory.path).iter().any(|(name, _)| name.starts_with("snapshot."))
+    });
     server.kill();
     server.restart();
     assert_eq!(tree(&server).len(), NODES);

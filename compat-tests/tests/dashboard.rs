@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, workspace,
 };
+use oxkeeper_testkit::ChildGuard;
 
 /// What Prometheus itself makes.
 const OF_PROMETHEUS: &[&str] = &["up", "ALERTS"];
@@ -125,7 +126,8 @@ fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
     );
     let directory = TemporaryDirectory::new();
     let (servers, ports) = ensemble(&directory);
-    let mut load = Command::new(oxkeeper_program())
+    let mut command = Command::new(oxkeeper_program());
+    command
         .args([
             "bench",
             "load",
@@ -137,13 +139,12 @@ fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
             "120",
         ])
         .args(["--sessions", "4", "--outstanding", "16"])
-        .stdout(Stdio::null())
-        .spawn()
-        .expect("the program is built");
+        .stdout(Stdio::null());
+    let load = ChildGuard::spawn(&mut command);
     let mut present = BTreeSet::new();
     let mut fed = BTreeSet::new();
-    let begun = Instant::now();
-    while !fed.is_superset(&drawn) && begun.elapsed() < Duration::from_secs(90) {
+    // The assertions below name what is missing.
+    let _ = POLL.holds(|| {
         for port in &ports {
             for (name, value) in values(&http::get(*port, "/metrics").expect("an answer").text()) {
                 if value > 0.0 {
@@ -152,10 +153,9 @@ fn metrics_of_the_dashboard_and_the_alerts_are_fed() {
                 present.insert(name);
             }
         }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    let _ = load.kill();
-    let _ = load.wait();
+        fed.is_superset(&drawn)
+    });
+    drop(load);
     assert_eq!(
         watched.difference(&present).collect::<Vec<_>>(),
         Vec::<&String>::new(),

@@ -18,6 +18,8 @@ use oxkeeper_proto::records::Stat;
 
 /// Time limit that only a failing test reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The type of the event that a setData triggers.
+const NODE_DATA_CHANGED: i32 = 3;
 
 const SUBJECTS: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
@@ -575,7 +577,7 @@ fn run_during_kills(address: &str, number: usize, is_over: &AtomicBool) -> [usiz
             }
         }
         // A setData without a reply may or may not have triggered the watch.
-        while next(&events).kind != 3 {}
+        while next(&events).kind != NODE_DATA_CHANGED {}
         reported += 1;
         while events.try_recv().is_ok() {}
     }

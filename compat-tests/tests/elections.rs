@@ -7,14 +7,13 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_server::peers::election_links::ElectionLinks;
+use oxkeeper_testkit::{TIMEOUT, Wait};
 use oxkeeper_zab::{Candidate, Election, ElectionOutput, PeerState, Sid};
 use std::fs;
 use std::io::Read;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-/// Time limit of the Java servers. Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(90);
 /// Type of the first packet on a quorum port.
 const FOLLOWER_INFO: i32 = 11;
 
@@ -121,15 +120,17 @@ impl Voter {
 
     /// Runs the election and returns the voter's state, the leader, and the epoch of the vote.
     fn elect(&mut self) -> (PeerState, i64, i64) {
-        let begin = Instant::now();
-        loop {
-            if let Some(ElectionOutput::Elected { state, leader, peer_epoch, .. }) = self.turn() {
-                return (state, leader.0, peer_epoch);
+        TURNS.for_ok("an election", || match self.turn() {
+            Some(ElectionOutput::Elected { state, leader, peer_epoch, .. }) => {
+                Ok((state, leader.0, peer_epoch))
             }
-            assert!(begin.elapsed() < TIMEOUT, "no leader is elected: {:?}", self.election.vote());
-        }
+            _ => Err(format!("{:?}", self.election.vote())),
+        })
     }
 }
+
+/// A wait without pauses, since each turn of the voter blocks in its poll.
+const TURNS: Wait = Wait::USUAL.every(Duration::ZERO);
 
 const EMPTY: Candidate = Candidate { zxid: 0, epoch: 0, has_gap: false };
 
@@ -165,14 +166,9 @@ fn is_elected(subject: Subject, sid: i64, candidate: Candidate) {
     let servers: Vec<Server> =
         (1..=3).filter(|other| *other != sid).map(|other| ensemble.java(subject, other)).collect();
     assert_eq!(voter.elect(), (PeerState::Leading, sid, candidate.epoch));
-    let begin = Instant::now();
-    let (mut follower, _) = loop {
-        if let Ok(accepted) = followers.accept() {
-            break accepted;
-        }
-        voter.turn();
-        assert!(begin.elapsed() < TIMEOUT, "no server follows: {}", servers[0].log_tail());
-    };
+    let accepted = TURNS.poll(|| followers.accept().inspect_err(|_| _ = voter.turn()));
+    let (mut follower, _) =
+        accepted.unwrap_or_else(|_| panic!("no server follows: {}", servers[0].log_tail()));
     follower.set_nonblocking(false).expect("blocking");
     follower.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let mut kind = [0; 4];

@@ -7,6 +7,7 @@ use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::TIMEOUT;
 
 /// Creates sessions, watches, ephemerals, and more than 128 transactions to report.
 fn history(client: &mut Conversation) {
@@ -71,7 +72,7 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
     connection.send(b"ru");
     std::thread::sleep(std::time::Duration::from_millis(100));
     connection.send(b"ok");
-    let _ = connection.receive(std::time::Duration::from_secs(3));
+    let _ = connection.receive(TIMEOUT);
     answers.insert(
         "a word in two pieces".to_owned(),
         vec![connection.leftover().escape_ascii().to_string()],

@@ -2,53 +2,19 @@
 //! write is lost, even if the server is killed and restarted in this state, and it recovers by
 //! itself when there is space again.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
 
-use oxkeeper_compat_tests::load::{Load, ReadSession, connect, header};
+use oxkeeper_compat_tests::load::{Load, ReadSession, connect, header, wait_for_replies};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::TIMEOUT;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const NO_SPACE: &str = "No space left for the transaction log";
 
-fn wait_for(progress: &AtomicU64, replies: u64) {
-    let begun = Instant::now();
-    while progress.load(Ordering::Relaxed) < replies {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "{} replies of {replies}",
-            progress.load(Ordering::Relaxed)
-        );
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
-
-fn wait_until_writable(server: &Server) {
-    let begun = Instant::now();
-    while connect(server.address(), None, 1000).is_none() {
-        assert!(begun.elapsed() < TIMEOUT, "does not recover:\n{}", server.log_tail());
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-fn count(log: &Path, text: &str) -> usize {
-    fs::read_to_string(log).expect("log").lines().filter(|line| line.contains(text)).count()
-}
-
-fn wait_for_lines(server: &Server, text: &str, lines: usize) {
-    let begun = Instant::now();
-    while count(&server.log_path(), text) < lines {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "the server does not log {text:?}:\n{}",
-            server.log_tail()
-        );
-        std::thread::sleep(Duration::from_millis(5));
-    }
+fn count(server: &Server, text: &str) -> usize {
+    server.log().lines().filter(|line| line.contains(text)).count()
 }
 
 /// Makes every snapshot larger than the space that a restart gains when it cuts the log's prepared
@@ -75,15 +41,15 @@ fn a_full_disk_stops_only_writes() {
     create_large_node(address);
     let mut session = ReadSession::open(address);
     let mut load = Load::new(4, 16, 31);
-    load.run(address, |progress| wait_for(progress, 1000));
+    load.run(address, |progress| wait_for_replies(progress, 1000));
     load.verify_with(&mut session);
 
     for round in 1..=3 {
         let refused = load.refused();
         load.run(address, |progress| {
             disk.fill();
-            wait_for_lines(&server, "No space left for the transaction log", round);
-            wait_for(progress, progress.load(Ordering::Relaxed) + 300);
+            server.wait_until("a refusal", || count(&server, NO_SPACE) >= round);
+            wait_for_replies(progress, progress.load(Ordering::Relaxed) + 300);
         });
         assert!(load.refused() > refused, "round {round}: no write was refused");
         // Reads continue and return exactly the acknowledged writes.
@@ -95,17 +61,13 @@ fn a_full_disk_stops_only_writes() {
             session.reopen(address);
             load.verify_with(&mut session);
             // The snapshot at the start fails, but the server runs.
-            wait_for_lines(&server, "could not be written, the log is kept", 1);
+            server.wait_for_log("could not be written, the log is kept");
         }
-        assert_eq!(
-            count(&server.log_path(), "No space left for the transaction log"),
-            round,
-            "one log line for all writes"
-        );
+        assert_eq!(count(&server, NO_SPACE), round, "one log line for all writes");
         disk.make_room();
-        wait_until_writable(&server);
+        server.wait_until("the recovery", || connect(address, None, 1000).is_some());
         let acknowledged = load.acknowledged();
-        load.run(address, |progress| wait_for(progress, 1000));
+        load.run(address, |progress| wait_for_replies(progress, 1000));
         assert!(load.acknowledged() > acknowledged + 500, "writes succeed again");
         load.verify_with(&mut session);
     }

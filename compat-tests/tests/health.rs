@@ -2,7 +2,7 @@
 //! words, the probes, the metrics, the tools, the console, the log and the status of the service.
 //! Each table is one sickness. Partitions, full disks and slow syncs need root.
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::connect;
@@ -11,13 +11,14 @@ use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
 };
+use oxkeeper_testkit::Wait;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Where people and programs look.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -135,19 +136,18 @@ impl Patient {
 
     /// Waits until every door says what the table demands.
     fn expect(&self, what: &str, table: Table, mut meanwhile: impl FnMut()) {
-        let begun = Instant::now();
         for (door, text) in table {
-            let mut said = self.says(*door);
-            while !said.contains(text) {
-                assert!(
-                    begun.elapsed() < TIMEOUT,
-                    "{}: {what}: {door:?} does not say {text:?} but:\n{said}\n{}",
-                    self.name,
-                    self.says(Hlth)
-                );
-                std::thread::sleep(Duration::from_millis(100));
+            let outcome = Wait::USUAL.every(Duration::from_millis(100)).poll(|| {
+                let said = self.says(*door);
+                if said.contains(text) {
+                    return Ok(());
+                }
                 meanwhile();
-                said = self.says(*door);
+                Err(said)
+            });
+            if let Err(said) = outcome {
+                let (name, health) = (&self.name, self.says(Hlth));
+                panic!("{name}: {what}: {door:?} does not say {text:?} but:\n{said}\n{health}");
             }
         }
     }
@@ -415,13 +415,11 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
     ensemble.spawn(0);
     let address = ensemble.address(0);
     let admin = SocketAddr::new(address.ip(), 8080);
-    let begun = Instant::now();
-    while http::get_at(admin, "/commands/ruok").is_err()
-        || !four_letter(address, b"srvr").is_ok_and(|text| text.contains("not currently serving"))
-    {
-        assert!(begun.elapsed() < TIMEOUT, "{subject} does not start");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    Wait::USUAL.every(Duration::from_millis(200)).until(format!("the start of {subject}"), || {
+        http::get_at(admin, "/commands/ruok").is_ok()
+            && four_letter(address, b"srvr")
+                .is_ok_and(|text| text.contains("not currently serving"))
+    });
     let mut answers: BTreeMap<String, Vec<String>> = WORDS
         .iter()
         .map(|(word, shape)| {

@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours, run_fixed_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_testkit::{TIMEOUT, Wait};
 
 const FOLLOWER: usize = 0;
 const LEADER: usize = 2;
@@ -112,16 +113,10 @@ fn small_write() -> Request {
 
 /// Writes through a member as soon as that is possible, and returns the epoch of the write.
 fn epoch_of_write(address: SocketAddr) -> i64 {
-    let begun = Instant::now();
-    loop {
-        if let Some(mut session) = try_open(address)
-            && session.try_ask(&[small_write()]).is_some_and(|replies| replies[0].0 == 0)
-        {
-            return session.zxid >> 32;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{address} carries out no write");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    POLL.for_some(format!("a write through {address}"), || {
+        let mut session = try_open(address)?;
+        (session.try_ask(&[small_write()])?[0].0 == 0).then_some(session.zxid >> 32)
+    })
 }
 
 /// Writes through each member, which waits until it has applied all earlier writes. Returns the
@@ -243,11 +238,8 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
         if !by_expiry {
             send_to_all(&mut owners, request::bare(op::CLOSE_SESSION).frame(2));
         }
-        let begun = Instant::now();
-        while ephemerals() != Some(0) {
-            assert!(begun.elapsed() < TIMEOUT, "{:?} ephemerals stay", ephemerals());
-            std::thread::sleep(Duration::from_millis(200));
-        }
+        let wait = Wait::USUAL.every(Duration::from_millis(200));
+        assert!(wait.holds(|| ephemerals() == Some(0)), "{:?} ephemerals stay", ephemerals());
         true
     });
 }

@@ -2,11 +2,10 @@
 //! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
 //! the rules.
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use std::fs;
-use std::time::{Duration, Instant};
 
 fn three(name: &str, subject: Subject) -> Ensemble {
     Ensemble::new(name, &Plan::new(&[subject; 3], &[]))
@@ -26,20 +25,10 @@ fn stop(ensemble: &mut Ensemble, members: &[usize]) {
 
 /// Waits until a member has logged one of these texts.
 fn wait_for_log(ensemble: &Ensemble, index: usize, words: &[&str]) {
-    let begun = Instant::now();
-    loop {
-        let log = fs::read_to_string(ensemble.members[index].server.log_path()).unwrap_or_default();
-        if words.iter().any(|words| log.contains(words)) {
-            return;
-        }
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "server {} has not logged {words:?}: {}",
-            index + 1,
-            ensemble.modes()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    ensemble.wait_until(format!("{words:?} in the log of server {}", index + 1), || {
+        let log = ensemble.members[index].server.log();
+        words.iter().any(|words| log.contains(words))
+    });
 }
 
 #[test]

@@ -5,14 +5,13 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, ours, tree_of};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, free_port, target_directory};
 use oxkeeper_compat_tests::tools::run;
+use oxkeeper_testkit::ChildGuard;
 
-const TIMEOUT: Duration = Duration::from_secs(90);
 /// Short, so that a dead broker is detected soon.
 const SESSION_TIMEOUT_MS: u32 = 6_000;
 const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.log4j.\
@@ -23,14 +22,7 @@ const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.
 struct Broker {
     id: usize,
     port: u16,
-    child: Child,
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+    _child: ChildGuard,
 }
 
 /// Two brokers and the number of written messages.
@@ -103,7 +95,7 @@ impl Kafka {
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a descriptor"))
             .stderr(log);
-        self.brokers.push(Broker { id, port, child: command.spawn().expect("java runs") });
+        self.brokers.push(Broker { id, port, _child: ChildGuard::spawn(&mut command) });
     }
 
     fn tool(&self, class: &str, arguments: &[&str], input: &str) -> String {
@@ -170,21 +162,13 @@ fn presence(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
     tree_of(address).remove(&format!("/kafka/brokers/ids/{id}"))
 }
 
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < TIMEOUT, "{what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 #[test]
 #[ignore = "waits for cargo xtask soak: two brokers, and a JVM for each command"]
 fn brokers_survive_the_replacement_of_their_ensemble() {
     let mut ensemble = Ensemble::new("under Kafka", &Plan::new(&[Subject::Java38; 3], &[]));
     ensemble.start_all();
     let mut kafka = Kafka::start(&ensemble.addresses());
-    wait_until("both brokers are registered", || {
+    POLL.until("the registration of both brokers", || {
         (1..=2).all(|id| presence(ensemble.address(0), id).is_some())
     });
     let brokers = [1, 2].map(|id| presence(ensemble.address(0), id));
@@ -224,11 +208,15 @@ fn brokers_survive_the_replacement_of_their_ensemble() {
     let id = if controller.contains("\"brokerid\":1") { 1 } else { 2 };
     let gone = kafka.brokers.iter().position(|broker| broker.id == id).expect("it runs");
     let port = kafka.brokers.remove(gone).port;
-    wait_until("the controller's session ends", || presence(ensemble.address(1), id).is_none());
+    POLL.until("the end of the controller's session", || {
+        presence(ensemble.address(1), id).is_none()
+    });
     kafka.write(1000);
     kafka.make_topic("with-one-broker");
     kafka.spawn(id, port);
-    wait_until("the broker is registered again", || presence(ensemble.address(2), id).is_some());
+    POLL.until("the new registration of the broker", || {
+        presence(ensemble.address(2), id).is_some()
+    });
     kafka.make_topic("with-both-brokers");
     kafka.write(1000);
     assert_eq!(kafka.read(), (0..kafka.written).collect::<Vec<_>>(), "each message once");

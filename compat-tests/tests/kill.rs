@@ -7,16 +7,15 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use oxkeeper_compat_tests::load::{Load, Random};
+use oxkeeper_compat_tests::load::{Load, wait_for_replies};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_testkit::{Wait, rng, seed};
 
 const CLIENTS: usize = 6;
 const DEPTH: usize = 32;
-/// Time limit for progress of the load.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable)
@@ -26,19 +25,6 @@ fn number(variable: &str, default: u64) -> u64 {
 /// Short logs and many snapshots, so that kills hit all of them.
 fn options() -> Options {
     Options::usual().line("forceSync", "yes").line("preAllocSize", "64").line("snapCount", "500")
-}
-
-/// Waits until the load has this number of replies.
-fn wait_for(progress: &AtomicU64, replies: u64) {
-    let begun = Instant::now();
-    while progress.load(Ordering::Relaxed) < replies {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "{} replies of {replies}",
-            progress.load(Ordering::Relaxed)
-        );
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }
 
 fn send_signal(server: &Server, name: &str) {
@@ -61,7 +47,7 @@ fn java_in_between(load: &mut Load, directory: &Path, replies: u64) {
     load.verify(java.address());
     let address = java.address();
     load.run(address, |progress| {
-        wait_for(progress, replies);
+        wait_for_replies(progress, replies);
         java.kill();
     });
 }
@@ -69,10 +55,9 @@ fn java_in_between(load: &mut Load, directory: &Path, replies: u64) {
 #[test]
 fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
     let cycles = number("OXKEEPER_KILL_CYCLES", 100);
-    let seed = number("OXKEEPER_SEED", 1);
-    let mut random = Random(seed);
+    let mut random = rng();
     let directory = TemporaryDirectory::new();
-    let mut load = Load::new(CLIENTS, DEPTH, seed);
+    let mut load = Load::new(CLIENTS, DEPTH, seed());
     let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
     for cycle in 0..cycles {
         let address = server.address();
@@ -81,34 +66,31 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
         if cycle % 11 == 5 {
             load.abandon_session(address);
         }
-        let replies = random.below(1500);
+        let replies = random.u64(..1500);
         load.run(address, |progress| {
-            wait_for(progress, replies);
+            wait_for_replies(progress, replies);
             if is_long {
                 // Long enough for some abandoned sessions to expire during the run.
-                std::thread::sleep(Duration::from_millis(1200 + random.below(800)));
+                std::thread::sleep(Duration::from_millis(1200 + random.u64(..800)));
             }
             server.kill();
         });
         if cycle % 5 == 3 {
             // Kills the server again during its start.
             let mut early = Server::spawn_in(Subject::Oxkeeper, &options(), &directory.path);
-            std::thread::sleep(Duration::from_millis(random.below(25)));
+            std::thread::sleep(Duration::from_millis(random.u64(..25)));
             early.kill();
         }
         if cycle % 33 == 20 {
-            java_in_between(&mut load, &directory.path, 200 + random.below(500));
+            java_in_between(&mut load, &directory.path, 200 + random.u64(..500));
         }
         restart(&mut server);
     }
     // The abandoned sessions expire, and only their nodes are deleted.
-    let begun = Instant::now();
-    load.verify(server.address());
-    while load.has_unexpired_sessions() {
-        assert!(begun.elapsed() < TIMEOUT, "sessions do not expire");
-        std::thread::sleep(Duration::from_millis(100));
+    Wait::USUAL.every(Duration::from_millis(100)).until("the expiry of sessions", || {
         load.verify(server.address());
-    }
+        !load.has_unexpired_sessions()
+    });
     println!(
         "{cycles} kills, {} acknowledged writes, {} sessions expired",
         load.acknowledged(),
@@ -130,7 +112,7 @@ fn sigterm_under_load_ends_with_0_and_everything_on_disk() {
     for round in 0..5 {
         let address = server.address();
         load.run(address, |progress| {
-            wait_for(progress, 300 * round);
+            wait_for_replies(progress, 300 * round);
             let status = server.terminate();
             assert_eq!(status.code(), Some(0), "{}", server.log_tail());
         });
@@ -149,13 +131,13 @@ fn a_paused_server_resumes() {
     let address = server.address();
     for _ in 0..3 {
         load.run(address, |progress| {
-            wait_for(progress, 300);
+            wait_for_replies(progress, 300);
             send_signal(&server, "-STOP");
             let before = progress.load(Ordering::Relaxed);
             // Longer than the shortest session timeout, shorter than that of the load.
             std::thread::sleep(Duration::from_millis(1500));
             send_signal(&server, "-CONT");
-            wait_for(progress, before + 1000);
+            wait_for_replies(progress, before + 1000);
         });
         load.verify(address);
     }
@@ -176,6 +158,6 @@ fn a_second_server_on_the_same_port_or_directory_does_not_start() {
     assert_eq!(second.wait_for_exit().code(), Some(3), "a directory in use: {}", second.log_tail());
     // The first server is not affected.
     let mut load = Load::new(2, 8, 9);
-    load.run(server.address(), |progress| wait_for(progress, 100));
+    load.run(server.address(), |progress| wait_for_replies(progress, 100));
     load.verify(server.address());
 }

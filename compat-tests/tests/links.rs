@@ -9,12 +9,12 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Site, Synchronisation, TIMEOUT, ours, run_cases,
+    Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours, run_cases,
 };
 use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::subject::{
@@ -24,19 +24,8 @@ use oxkeeper_compat_tests::wire::{acl, op, open, request};
 use oxkeeper_compat_tests::writer::{
     SequentialWriter, assert_consistent, assert_consistent_among, assert_present,
 };
+use oxkeeper_testkit::TIMEOUT;
 use serde_json::Value;
-
-/// Repeats a query until it returns something.
-fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
 
 /// Returns the AdminServer's response to a command, or null.
 fn page(ensemble: &Ensemble, index: usize, command: &str) -> Value {
@@ -85,7 +74,7 @@ fn silent_leader(ensemble: &Ensemble) -> usize {
     let leads = |index: &usize| {
         ensemble.is_running(*index) && page(ensemble, *index, "leader")["is_leader"] == true
     };
-    wait_for("nobody leads", || ensemble.voters().into_iter().find(leads))
+    POLL.for_some("a leader", || ensemble.voters().into_iter().find(leads))
 }
 
 fn start_with_silent_leader(name: &str, voters: [Subject; 3]) -> Ensemble {
@@ -127,7 +116,7 @@ fn a_leader_may_refuse_clients() {
     let expected = seen_of_silent_leader(&reference, 2);
     expected.iter().for_each(|line| println!("  {line}"));
     drop(reference);
-    run_cases("silent leader", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
+    run_cases("silent leader", cases.to_vec(), 1, |name, voters| {
         leave_clients_to_others(name, voters, &expected)
     });
 }
@@ -151,12 +140,12 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
 
     // Without the oracle, one of two members is no quorum.
     ensemble.kill(0);
-    wait_for("the leader continues alone without the oracle", || {
+    POLL.for_some("the resignation of a leader without the oracle", || {
         ensemble.mode(1).is_none().then_some(())
     });
     // With the oracle it is. The file is read repeatedly.
     say(1, "1\n");
-    wait_for("the member does not lead with the oracle", || {
+    POLL.for_some("a leader with the oracle", || {
         (ensemble.mode(1) == Some(Mode::Leader)).then_some(())
     });
     let mut alone = SequentialWriter::open(&ensemble, 1, "alone");
@@ -173,7 +162,7 @@ fn live_by_the_oracle(name: &str, voters: [Subject; 2]) {
     let mut still = SequentialWriter::open(&ensemble, 1, "still");
     still.write(20);
     say(1, "no");
-    wait_for("the leader continues although the permission has ended", || {
+    POLL.for_some("the resignation after the end of the permission", || {
         ensemble.mode(1).is_none().then_some(())
     });
     ensemble.start_all();
@@ -191,7 +180,7 @@ fn one_of_two_members_serves_with_the_oracle() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases = [[ox, ox], [java, ox], [ox, java]]
         .map(|voters| (format!("{} and {}", voters[0], voters[1]), voters));
-    run_cases("oracle", cases.to_vec(), 1, Duration::ZERO, live_by_the_oracle);
+    run_cases("oracle", cases.to_vec(), 1, live_by_the_oracle);
 }
 
 // --- Observer masters ---
@@ -211,12 +200,12 @@ fn master(ensemble: &Ensemble, observer: usize) -> Option<usize> {
 /// Waits until the observer follows an observer master, and checks that both report it.
 fn wait_until_fed(ensemble: &Ensemble, observer: usize) -> usize {
     let is_follower = |index: &usize| ensemble.mode(*index) == Some(Mode::Follower);
-    let follower = wait_for("the observer is not fed by a follower", || {
+    let follower = POLL.for_some("a follower that feeds the observer", || {
         (ensemble.mode(observer) == Some(Mode::Observer))
             .then(|| master(ensemble, observer).filter(is_follower))
             .flatten()
     });
-    wait_for("the follower does not show it", || {
+    POLL.for_some("the observer in its report", || {
         let shown = page(ensemble, follower, "observers");
         let count: u64 = ensemble.monitor(follower).get("synced_observers")?.parse().ok()?;
         let is_shown = shown["observers"].as_array()?.iter().any(|one| one["sid"] == observer + 1);
@@ -291,7 +280,7 @@ fn observers_follow_observer_masters() {
             format!("{} {} led by {}, observers {observers:?}", voters[0], voters[1], voters[2]);
         (name, Fed { voters, observers })
     });
-    run_cases("fed", cases.to_vec(), 1, Duration::ZERO, |name, fed| be_fed(name, &fed));
+    run_cases("fed", cases.to_vec(), 1, |name, fed| be_fed(name, &fed));
 }
 
 // --- Reports about observers ---
@@ -305,7 +294,7 @@ fn observer_report(ensemble: &Ensemble, feeder: usize, observer: usize) -> Vec<S
     writer.connection.send(&request::path(op::SYNC, "/").frame(writer.xid));
     writer.connection.receive(TIMEOUT).expect("an answer");
     let reported = |asked: u64| {
-        wait_for("the requests are not counted", || {
+        POLL.for_some("the count of the requests", || {
             let page = page(ensemble, feeder, "observers");
             let link = page["observers"]
                 .as_array()?
@@ -360,7 +349,7 @@ fn observers_are_reported_as_in_java() {
         observer_report(&ensemble, feeder, 3)
     };
     let cases = [("by the leader".to_owned(), false), ("by an observer master".to_owned(), true)];
-    run_cases("observers reported", cases.to_vec(), 1, Duration::ZERO, |name, masters| {
+    run_cases("observers reported", cases.to_vec(), 1, |name, masters| {
         let expected = reported(Subject::Java39, masters);
         expected.iter().for_each(|line| println!("  {line}"));
         assert_eq!(reported(ours(), masters), expected, "{name}");
@@ -395,28 +384,22 @@ fn options_select_the_synchronisation() {
             [java, ox].map(|leader| (format!("{}, {leader} leads", case.0), (case, leader)))
         };
     let cases: Vec<_> = cases.into_iter().flat_map(with_leaders).collect();
-    run_cases(
-        "synchronised",
-        cases,
-        1,
-        Duration::ZERO,
-        |name, ((_, key, value, absent_for, wanted), leader)| {
-            let learner = if leader == ox { java } else { ox };
-            let plan =
-                Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
-            let mut ensemble = Ensemble::new(&format!("synchronised {name}"), &plan);
-            ensemble.start_led_by(2);
-            let mut writer = SequentialWriter::open(&ensemble, 2, "present");
-            writer.write(20);
-            ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
-            writer.write(absent_for);
-            let mark = ensemble.log_positions();
-            ensemble.start(0);
-            assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
-            assert_present(&ensemble, &writer.acknowledged);
-            ensemble.assert_same_everywhere();
-        },
-    );
+    run_cases("synchronised", cases, 1, |name, ((_, key, value, absent_for, wanted), leader)| {
+        let learner = if leader == ox { java } else { ox };
+        let plan =
+            Plan::new(&[learner, leader, leader], &[]).line(key, value).line("forceSync", "no");
+        let mut ensemble = Ensemble::new(&format!("synchronised {name}"), &plan);
+        ensemble.start_led_by(2);
+        let mut writer = SequentialWriter::open(&ensemble, 2, "present");
+        writer.write(20);
+        ensemble.terminate_after_logging(0, writer.acknowledged[19].as_bytes());
+        writer.write(absent_for);
+        let mark = ensemble.log_positions();
+        ensemble.start(0);
+        assert_eq!(ensemble.synchronisation(2, 0, &mark), wanted, "{name}");
+        assert_present(&ensemble, &writer.acknowledged);
+        ensemble.assert_same_everywhere();
+    });
 }
 
 // --- Several addresses ---
@@ -427,7 +410,7 @@ fn a_member_is_reached_at_its_reachable_address() {
     let cases = [[ox, ox, ox], [java, ox, java], [ox, java, ox]];
     let cases =
         cases.map(|voters| (format!("{} {} led by {}", voters[0], voters[1], voters[2]), voters));
-    run_cases("several addresses", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
+    run_cases("several addresses", cases.to_vec(), 1, |name, voters| {
         let mut plan = Plan { has_unreachable_addresses: true, ..Plan::new(&voters, &[]) };
         // Java ignores this option in zoo.cfg when it parses the server lines, so it is a property.
         plan.options = plan.options.property("zookeeper.multiAddress.enabled", "true");
@@ -543,8 +526,8 @@ fn roll_over(name: &str, voters: &[Subject]) {
     ensemble.start_led_by(last);
     let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
     let wait_for_epochs = |ensemble: &Ensemble, more: i64, why: &str| {
-        let first = wait_for("no epoch", || epoch(ensemble, last));
-        wait_for(why, || epoch(ensemble, last).filter(|epoch| *epoch >= first + more));
+        let first = POLL.for_some("an epoch", || epoch(ensemble, last));
+        POLL.for_some(why, || epoch(ensemble, last).filter(|epoch| *epoch >= first + more));
         load.wait_for(50, why);
     };
     wait_for_epochs(&ensemble, 1, "no new epoch");
@@ -561,9 +544,7 @@ fn epochs_end_under_load() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases = [vec![java, ox, java, ox, ox], vec![ox; 5], vec![ox; 7]];
     let cases = cases.map(|voters| (format!("{} voters, {}", voters.len(), voters[0]), voters));
-    run_cases("rollover", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
-        roll_over(name, &voters)
-    });
+    run_cases("rollover", cases.to_vec(), 1, |name, voters| roll_over(name, &voters));
 }
 
 // --- Ports ---
@@ -588,11 +569,11 @@ fn an_occupied_election_port_is_retried_as_configured() {
         ensemble.spawn(1);
         // More often than Java's default of three, and than in the cases before.
         let more = violations + 4;
-        wait_for("the server has stopped trying", || {
+        POLL.for_some("further attempts to listen", || {
             (fs::read_to_string(&log).ok()?.matches(complaint).count() >= more).then_some(())
         });
         drop(taken);
-        wait_for("the server does not serve with a free port", || ensemble.mode(0));
+        POLL.for_some("a mode with a free port", || ensemble.mode(0));
         (status.code(), violations)
     };
     // Runs both at the same time, since they mostly wait.
@@ -657,7 +638,7 @@ fn waiting_for_a_leader_ends_as_configured() {
                 fs::read_to_string(&log)
                     .map_or(0, |text| text.matches("New election. My id").count())
             };
-            wait_for(&format!("server {} does not give up", index + 1), || {
+            POLL.for_some(format!("server {} to give up", index + 1), || {
                 (elections() >= 2).then_some(())
             });
         }
@@ -714,8 +695,9 @@ fn the_last_packets_of_a_broken_link_are_logged() {
             let log = ensemble.members[other].server.log_path();
             let before = fs::read_to_string(&log).map_or(0, |text| text.len());
             ensemble.kill(killed);
-            let reported =
-                wait_for(&format!("{subject}: server {} logs no packets", other + 1), || {
+            let reported = POLL.for_some(
+                format!("{subject}: packets in the log of server {}", other + 1),
+                || {
                     let text = fs::read_to_string(&log).ok()?;
                     let text = text.get(before..)?;
                     // The second direction is logged last.
@@ -725,7 +707,8 @@ fn the_last_packets_of_a_broken_link_are_logged() {
                     let is_whole =
                         rest.ends_with('\n') && rest.matches("TimeStamp: ").count() == count;
                     is_whole.then(|| text.to_owned())
-                });
+                },
+            );
             // Java's learner always keeps ten.
             let most = if kills_leader && subject == Subject::Java39 { 10 } else { 3 };
             for way in ["receivedBuffer from", "sentBuffer to"] {
@@ -760,7 +743,7 @@ fn the_last_packets_of_a_broken_link_are_logged() {
 /// Returns the error of writes that ACLs forbid, and whether each reply has a zxid.
 fn refusals(ensemble: &Ensemble, index: usize) -> Vec<String> {
     let (mut connection, _) =
-        wait_for("no session", || connect(ensemble.address(index), None, 20_000));
+        POLL.for_some("a session", || connect(ensemble.address(index), None, 20_000));
     let shut = format!("/shut{index}");
     let own = format!("/own{index}");
     let read_only = [acl(1, "world", "anyone")];
@@ -794,7 +777,7 @@ fn members_check_acls_early_if_configured() {
     let (ox, java) = (ours(), Subject::Java39);
     let cases =
         [[ox, java, ox], [java, ox, java]].map(|voters| (format!("led by {}", voters[2]), voters));
-    run_cases("refused before the order", cases.to_vec(), 1, Duration::ZERO, |name, voters| {
+    run_cases("refused before the order", cases.to_vec(), 1, |name, voters| {
         let plan = Plan::new(&voters, &[]).line("enableEagerACLCheck", "true");
         let mut ensemble = Ensemble::new(&format!("refused before the order {name}"), &plan);
         ensemble.start_led_by(2);

@@ -233,7 +233,5 @@ fn local_sessions_behave_as_in_java() {
             cases.push((format!("{what}, {how}"), (members, upgrading)));
         }
     }
-    run_cases("ensemble", cases, 1, Duration::from_secs(10), |name, (members, upgrading)| {
-        compare(name, members, upgrading)
-    });
+    run_cases("ensemble", cases, 1, |name, (members, upgrading)| compare(name, members, upgrading));
 }

@@ -8,11 +8,10 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::background::BackgroundClient;
 use oxkeeper_compat_tests::connection::{Connect, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, run_fixed_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan, run_fixed_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::Subject;
@@ -317,11 +316,8 @@ fn outlast_sessions(address: SocketAddr) {
             .0,
         0
     );
-    let (mut reader, begun) = (ReadSession::open(address), Instant::now());
-    while reader.exists("/witness") {
-        assert!(begun.elapsed() < TIMEOUT, "a silent session does not expire");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let mut reader = ReadSession::open(address);
+    POLL.until("the expiry of a silent session", || !reader.exists("/witness"));
 }
 
 fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {

@@ -1,10 +1,10 @@
 //! Long ACLs and many identities: what fits into a transaction is served with linear work, and the
 //! rest is refused before it is built.
 
-use oxkeeper_compat_tests::ensemble::TIMEOUT;
 use oxkeeper_compat_tests::load::{connect, header};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
 use oxkeeper_compat_tests::wire::{Request, acl, multi_errors, op, request};
+use oxkeeper_testkit::TIMEOUT;
 use std::fs;
 
 const BAD_ARGUMENTS: i32 = -8;

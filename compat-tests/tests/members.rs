@@ -304,9 +304,7 @@ fn every_role_behaves_as_in_a_java_ensemble() {
             }
         }
     }
-    run_cases("seat", cases, 1, Duration::from_secs(20), |name, (members, seat)| {
-        compare(name, members, seat)
-    });
+    run_cases("seat", cases, 1, |name, (members, seat)| compare(name, members, seat));
 }
 
 /// Statistics begin anew in each term of a leader.

@@ -5,12 +5,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connection};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT};
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Request, reply_header, request};
+use oxkeeper_testkit::TIMEOUT;
 
 const MEGABYTE: u64 = 1 << 20;
 /// Limit of a member's peak memory.
@@ -147,11 +147,8 @@ impl Limited {
     }
 
     fn wait_until_equal(&self, one: usize, other: usize) {
-        let begun = Instant::now();
-        while self.zxid(one).is_none() || self.zxid(one) != self.zxid(other) {
-            assert!(begun.elapsed() < TIMEOUT, "{:?} and {:?}", self.zxid(one), self.zxid(other));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let is_equal = || self.zxid(one).is_some_and(|zxid| Some(zxid) == self.zxid(other));
+        assert!(POLL.holds(is_equal), "{:?} and {:?}", self.zxid(one), self.zxid(other));
     }
 }
 

@@ -8,12 +8,14 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::{Load, ReadSession};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::{ChildGuard, SetOnDrop};
 
 const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
@@ -62,8 +64,7 @@ struct Family {
 /// Returns the page once it counts all requests of `history`, since both servers count shortly
 /// after they reply.
 fn settled(port: u16) -> BTreeMap<String, Family> {
-    let begun = std::time::Instant::now();
-    loop {
+    POLL.for_ok("the counts of all requests", || {
         let seen = families(&page(port));
         let is_counted = |name: &str, key: &str, count: f64| {
             seen[name].samples.get(key).is_some_and(|counted| *counted >= count)
@@ -72,11 +73,10 @@ fn settled(port: u16) -> BTreeMap<String, Family> {
             && is_counted("write_per_namespace", "write_per_namespace_count{key=\"words\"}", 101.0)
             && is_counted("readlatency", "readlatency_count", 20.0)
         {
-            return seen;
+            return Ok(seen);
         }
-        assert!(begun.elapsed().as_secs() < 30, "{seen:#?}");
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
+        Err(format!("{seen:#?}"))
+    })
 }
 
 fn page(port: u16) -> String {
@@ -383,7 +383,8 @@ fn slow_requests_are_logged() {
     let server = Server::start(Subject::Oxkeeper, &options);
     let mut client = Conversation::begin(server.address());
     client.connect("a");
-    let mut strace = Command::new("strace")
+    let mut strace = Command::new("strace");
+    strace
         .args([
             "-f",
             "-qq",
@@ -395,22 +396,18 @@ fn slow_requests_are_logged() {
         ])
         .arg(server.process_id().to_string())
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("strace is there: run `cargo xtask prerequisites`");
-    let begun = std::time::Instant::now();
+        .stderr(Stdio::null());
+    let mut strace = ChildGuard::spawn(&mut strace);
     let mut number = 0;
-    let log = loop {
+    server.wait_until("a slow request", || {
         // The first requests may precede strace.
         client.ask("a", &request::create(&format!("/slow{number}"), ""));
         number += 1;
-        let log = std::fs::read_to_string(server.log_path()).expect("a log");
-        if log.contains("Slow request: ") || begun.elapsed().as_secs() > 30 {
-            break log;
-        }
-    };
+        server.log().contains("Slow request: ")
+    });
     let _ = Command::new("kill").arg(strace.id().to_string()).status();
-    let _ = strace.wait();
+    strace.wait_for_exit();
+    let log = server.log();
     let line =
         log.lines().find(|line| line.contains("Slow request: ")).unwrap_or_else(|| panic!("{log}"));
     assert!(
@@ -433,6 +430,7 @@ fn reports_under_load_do_not_block_requests() {
         load.run(address, |progress| {
             let is_over = AtomicBool::new(false);
             std::thread::scope(|scope| {
+                let _is_over = SetOnDrop(&is_over);
                 for reader in 0..2 {
                     let is_over = &is_over;
                     scope.spawn(move || {

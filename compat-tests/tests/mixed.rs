@@ -2,11 +2,9 @@
 //! recorded load: kill -9 of leaders and followers, and each way of synchronisation between each
 //! pair of servers. The tests assert who leads and which synchronisation ran.
 //!
-//! CI runs a selection that depends on the commit. `OXKEEPER_CASES=all` runs all cases,
+//! CI runs a selection, drawn from a fixed seed. `OXKEEPER_CASES=all` runs all cases,
 //! `OXKEEPER_CASES=<text>` those whose names contain the text, and `OXKEEPER_SEED` selects others.
 //! `OXKEEPER_ENSEMBLE_SUBJECT=java395` replaces our server by a Java one.
-
-use std::time::Duration;
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
@@ -16,10 +14,6 @@ use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{
     Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
 };
-
-/// CI's time for the mixtures, and for the synchronisations.
-const MIXTURES_BUDGET: Duration = Duration::from_secs(60);
-const SYNCHRONISATIONS_BUDGET: Duration = Duration::from_secs(60);
 
 /// The voters, of which the last one leads, and the observers.
 #[derive(Clone, Debug)]
@@ -138,16 +132,12 @@ fn survive_kills(name: &str, mixture: &Mixture) {
 
 #[test]
 fn mixtures_lose_no_write() {
-    run_cases("mixture", mixtures(), 2, MIXTURES_BUDGET, |name, mixture| {
-        survive_kills(name, &mixture)
-    });
+    run_cases("mixture", mixtures(), 4, |name, mixture| survive_kills(name, &mixture));
 }
 
 #[test]
 fn larger_mixtures_lose_no_write() {
-    run_cases("large mixture", large_mixtures(), 1, Duration::ZERO, |name, mixture| {
-        survive_kills(name, &mixture)
-    });
+    run_cases("large mixture", large_mixtures(), 1, |name, mixture| survive_kills(name, &mixture));
 }
 
 /// Why a learner needs a certain synchronisation.
@@ -323,9 +313,7 @@ fn synchronise_former_leader(name: &str, need: &Need) {
 
 #[test]
 fn every_synchronisation_in_every_direction() {
-    run_cases("synchronisation", needs(), 2, SYNCHRONISATIONS_BUDGET, |name, need| {
-        satisfy(name, &need)
-    });
+    run_cases("synchronisation", needs(), 6, |name, need| satisfy(name, &need));
 }
 
 /// Returns the digests that a server lists, by zxid.
@@ -377,5 +365,5 @@ fn shadow(name: &str, java: Subject) {
 #[test]
 fn a_shadow_follows_members_whose_configuration_omits_it() {
     let cases = [Subject::Java39, Subject::Java38].map(|java| (java.to_string(), java));
-    run_cases("shadow", cases.to_vec(), 1, Duration::ZERO, shadow);
+    run_cases("shadow", cases.to_vec(), 1, shadow);
 }

@@ -7,16 +7,18 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
-    oxkeeper_program, target_directory, workspace,
+    oxkeeper_program, serves, target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::{ChildGuard, Wait};
 
 /// Builds all packages once for all tests of this file.
 fn dist() -> &'static Path {
@@ -76,23 +78,8 @@ fn text(path: &Path) -> &str {
 }
 
 fn wait_until_serving(port: u16, log: impl Fn() -> String) {
-    let start = Instant::now();
-    while !four_letter(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), b"srvr")
-        .is_ok_and(|text| text.contains("Mode:"))
-    {
-        assert!(start.elapsed() < Duration::from_secs(60), "nothing serves on {port}: {}", log());
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// A background process, killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    assert!(Wait::USUAL.holds(|| serves(address)), "nothing serves on {port}: {}", log());
 }
 
 #[test]
@@ -337,15 +324,10 @@ fn the_service_reads_the_files_of_variables_as_a_shell_does() {
         .arg("start-foreground")
         .env_clear()
         .env("PATH", "/usr/bin:/bin");
-    let running = Running(
-        command
-            .stdout(output.try_clone().expect("a file"))
-            .stderr(output)
-            .spawn()
-            .expect("bash runs"),
-    );
+    let running =
+        ChildGuard::spawn(command.stdout(output.try_clone().expect("a file")).stderr(output));
     wait_until_serving(port, || fs::read_to_string(&printed).unwrap_or_default());
-    let line = fs::read_to_string(format!("/proc/{}/cmdline", running.0.id()))
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", running.id()))
         .expect("it runs")
         .replace('\0', " ");
     for wanted in [
@@ -554,12 +536,8 @@ fn runs_in_a_chroot(image: &Path) {
         command
     };
     let out = fs::File::create(&log).expect("writable");
-    let running = Running(
-        enter(&["/docker-entrypoint.sh"])
-            .stdout(out.try_clone().expect("a file"))
-            .stderr(out)
-            .spawn()
-            .expect("chroot runs"),
+    let running = ChildGuard::spawn(
+        enter(&["/docker-entrypoint.sh"]).stdout(out.try_clone().expect("a file")).stderr(out),
     );
     wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
     let configured = fs::read_to_string(root.join("conf/zoo.cfg")).expect("written");
@@ -589,7 +567,7 @@ fn runs_in_a_chroot(image: &Path) {
     } else {
         assert!(!root.join("bin/sh").exists(), "the plain image has no shell");
     }
-    let id = running.0.id();
+    let id = running.id();
     must("kill", &["-TERM", &id.to_string()]);
     drop(running);
     // An existing configuration is kept.
@@ -665,12 +643,9 @@ fn the_static_program_runs_in_an_empty_root() {
             .env("PATH", "/usr/sbin:/usr/bin");
         command
     };
-    let running = enter(&["server", "/zoo.cfg"])
-        .stdout(file.try_clone().expect("a file"))
-        .stderr(file)
-        .spawn()
-        .expect("chroot runs");
-    let _running = Running(running);
+    let _running = ChildGuard::spawn(
+        enter(&["server", "/zoo.cfg"]).stdout(file.try_clone().expect("a file")).stderr(file),
+    );
     wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
     let status = run(enter(&["status", &format!("member.example:{port}")]), &directory.path, "");
     assert!(status.code == Some(0) && status.output.contains("standalone"), "{status:?}");
@@ -729,13 +704,8 @@ fn systemd_is_notified_of_start_health_and_stop() {
             .env("NOTIFY_SOCKET", &name)
             .env("WATCHDOG_USEC", "200000");
         let log = fs::File::create(home.join("log")).expect("writable");
-        let running = Running(
-            command
-                .stdout(log.try_clone().expect("a file"))
-                .stderr(log)
-                .spawn()
-                .expect("ours runs"),
-        );
+        let running =
+            ChildGuard::spawn(command.stdout(log.try_clone().expect("a file")).stderr(log));
         let mut printed = Vec::new();
         let mut receive = || {
             let mut buffer = [0; 512];
@@ -758,7 +728,7 @@ fn systemd_is_notified_of_start_health_and_stop() {
             "{next:?}"
         );
         assert!(pulse.len() > 1, "{next:?}");
-        must("kill", &["-TERM", &running.0.id().to_string()]);
+        must("kill", &["-TERM", &running.id().to_string()]);
         while receive() != "STOPPING=1" {}
         drop(running);
     }
@@ -843,15 +813,11 @@ impl Booted {
             .stderr(log);
         let mut booted =
             Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
-        let begun = Instant::now();
-        while !booted.is_up() {
-            let printed = fs::read_to_string(root.join("root/systemd.log")).unwrap_or_default();
-            assert!(
-                begun.elapsed() < Duration::from_secs(120),
-                "systemd does not come up: {printed}"
-            );
-            std::thread::sleep(Duration::from_millis(200));
-        }
+        assert!(
+            Wait::USUAL.every(Duration::from_millis(200)).holds(|| booted.is_up()),
+            "systemd does not come up: {}",
+            fs::read_to_string(root.join("root/systemd.log")).unwrap_or_default()
+        );
         booted
     }
 
@@ -886,7 +852,7 @@ impl Drop for Booted {
         let _ = self.outside.kill();
         let _ = self.outside.wait();
         // The group also lists processes that the kernel is still removing.
-        for _ in 0..100 {
+        let _ = POLL.within(Duration::from_secs(10)).holds(|| {
             let below = program(
                 "find",
                 &[
@@ -902,11 +868,8 @@ impl Drop for Booted {
                     "+",
                 ],
             );
-            if below.code == Some(0) && fs::remove_dir(&self.group).is_ok() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            below.code == Some(0) && fs::remove_dir(&self.group).is_ok()
+        });
     }
 }
 
@@ -971,14 +934,10 @@ impl Root {
     }
 
     fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let begun = Instant::now();
-        while !is_so() {
-            let log = self.run(
-                "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper",
-            );
-            assert!(begun.elapsed() < Duration::from_secs(60), "{what}: {}", log.output);
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let report =
+            "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper";
+        let wait = Wait::USUAL.every(Duration::from_millis(100));
+        assert!(wait.holds(is_so), "{what}: {}", self.run(report).output);
     }
 }
 

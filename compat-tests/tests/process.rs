@@ -4,15 +4,17 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program, serves,
 };
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
 
 /// A start that must fail.
 struct Failure {
@@ -177,40 +179,46 @@ fn oxkeeper_ends_with_0_on_sigterm_and_keeps_everything() {
     assert_eq!(before, dump(server.address()));
 }
 
+fn send_signal(process_id: u32, name: &str) {
+    let status = Command::new("kill").args([name, &process_id.to_string()]).status();
+    assert!(status.expect("kill runs").success(), "kill {name}");
+}
+
+/// Runs a command on the zoo.cfg of a prepared server, and waits until it serves. Returns the
+/// process, and a function that reads its standard output.
+fn launch(mut command: Command, server: &Server) -> (ChildGuard, impl Fn() -> String) {
+    let output = server.directory.join("stdout");
+    command
+        .arg(server.configuration())
+        .current_dir(&server.directory)
+        .stdout(fs::File::create(&output).expect("writable"))
+        .stderr(fs::File::create(server.log_path()).expect("log file"));
+    let child = ChildGuard::spawn(&mut command);
+    server.wait_until("the start", || serves(server.address()));
+    (child, move || fs::read_to_string(&output).unwrap_or_default())
+}
+
 /// As in Java: with `nohup` the server survives its terminal.
 #[test]
 fn a_signal_that_was_ignored_at_the_start_does_not_end_oxkeeper() {
     let directory = TemporaryDirectory::new();
     let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
-    let mut child = Command::new("sh")
-        .args(["-c", r#"trap "" HUP INT; exec "$0" "$@""#])
-        .arg(oxkeeper_program())
-        .arg(server.configuration())
-        .current_dir(&directory.path)
-        .stderr(fs::File::create(server.log_path()).expect("log file"))
-        .spawn()
-        .expect("sh runs");
-    let begun = Instant::now();
-    let serves = || four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:"));
-    while !serves() && begun.elapsed() < Duration::from_secs(60) {
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    let signal = |name: &str| {
-        Command::new("kill")
-            .args([name, &child.id().to_string()])
-            .status()
-            .expect("kill runs")
-            .success()
-    };
-    let sent = signal("-HUP") && signal("-INT");
-    // Gives a server that would end the time to do so.
-    std::thread::sleep(Duration::from_millis(500));
-    let survived = serves();
-    // Kills the process before any assertion, since nothing else would.
-    let terminated = signal("-TERM");
-    let status = child.wait().expect("waitable");
-    assert!(sent && survived && terminated, "{}", server.log_tail());
-    assert_eq!(status.code(), Some(0), "{}", server.log_tail());
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"trap "" HUP INT; exec "$0" "$@""#]).arg(oxkeeper_program());
+    let (mut child, output) = launch(command, &server);
+    // A thread dump proves that the server has installed its handlers. The kernel discards the
+    // signals that are still ignored then.
+    send_signal(child.id(), "-QUIT");
+    server.wait_until("a thread dump", || output().contains("\nServer: "));
+    let status = fs::read_to_string(format!("/proc/{}/status", child.id())).expect("it runs");
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t")).expect("a mask");
+    const HUP_AND_INT: u64 = 0b11;
+    assert_eq!(u64::from_str_radix(ignored, 16).expect("hex") & HUP_AND_INT, HUP_AND_INT);
+    send_signal(child.id(), "-HUP");
+    send_signal(child.id(), "-INT");
+    assert!(serves(server.address()), "{}", server.log_tail());
+    send_signal(child.id(), "-TERM");
+    assert_eq!(child.wait_for_exit().code(), Some(0), "{}", server.log_tail());
 }
 
 /// `kill -3` and `jstack` request a thread dump from a JVM.
@@ -218,39 +226,14 @@ fn a_signal_that_was_ignored_at_the_start_does_not_end_oxkeeper() {
 fn sigquit_prints_a_thread_dump_and_oxkeeper_continues() {
     let directory = TemporaryDirectory::new();
     let server = Server::prepare(Subject::Oxkeeper, &Options::usual(), &directory.path);
-    let output = directory.path.join("stdout");
-    let mut child = Command::new(oxkeeper_program())
-        .arg(server.configuration())
-        .current_dir(&directory.path)
-        .stdout(fs::File::create(&output).expect("writable"))
-        .stderr(fs::File::create(server.log_path()).expect("log file"))
-        .spawn()
-        .expect("ours runs");
-    let until = |what: &dyn Fn() -> bool| {
-        let begun = Instant::now();
-        while !what() && begun.elapsed() < Duration::from_secs(60) {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        what()
-    };
-    let serves = || four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:"));
-    let dumps = || fs::read_to_string(&output).unwrap_or_default();
-    let signal = |name: &str| {
-        Command::new("kill")
-            .args([name, &child.id().to_string()])
-            .status()
-            .expect("kill runs")
-            .success()
-    };
-    let began = until(&serves);
-    let printed = (1..=2)
-        .all(|count| signal("-QUIT") && until(&|| dumps().matches("\nServer: ").count() == count));
-    let survived = serves();
-    // Kills the process before any assertion, since nothing else would.
-    let terminated = signal("-TERM");
-    let status = child.wait().expect("waitable");
-    assert!(began && printed && survived && terminated, "{}{}", dumps(), server.log_tail());
-    assert_eq!(status.code(), Some(0), "{}", server.log_tail());
+    let (mut child, dumps) = launch(Command::new(oxkeeper_program()), &server);
+    for count in 1..=2 {
+        send_signal(child.id(), "-QUIT");
+        server.wait_until("a thread dump", || dumps().matches("\nServer: ").count() == count);
+    }
+    assert!(serves(server.address()), "{}{}", dumps(), server.log_tail());
+    send_signal(child.id(), "-TERM");
+    assert_eq!(child.wait_for_exit().code(), Some(0), "{}", server.log_tail());
     for wanted in [
         "Full thread dump",
         "\"main\" tid=",
@@ -351,22 +334,18 @@ fn a_member_without_a_client_port_opens_none() {
     );
     let (file, log) = (directory.path.join("zoo.cfg"), directory.path.join("log"));
     fs::write(&file, text).expect("writable");
-    let mut child = Command::new(oxkeeper_program())
-        .arg(&file)
-        .stderr(fs::File::create(&log).expect("writable"))
-        .spawn()
-        .expect("ours runs");
+    let child = ChildGuard::spawn(
+        Command::new(oxkeeper_program())
+            .arg(&file)
+            .stderr(fs::File::create(&log).expect("writable")),
+    );
     let logged = || fs::read_to_string(&log).unwrap_or_default();
-    let begun = Instant::now();
     let is_up = || {
         logged().contains("without a port for clients") && !listening_ports(child.id()).is_empty()
     };
-    while !is_up() && begun.elapsed() < Duration::from_secs(60) {
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    assert!(Wait::USUAL.holds(is_up), "{}", logged());
     let ports = listening_ports(child.id());
-    let _ = child.kill();
-    let _ = child.wait();
+    drop(child);
     assert_eq!(ports, [election], "{}", logged());
     assert!(
         logged()
@@ -400,23 +379,15 @@ fn oxkeeper_keeps_everything_over_kill_9() {
 fn oxkeeper_expires_no_session_after_its_own_pause() {
     let server = Server::start(Subject::Oxkeeper, &Options::usual().line("tickTime", "500"));
     let (mut connection, _) = connect(server.address(), None, 4000).expect("a session");
-    let signal = |name: &str| {
-        let status = Command::new("kill")
-            .args([name, &server.process_id().to_string()])
-            .status()
-            .expect("kill runs");
-        assert!(status.success(), "kill {name}");
-    };
-    signal("-STOP");
+    send_signal(server.process_id(), "-STOP");
     std::thread::sleep(Duration::from_secs(6));
-    signal("-CONT");
-    // Gives a server that would expire sessions the time to do so.
-    std::thread::sleep(Duration::from_millis(300));
+    send_signal(server.process_id(), "-CONT");
+    // The server logs this when it looks for expired sessions for the first time after the pause.
+    server.wait_for_log("Nothing was heard or done for");
     connection.send(&request::create("/after", "data").frame(1));
-    let reply = connection.receive(Duration::from_secs(10)).expect("an answer");
+    let reply = connection.receive(TIMEOUT).expect("an answer");
     let (xid, _, error) = header(&reply);
     assert_eq!((xid, error), (1, 0), "{}", server.log_tail());
-    assert!(server.log_tail().contains("Nothing was heard or done for"), "{}", server.log_tail());
 }
 
 /// A peer that does not read its replies has stopped or disappeared.
@@ -427,21 +398,17 @@ fn a_connection_that_reads_nothing_ends_with_its_session() {
         let server = Server::start_in(subject, &Options::usual(), &directory.path);
         let (mut connection, _) = connect(server.address(), None, 4_000).expect("a session");
         connection.send(&request::create("/large", &"x".repeat(900_000)).frame(1));
-        assert_eq!(header(&connection.receive(Duration::from_secs(10)).expect("an answer")).2, 0);
+        assert_eq!(header(&connection.receive(TIMEOUT).expect("an answer")).2, 0);
         // More than all buffers can hold.
         let reads: Vec<u8> =
             (2..40).flat_map(|xid| request::read(op::DATA, "/large", false).frame(xid)).collect();
         connection.send(&reads);
-        let begun = Instant::now();
         let count = || {
             four_letter(server.address(), b"cons")
                 .map_or(0, |text| text.lines().filter(|line| line.contains("sid=0x")).count())
         };
         assert_eq!(count(), 1);
-        while count() > 0 {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{subject} keeps the connection");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        assert!(POLL.holds(|| count() == 0), "{subject} keeps the connection");
         drop(connection);
     }
 }
@@ -463,15 +430,11 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
     while is_served {
         sent += 1;
         connection.send(&request::create(&path(sent), "").frame(sent));
-        let begun = Instant::now();
-        is_served = other.exists(&path(sent));
-        while !is_served && begun.elapsed() < Duration::from_secs(3) {
-            std::thread::sleep(Duration::from_millis(1));
-            is_served = other.exists(&path(sent));
-        }
+        let wait = Wait::USUAL.within(Duration::from_secs(3)).every(Duration::from_millis(1));
+        is_served = wait.holds(|| other.exists(&path(sent)));
     }
     for xid in 1..=sent {
-        let reply = connection.receive(Duration::from_secs(10)).expect("an answer");
+        let reply = connection.receive(TIMEOUT).expect("an answer");
         let (answered, _, error) = header(&reply);
         assert_eq!((answered, error), (xid, 0), "{}", server.log_tail());
         assert!(

@@ -3,6 +3,7 @@
 
 use oxkeeper_compat_tests::random::{Reached, compare, table};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_testkit::seed;
 
 /// Combinations of operation, flag and error that 20,000 operations reach on Java. A missing one
 /// fails the run.
@@ -18,7 +19,7 @@ fn options() -> Options {
 
 /// Runs all operations concurrently on `free`, then in the same order on `replay`.
 fn run(free: Subject, replay: Subject) -> Reached {
-    let (seed, operations) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_OPERATIONS", 20_000));
+    let (seed, operations) = (seed(), number("OXKEEPER_OPERATIONS", 20_000));
     let (free_server, replay_server) =
         (Server::start(free, &options()), Server::start(replay, &options()));
     match compare(free_server.address(), replay_server.address(), seed, operations as usize) {

@@ -7,11 +7,11 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::{Connect, Connection};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, TIMEOUT, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, run_cases};
 use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::mask::{Names, session_password};
@@ -19,6 +19,7 @@ use oxkeeper_compat_tests::subject::{
     Subject, class_path, four_letter, free_port, target_directory,
 };
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, render_reply, request};
+use oxkeeper_testkit::ChildGuard;
 
 /// Three voters. The last one leads at first, and the first one is later isolated.
 type Members = [Subject; 3];
@@ -69,11 +70,7 @@ fn history(ensemble: &mut Ensemble, local_sessions: bool) -> Option<(i64, Vec<u8
 /// Stops the other members and waits until the first one is read-only.
 fn isolate(ensemble: &mut Ensemble) {
     (LEFT + 1..=LEADER).for_each(|index| ensemble.kill(index));
-    let begun = Instant::now();
-    while ensemble.mode(LEFT) != Some(Mode::ReadOnly) {
-        assert!(begun.elapsed() < TIMEOUT, "no read-only server: {}", ensemble.modes());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    ensemble.wait_until("a read-only server", || ensemble.mode(LEFT) == Some(Mode::ReadOnly));
 }
 
 fn as_reader() -> Connect {
@@ -326,11 +323,9 @@ fn observe(name: &str, members: Members, local_sessions: bool) -> Vec<String> {
     // Starts a second member, which restores the quorum.
     ensemble.start(LEADER);
     ensemble.wait_for_leader();
-    let begun = Instant::now();
-    while !matches!(ensemble.mode(LEFT), Some(Mode::Leader | Mode::Follower)) {
-        assert!(begun.elapsed() < TIMEOUT, "{}", ensemble.modes());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    ensemble.wait_until("the end of read-only mode", || {
+        matches!(ensemble.mode(LEFT), Some(Mode::Leader | Mode::Follower))
+    });
     client.note("a leader was found");
     client.expect_close("reader");
     if let Some((session, password)) = known {
@@ -374,9 +369,7 @@ fn an_isolated_member_serves_readers_as_java_does() {
             cases.push((format!("{what}, {how}"), (members, local_sessions)));
         }
     }
-    run_cases("read-only server", cases, 1, Duration::from_secs(10), |name, (members, local)| {
-        compare(name, members, local)
-    });
+    run_cases("read-only server", cases, 1, |name, (members, local)| compare(name, members, local));
 }
 
 /// Returns the first lines of a program's output.
@@ -428,16 +421,15 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
     }
     lines.push("(kazoo)".to_owned());
     let clients = target_directory().join("clients/venv/bin/python");
-    let mut kazoo = Command::new(&clients)
+    assert!(clients.exists(), "{} is missing: run `cargo xtask prerequisites`", clients.display());
+    let mut command = Command::new(&clients);
+    command
         .args(["-B", "clients/kazoo/reader.py"])
         .arg(ensemble.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap_or_else(|error| {
-            panic!("{}: {error}: run `cargo xtask prerequisites`", clients.display())
-        });
+        .stderr(Stdio::null());
+    let mut kazoo = ChildGuard::spawn(&mut command);
     for line in BufReader::new(kazoo.stdout.take().expect("piped")).lines() {
         let line = line.expect("text");
         if line == "waiting" {
@@ -445,7 +437,7 @@ fn clients_see(name: &str, subject: Subject) -> Vec<String> {
         }
         lines.push(format!("< {line}"));
     }
-    assert!(kazoo.wait().expect("it ends").success(), "{lines:?}");
+    assert!(kazoo.wait_for_exit().success(), "{lines:?}");
     assert_eq!(lines.last().map(String::as_str), Some("< created"));
     lines.iter().map(|line| line.replace(&hosts, "(server)")).collect()
 }

@@ -12,15 +12,16 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, on};
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, TIMEOUT, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, run_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program};
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::{Reader, op, request};
+use oxkeeper_testkit::ChildGuard;
 
 /// Three voters, the last of which leads at first, and one that joins later.
 type Members = [Subject; 4];
@@ -165,23 +166,16 @@ impl Scenario {
     }
 
     fn wait_for(&self, index: usize, mode: Mode) {
-        let begun = Instant::now();
-        while let Err(text) = self.is(index, mode) {
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "server {} is not {mode:?}: {text}\n{}",
-                index + 1,
-                self.ensemble.members[index].server.log_tail()
-            );
-            std::thread::sleep(Duration::from_millis(50));
+        if let Err(text) = POLL.poll(|| self.is(index, mode)) {
+            let log = self.ensemble.members[index].server.log_tail();
+            panic!("server {} is not {mode:?}: {text}\n{log}", index + 1);
         }
     }
 
     /// Waits until clients see the same configuration at these members, records it, and returns the
     /// node's data.
     fn agree(&mut self, members: &[usize]) -> Vec<u8> {
-        let begun = Instant::now();
-        let texts = loop {
+        let texts = POLL.for_ok("equal configurations", || {
             let texts: Vec<Option<Vec<u8>>> =
                 members.iter().map(|index| read_config(self.clients[*index])).collect();
             if texts.iter().all(|text| {
@@ -189,13 +183,12 @@ impl Scenario {
                     && text.as_ref().map(|body| configuration(body).0)
                         == texts[0].as_ref().map(|body| configuration(body).0)
             }) {
-                break texts;
+                return Ok(texts);
             }
             let shown: Vec<_> =
                 texts.iter().map(|text| text.as_ref().map(|body| configuration(body).0)).collect();
-            assert!(begun.elapsed() < TIMEOUT, "configurations differ: {shown:?}");
-            std::thread::sleep(Duration::from_millis(50));
-        };
+            Err(format!("{shown:?}"))
+        });
         let body = texts[0].clone().expect("looked at");
         let shown = self.shown(&body, None);
         self.note(format!("servers {members:?} show {shown}"));
@@ -214,26 +207,23 @@ impl Scenario {
 
     /// Waits until `conf` shows this configuration.
     fn wait_for_membership(&self, index: usize, text: &str) -> String {
-        let begun = Instant::now();
-        loop {
+        POLL.for_ok(format!("{text} at server {}", index + 1), || {
             let conf = four_letter(self.clients[index], b"conf").unwrap_or_default();
             if conf.contains(text) {
                 let wanted = ["clientPort=", "electionPort=", "quorumPort=", "peerType="];
                 let lines =
                     conf.lines().filter(|line| wanted.iter().any(|start| line.starts_with(start)));
-                return lines.collect::<Vec<_>>().join(" ");
+                return Ok(lines.collect::<Vec<_>>().join(" "));
             }
-            assert!(begun.elapsed() < TIMEOUT, "server {} does not show {text}: {conf}", index + 1);
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            Err(conf)
+        })
     }
 
     /// Returns the dynamic files once they contain this version and no temporary file is left.
     fn wait_for_files(&self, index: usize, version: i64) -> String {
         let server = &self.ensemble.members[index].server;
         let name = format!("zoo.cfg.dynamic.{version:x}");
-        let begun = Instant::now();
-        loop {
+        POLL.for_ok(format!("{name} at server {}", index + 1), || {
             let entries = fs::read_dir(&server.directory).expect("a member has a directory");
             let names: BTreeSet<String> = entries
                 .flatten()
@@ -258,15 +248,10 @@ impl Scenario {
                 let kept = self.masked(&fs::read_to_string(pointer).expect("a dynamic file"));
                 let keys: Vec<&str> = keys.keys().map(String::as_str).collect();
                 let has_backup = names.contains("zoo.cfg.bak");
-                return format!("{kept}; {}; backup {has_backup}", keys.join(" "));
+                return Ok(format!("{kept}; {}; backup {has_backup}", keys.join(" ")));
             }
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "server {} does not keep {name}: {names:?} {keys:?}",
-                index + 1
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            Err(format!("{names:?} {keys:?}"))
+        })
     }
 
     /// Kills these members and restarts them, optionally with another server program.
@@ -474,15 +459,18 @@ fn changes(name: &str, members: Members) -> Vec<String> {
     // A Java member repeats its last message on a new connection. A Java server may accept the old
     // configuration in it and return to its old port; then it is restarted.
     let is_java = scenario.ensemble.members[LEADER].server.subject != Subject::Oxkeeper;
-    let begun = Instant::now();
-    while is_java && scenario.is(LEADER, Mode::Follower).is_err() && begun.elapsed() < TIMEOUT {
+    // The wait below reports a failure.
+    let _ = POLL.holds(|| {
+        if !is_java || scenario.is(LEADER, Mode::Follower).is_ok() {
+            return true;
+        }
         if TcpStream::connect((scenario.hosts[LEADER], 2181)).is_ok() {
             scenario.ensemble.kill(LEADER);
             fs::write(directory.join("zoo.cfg"), &written).expect("zoo.cfg");
             scenario.ensemble.spawn(LEADER);
         }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        false
+    });
     scenario.wait_for(LEADER, Mode::Follower);
     scenario.change(0, Change { joining: Some(&moved), ..Change::default() });
     load.wait_for(50, "with the first leader again");
@@ -711,8 +699,7 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
         scenario.line(JOINER, "observer"),
         demoted.join(","),
     ]);
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a program");
+    let mut child = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
     let mut input = child.stdin.take().expect("piped");
     let mut lines = Vec::new();
     for line in BufReader::new(child.stdout.take().expect("piped")).lines() {
@@ -723,7 +710,7 @@ fn c_program(scenario: &Scenario, mut command: Command) -> Vec<String> {
         }
         lines.push(scenario.masked(&line));
     }
-    let status = child.wait().expect("waitable");
+    let status = child.wait_for_exit();
     assert!(
         status.success() && !lines.iter().any(|line| line.contains("in vain")),
         "{status}: {}",
@@ -760,8 +747,7 @@ fn kills(name: &str, members: Members) {
 }
 
 fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
-    let begun = Instant::now();
-    loop {
+    scenario.ensemble.wait_for(format!("a leader among {voters:?}"), || {
         let is_leader = |index: &&usize| {
             four_letter(scenario.clients[**index], b"srvr")
                 .is_ok_and(|text| text.contains("Mode: leader"))
@@ -771,18 +757,8 @@ fn wait_for_leader(scenario: &Scenario, voters: &[usize]) -> usize {
                 .is_ok_and(|text| text.contains("Mode: follower"))
         });
         let followers = followers.count();
-        if let Some(leader) = voters.iter().find(is_leader)
-            && followers + 1 == voters.len()
-        {
-            return *leader;
-        }
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "no leader among {voters:?}: {}",
-            scenario.ensemble.modes()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        voters.iter().find(is_leader).copied().filter(|_| followers + 1 == voters.len())
+    })
 }
 
 type RunScenario = fn(&str, Members) -> Vec<String>;
@@ -800,7 +776,7 @@ fn compare_with_java(
     what: &'static str,
     run: RunScenario,
     of: &'static OnceLock<Vec<String>>,
-    least: usize,
+    count: usize,
 ) {
     let java = Subject::Java39;
     let mixed = [
@@ -809,21 +785,21 @@ fn compare_with_java(
         [ours(), ours(), java, ours()],
         [java, ours(), java, ours()],
     ];
-    compare_these_with_java(what, run, of, least, &mixed);
+    compare_these_with_java(what, run, of, count, &mixed);
 }
 
 fn compare_these_with_java(
     what: &'static str,
     run: RunScenario,
     of: &'static OnceLock<Vec<String>>,
-    least: usize,
+    count: usize,
     cases: &[Members],
 ) {
     let cases = cases
         .iter()
         .map(|members| (members.map(|subject| subject.to_string()).join(" "), *members))
         .collect();
-    run_cases(what, cases, least, Duration::ZERO, |name, members| {
+    run_cases(what, cases, count, |name, members| {
         let expected = reference(run, of, what);
         let seen = run(&format!("reconfig-{what}-{}", name.replace(' ', "-")), members);
         for (at, (seen, expected)) in seen.iter().zip(expected).enumerate() {
@@ -875,7 +851,7 @@ fn a_removed_leader_is_replaced_at_once() {
     ];
     let cases = cases
         .map(|[one, two, three]| (format!("{one} {two} led by {three}"), [one, two, three, ox]));
-    run_cases("handover", cases.to_vec(), 2, Duration::ZERO, handover);
+    run_cases("handover", cases.to_vec(), 2, handover);
 }
 
 #[test]
@@ -983,19 +959,9 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     }
     wait_for_leader(&scenario, &[LEADER, JOINER]);
     for index in 0..4 {
-        let begun = Instant::now();
-        let (connection, session) = loop {
-            match connect(scenario.clients[index], None, 10_000) {
-                Some(open) => break open,
-                None => assert!(
-                    begun.elapsed() < TIMEOUT,
-                    "server {} does not serve: {}",
-                    index + 1,
-                    scenario.ensemble.modes()
-                ),
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        };
+        let what = format!("a session at server {}", index + 1);
+        let (connection, session) =
+            scenario.ensemble.wait_for(what, || connect(scenario.clients[index], None, 10_000));
         let read = [request::path(op::SYNC, "/later"), request::read(op::DATA, "/later", false)];
         assert_eq!(
             ReadSession::from_connection(connection, session).ask(&read)[1].0,

@@ -5,18 +5,19 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
     workspace,
 };
 use oxkeeper_compat_tests::wire::{Request, op, reply_header, request};
+use oxkeeper_testkit::{ChildGuard, TIMEOUT};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const SYSTEM_ERROR: i32 = -1;
 /// A user without other processes, since the limit counts all processes of a user.
 const STRANGER: &str = "61733";
@@ -50,18 +51,8 @@ impl Client {
 
 /// Repeats a query until it returns something.
 fn wait_for<T>(what: &str, log: &Path, mut ask: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "{what}:\n{}",
-            fs::read_to_string(log).unwrap_or_default()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    POLL.poll(|| ask().ok_or(()))
+        .unwrap_or_else(|()| panic!("{what}:\n{}", fs::read_to_string(log).unwrap_or_default()))
 }
 
 fn says(log: &Path, text: &str) -> Option<()> {
@@ -117,15 +108,8 @@ fn without_descriptors_those_who_are_in_are_served() {
 
 /// A server that runs as another user.
 struct Foreign {
-    child: Child,
+    child: ChildGuard,
     _directory: TemporaryDirectory,
-}
-
-impl Drop for Foreign {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 #[test]
@@ -139,15 +123,15 @@ fn without_threads_probes_are_answered() {
         .expect("this test needs root to change owners");
     let log = server.log_path();
     let output = File::create(&log).expect("log");
-    let child = Command::new("setpriv")
+    let mut command = Command::new("setpriv");
+    command
         .args(["--reuid", STRANGER, "--regid", STRANGER, "--clear-groups"])
         .args([&program, &server.configuration()])
         .current_dir(&directory.path)
         .stdin(Stdio::null())
         .stdout(output.try_clone().expect("log"))
-        .stderr(output)
-        .spawn()
-        .expect("setpriv runs");
+        .stderr(output);
+    let child = ChildGuard::spawn(&mut command);
     let foreign = Foreign { child, _directory: directory };
     let address = server.address();
     wait_for("it does not serve", &log, || {

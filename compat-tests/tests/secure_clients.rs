@@ -7,7 +7,6 @@ mod setting;
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
@@ -17,13 +16,12 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port, workspace,
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, Short, acl, op, request};
+use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
 use setting::{
     JAAS, SecureServer, Tunnel, answer_to, identities, log_in, output, store, token, with_tls,
     with_users,
 };
 
-/// Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
 const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
 /// The answer to a four-letter word. A Java server takes its time for the first TLS handshake.
@@ -135,17 +133,9 @@ fn a_client_without_the_right_certificate_is_refused() {
                     .expect("an answer")
                     .contains("Mode: standalone")
             );
-            let begun = Instant::now();
-            // Tools look for these words.
-            while client_auth == "need"
-                && !secure.server.log_tail().contains("Unsuccessful handshake with session 0x0")
-            {
-                assert!(
-                    begun.elapsed() < TIMEOUT,
-                    "{subject}: nothing in the log:\n{}",
-                    secure.server.log_tail()
-                );
-                std::thread::sleep(Duration::from_millis(50));
+            if client_auth == "need" {
+                // Tools look for these words.
+                secure.server.wait_for_log("Unsuccessful handshake with session 0x0");
             }
         }
     }
@@ -461,16 +451,12 @@ fn silent_and_slow_clients_hold_nobody_up() {
         assert!(ended.is_ok_and(|_| true), "the server closes it in the end");
     }
     // The server counts each a moment after it has closed the connection.
-    let begun = Instant::now();
-    loop {
+    wait_for_ok("the count of all handshakes", || {
         let text = four_letter(secure.server.address(), b"mntr").expect("an answer");
-        if text.contains("zk_unsuccessful_handshake\t600\n")
-            && text.contains("zk_outstanding_tls_handshake\t0\n")
-        {
-            break;
-        }
-        assert!(begun.elapsed() < TIMEOUT, "{text}");
-    }
+        let is_counted = text.contains("zk_unsuccessful_handshake\t600\n")
+            && text.contains("zk_outstanding_tls_handshake\t0\n");
+        if is_counted { Ok(()) } else { Err(text) }
+    });
 }
 
 #[test]
@@ -504,19 +490,9 @@ fn certificates_are_read_again_and_bad_ones_are_not_used() {
     let next = files.path.join("next");
     std::os::unix::fs::symlink(&new, &next).expect("a link");
     fs::rename(&next, &current).expect("an exchange");
-    let begun = Instant::now();
-    while !subject().contains("node") {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "the new certificate is not used:\n{}",
-            server.log_tail()
-        );
-    }
+    server.wait_until("the new certificate", || subject().contains("node"));
     fs::write(new.join("key.store"), "rubbish").expect("a file");
-    while !server.log_tail().contains("the certificates from before stay in use") {
-        assert!(begun.elapsed() < TIMEOUT * 2, "nothing in the log:\n{}", server.log_tail());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    server.wait_for_log("the certificates from before stay in use");
     assert!(subject().contains("node"));
 }
 

@@ -8,12 +8,11 @@ mod protection;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{
-    Ensemble, Mode, Plan, Synchronisation, TIMEOUT, ours, run_cases,
+    Ensemble, Mode, POLL, Plan, Synchronisation, ours, run_cases,
 };
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
@@ -21,6 +20,7 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
     Deposed, assert_consistent, assert_present, depose_with_a_tail,
 };
+use oxkeeper_testkit::TIMEOUT;
 use protection::{LOGIN, Protection, Secrets, digest_login, names_of};
 
 const PROTECTIONS: [Protection; 4] =
@@ -103,9 +103,7 @@ fn synchronise(name: &str, mixture: &Mixture) {
 
 #[test]
 fn protected_members_lead_and_follow_in_every_mixture() {
-    run_cases("protected mixture", mixtures(), 2, Duration::from_secs(60), |name, mixture| {
-        synchronise(name, &mixture)
-    });
+    run_cases("protected mixture", mixtures(), 3, |name, mixture| synchronise(name, &mixture));
 }
 
 /// A former leader has writes that nobody else has.
@@ -129,7 +127,7 @@ fn protected_members_truncate_what_no_quorum_has() {
         .flat_map(|protection| [(protection, java, ox), (protection, ox, java)]);
     let cases =
         pairs.map(|case| (format!("truncation {:?}, {} under {}", case.0, case.2, case.1), case));
-    run_cases("truncation", cases.collect(), 1, Duration::ZERO, truncate);
+    run_cases("truncation", cases.collect(), 1, truncate);
 }
 
 /// A change of lines that all members make one after the other.
@@ -191,7 +189,7 @@ fn protection_is_switched_on_and_off_under_load() {
         protections.into_iter().flat_map(|protection| mixtures.map(|voters| (protection, voters)));
     let cases = cases
         .map(|case| (format!("{:?}: {} {} {}", case.0, case.1[0], case.1[1], case.1[2]), case));
-    run_cases("protection rolled", cases.collect(), 1, Duration::ZERO, roll);
+    run_cases("protection rolled", cases.collect(), 1, roll);
 }
 
 /// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
@@ -264,27 +262,16 @@ fn each_connection_without_tls_is_blocked_and_logged() {
             Secrets::prepare("insecure connections", plan, Protection::Tls);
         secrets.protect(&mut ensemble, Protection::Tls);
         ensemble.spawn(0);
-        let (port, begun) = (SocketAddr::new(ensemble.address(0).ip(), 3888), Instant::now());
-        let mut silent = loop {
-            match TcpStream::connect(port) {
-                Ok(stream) => break stream,
-                Err(error) => assert!(begun.elapsed() < TIMEOUT, "{subject}: {error}"),
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        };
+        let port = SocketAddr::new(ensemble.address(0).ip(), 3888);
+        let mut silent = POLL.for_ok(format!("the port of {subject}"), || TcpStream::connect(port));
         let mut answer = Vec::new();
         silent.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
         silent.read_to_end(&mut answer).expect("the port closes it");
         let mut plain = TcpStream::connect(port).expect("the port is open");
         plain.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the port is open");
         drop(TcpStream::connect(port).expect("the port is open"));
-        let (begun, log) = (Instant::now(), || {
-            std::fs::read_to_string(ensemble.members[0].server.log_path()).expect("a log")
-        });
-        while log().matches(BLOCKED).count() < 3 {
-            assert!(begun.elapsed() < TIMEOUT, "{subject}:\n{}", log());
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let server = &ensemble.members[0].server;
+        server.wait_until("three refusals", || server.log().matches(BLOCKED).count() >= 3);
         assert!(answer.is_empty(), "{subject}: {answer:?}");
     }
 }
@@ -349,15 +336,9 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
         Fault::Plain => BLOCKED,
         Fault::Authority | Fault::Host => "ertificate",
     };
-    let begun = Instant::now();
-    while !(0..2).any(|index| ensemble.log_since(index, &mark).contains(expected)) {
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "nobody tells of it:\n{}",
-            ensemble.members[1].server.log_tail()
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    ensemble.members[1].server.wait_until(format!("{expected:?} in a log"), || {
+        (0..2).any(|index| ensemble.log_since(index, &mark).contains(expected))
+    });
     load.wait_for(500, "a third member is refused");
     assert_eq!(ensemble.mode(2), None, "it does not serve");
     assert_eq!(ensemble.mode(leader), Some(Mode::Leader), "the leader was not disturbed");
@@ -373,5 +354,5 @@ fn a_member_without_the_right_secret_is_refused() {
         faults.into_iter().flat_map(|fault| [[ox, ox], [java, ox]].map(|voters| (fault, voters)));
     let cases =
         cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
-    run_cases("refusal", cases.collect(), 2, Duration::from_secs(30), refuse);
+    run_cases("refusal", cases.collect(), 3, refuse);
 }

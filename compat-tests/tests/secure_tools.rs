@@ -4,17 +4,15 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::c_library::{self, Implementation, Program, Threading, output_within};
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::kdc::Kdc;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_program, target_directory,
     workspace,
 };
-
-/// Time limit of a program.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use oxkeeper_testkit::TIMEOUT;
 
 const SERVER_LOGIN: &str = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required \
                             user_bob=\"bobsecret\"; };";
@@ -60,11 +58,8 @@ impl Secured {
         fs::write(server.configuration(), secured).expect("zoo.cfg");
         server.spawn();
         let secured = Secured { server, port, files };
-        let start = Instant::now();
-        while !secured.tool(&["4lw", "srvr"], &secured.tls()).1.contains("Mode:") {
-            assert!(start.elapsed() < TIMEOUT, "{}", secured.server.log_tail());
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let serves = || secured.tool(&["4lw", "srvr"], &secured.tls()).1.contains("Mode:");
+        assert!(POLL.holds(serves), "{}", secured.server.log_tail());
         secured
     }
 

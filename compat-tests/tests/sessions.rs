@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, ReceiveError};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
 use oxkeeper_compat_tests::load::{Session, connect, header};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};
@@ -21,6 +21,7 @@ use oxkeeper_compat_tests::wire::{Reader, Request, op, reply_header, request};
 use oxkeeper_compat_tests::writer::SequentialWriter;
 use oxkeeper_net::mio::net::TcpStream;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token};
+use oxkeeper_testkit::{TIMEOUT, wait_until};
 
 /// Number of nodes that the clients watch, one each.
 const NODES: usize = 100;
@@ -377,12 +378,11 @@ fn a_silent_connection_is_closed_after_its_timeout() {
     ensemble.start_led_by(2);
     let (mut left, session) = connect(ensemble.address(0), None, 1000).expect("a session");
     let (mut kept, _) = connect(ensemble.address(1), Some(&session), 1000).expect("it moves");
-    let begun = Instant::now();
-    while left.receive(Duration::from_millis(200)) != Err(ReceiveError::Closed) {
-        assert!(begun.elapsed() < TIMEOUT, "the member keeps the old connection");
+    wait_until("the close of the old connection", || {
         kept.send(&request::ping().frame(-2));
         kept.receive(TIMEOUT).expect("the session is open");
-    }
+        left.receive(Duration::from_millis(200)) == Err(ReceiveError::Closed)
+    });
 }
 
 /// A write on the connection that a session has left closes that connection without a reply, and

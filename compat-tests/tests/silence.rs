@@ -6,13 +6,14 @@
 //! silent leader. The namespaces need root. For `OXKEEPER_CASES` and `OXKEEPER_SEED` see `mixed`.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
-use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan, TIMEOUT, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, LogPositions, Mode, Plan, run_cases};
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_consistent, assert_consistent_among};
+use oxkeeper_testkit::Wait;
 
 const OURS: Subject = Subject::Oxkeeper;
 const JAVA: Subject = Subject::Java39;
@@ -36,28 +37,9 @@ fn causes(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String
 
 /// Waits until a member has found a leader since then, and returns the causes.
 fn wait_for_cause(ensemble: &Ensemble, index: usize, since: &LogPositions) -> Vec<String> {
-    let begun = Instant::now();
-    loop {
-        let causes = causes(ensemble, index, since);
-        if !causes.is_empty() {
-            return causes;
-        }
-        assert!(
-            begun.elapsed() < TIMEOUT,
-            "server {} has found no leader: {}",
-            index + 1,
-            ensemble.modes()
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn wait_for_line(ensemble: &Ensemble, index: usize, since: &LogPositions, text: &str) {
-    let begun = Instant::now();
-    while !ensemble.log_since(index, since).contains(text) {
-        assert!(begun.elapsed() < TIMEOUT, "server {} does not log {text:?}", index + 1);
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    ensemble.wait_for(format!("a leader for server {}", index + 1), || {
+        Some(causes(ensemble, index, since)).filter(|causes| !causes.is_empty())
+    })
 }
 
 /// The links of member 2, which leads, by direction.
@@ -75,7 +57,7 @@ fn a_silent_leader_is_replaced_by_agreement() {
         ("it sends and does not receive", Some((false, true))),
     ];
     let cases = cases.map(|(name, cut)| (name.to_owned(), cut));
-    run_cases("silent leader", cases.to_vec(), 2, Duration::ZERO, |name, cut| {
+    run_cases("silent leader", cases.to_vec(), 2, |name, cut| {
         let mut network = Network::new(3);
         let mut ensemble =
             Ensemble::at(&format!("silence {name}"), &plan(&[OURS; 3]), network.site());
@@ -120,7 +102,7 @@ fn one_follower_that_is_cut_off_elects_nobody() {
     let mark = ensemble.log_positions();
     for cut in [[(2, 0)].into(), [(2, 0), (0, 2)].into()] {
         network.cut_only(&cut);
-        wait_for_line(&ensemble, 0, &mark, "asking the other voters");
+        ensemble.wait_for_log(0, &mark, "asking the other voters");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
             assert_eq!(
@@ -174,7 +156,7 @@ fn a_planned_stop_loses_nothing() {
         (vec![JAVA, JAVA, OURS], false),
     ];
     let cases = cases.map(|(voters, is_named)| (format!("{voters:?}"), (voters, is_named)));
-    run_cases("planned stop", cases.to_vec(), 2, Duration::ZERO, |name, (voters, is_named)| {
+    run_cases("planned stop", cases.to_vec(), 2, |name, (voters, is_named)| {
         let mut ensemble = Ensemble::new(&format!("planned stop {name}"), &plan(&voters));
         let leader = voters.len() - 1;
         ensemble.start_led_by(leader);
@@ -261,18 +243,15 @@ fn an_observer_never_passes_for_a_follower() {
             ensemble.log_since(3, &mark).contains("Back to the election")
                 && ensemble.mode(3) == Some(Mode::Observer)
         };
-        let begun = Instant::now();
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
-                    while !is_back() {
-                        assert!(
-                            begun.elapsed() < TIMEOUT,
-                            "the leader does not move: {}",
-                            ensemble.modes()
-                        );
+                    // Without a pause, to catch the moment between two roles.
+                    let has_moved = Wait::USUAL.every(Duration::ZERO).holds(|| {
                         assert_ne!(ensemble.mode(3), Some(Mode::Follower));
-                    }
+                        is_back()
+                    });
+                    assert!(has_moved, "the leader does not move: {}", ensemble.modes());
                 });
             }
             four_letter(ensemble.address(leader), b"ydld").expect("an answer");

@@ -6,15 +6,14 @@ use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::{Connect, Connection};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
 use oxkeeper_compat_tests::wire::{Writer, op, reply_header, request};
+use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 use socket2::{Domain, Socket, Type};
 
-/// Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(120);
 const MEGABYTE: u64 = 1 << 20;
 
 /// Returns the server's resident memory in bytes.
@@ -125,21 +124,16 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
         }
         client.is_served();
     }
-    let start = Instant::now();
-    while mntr(&server, "zk_num_alive_connections") < 10_000 {
-        assert!(
-            start.elapsed() < TIMEOUT,
-            "the server does not accept all sockets: {}",
-            mntr(&server, "zk_num_alive_connections")
-        );
-    }
+    let connections = || mntr(&server, "zk_num_alive_connections");
+    assert!(
+        Wait::USUAL.holds(|| connections() >= 10_000),
+        "the server does not accept all sockets: {}",
+        connections()
+    );
     client.is_served();
     assert_grown_by_at_most(&server, before, 200 * MEGABYTE, "10,000 sockets that announce 1 MiB");
     drop(storm);
-    let start = Instant::now();
-    while mntr(&server, "zk_num_alive_connections") > 10 {
-        assert!(start.elapsed() < TIMEOUT, "the server keeps closed sockets");
-    }
+    wait_until("the release of closed sockets", || connections() <= 10);
     client.is_served();
 }
 
@@ -160,10 +154,7 @@ fn a_flood_of_watches() {
     assert_eq!(mntr(&server, "zk_watch_count"), count);
     assert_grown_by_at_most(&server, before, count * 400, "200,000 watches of one connection");
     drop(flooder);
-    let start = Instant::now();
-    while mntr(&server, "zk_watch_count") > 0 {
-        assert!(start.elapsed() < TIMEOUT, "the server keeps watches of a closed connection");
-    }
+    wait_until("the end of a closed connection's watches", || mntr(&server, "zk_watch_count") == 0);
 }
 
 /// Nearly the largest data of a request with default limits.
@@ -352,18 +343,15 @@ fn a_flood_of_words_with_slow_readers() {
             stream
         })
         .collect();
-    let start = Instant::now();
     let mut most = 0;
     // Short words and requests are answered until the deadline closes the slow readers.
-    loop {
+    // No pause, so that no peak of memory is missed.
+    Wait::USUAL.every(Duration::ZERO).until("the close of slow readers", || {
         client.is_served();
         assert!(four_letter(server.address(), b"srvr").expect("an answer").contains("Mode:"));
         most = most.max(resident(&server).saturating_sub(before));
-        if mntr(&server, "zk_num_alive_connections") <= 4 {
-            break;
-        }
-        assert!(start.elapsed() < TIMEOUT, "slow readers are not closed");
-    }
+        mntr(&server, "zk_num_alive_connections") <= 4
+    });
     println!("200 unread answers of 7 MB: {} MB", most / MEGABYTE);
     assert!(most <= 256 * MEGABYTE, "{} MB", most / MEGABYTE);
     for mut asker in askers {

@@ -13,8 +13,6 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::assert_consistent;
 
-/// CI's time for all cases.
-const BUDGET: Duration = Duration::from_secs(40);
 const KILL_EVERY: Duration = Duration::from_secs(2);
 
 fn seconds() -> Duration {
@@ -70,5 +68,5 @@ fn kill_leaders(name: &str, voters: &[Subject]) {
 
 #[test]
 fn histories_over_many_elections_are_linearizable() {
-    run_cases("succession", ensembles(), 2, BUDGET, |name, voters| kill_leaders(name, &voters));
+    run_cases("succession", ensembles(), 3, |name, voters| kill_leaders(name, &voters));
 }

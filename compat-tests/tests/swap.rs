@@ -173,7 +173,7 @@ fn exchange_and_back(java: Subject) {
 fn a_running_ensemble_is_replaced_member_by_member_and_back() {
     let cases = [Subject::Java39, Subject::Java38]
         .map(|java| (format!("{java} to {} and back", ours()), java));
-    run_cases("swap", cases.to_vec(), 1, Duration::ZERO, |_, java| exchange_and_back(java));
+    run_cases("swap", cases.to_vec(), 1, |_, java| exchange_and_back(java));
 }
 
 /// Writes through a server and returns the paths.
@@ -269,7 +269,7 @@ fn from_one_server_to_three_and_back_on_one_directory() {
     let named = cases.iter().map(|kinds| {
         (format!("{} > {} {} {} > {}", kinds[0], kinds[1], kinds[2], kinds[3], kinds[4]), *kinds)
     });
-    run_cases("standalone and back", named.collect(), 2, Duration::from_secs(25), grow_and_shrink);
+    run_cases("standalone and back", named.collect(), 2, grow_and_shrink);
 }
 
 /// The procedure of `docs/backup.md`: all members are restored from one backup, and clients that

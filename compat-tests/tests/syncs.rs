@@ -13,13 +13,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::load::{Load, connect};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
+use oxkeeper_compat_tests::load::{Load, connect, wait_for_replies};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, serves};
+use oxkeeper_testkit::{Wait, wait_for, wait_until};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,fsync,fdatasync,\
                      rename,renameat,renameat2";
 
@@ -59,16 +57,11 @@ impl Traced {
     }
 
     fn wait_until_serving(&mut self) {
-        let begun = Instant::now();
-        while !four_letter(self.server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:"))
-        {
-            assert!(
-                begun.elapsed() < TIMEOUT && self.strace.try_wait().expect("waitable").is_none(),
-                "{}",
-                self.log()
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let has_started = Wait::USUAL.holds(|| {
+            assert!(self.strace.try_wait().expect("waitable").is_none(), "{}", self.log());
+            serves(self.server.address())
+        });
+        assert!(has_started, "{}", self.log());
     }
 
     fn log(&self) -> String {
@@ -87,7 +80,7 @@ impl Traced {
         let status =
             Command::new("kill").args(["-TERM", &self.process_id()]).status().expect("kill runs");
         assert!(status.success());
-        let status = self.strace.wait().expect("waitable");
+        let status = wait_for("the end of strace", || self.strace.try_wait().expect("waitable"));
         assert!(status.success(), "{status}: {}", self.log());
         fs::read_to_string(self.directory.join("trace")).expect("a trace")
     }
@@ -358,11 +351,7 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
     traced.wait_until_serving();
     let mut load = Load::new(3, 8, 21);
     load.run(traced.server.address(), |progress| {
-        let begun = Instant::now();
-        while progress.load(Ordering::Relaxed) < 2000 {
-            assert!(begun.elapsed() < TIMEOUT, "too slow under strace");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait_for_replies(progress, 2000);
     });
     load.verify(traced.server.address());
     let findings = examine(&parse(&traced.finish()));
@@ -400,26 +389,14 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         let mut traced = Traced::start(&directory.path, &["-e", &inject]);
         let address = traced.server.address();
         // With `when=1` the start itself fails.
-        let begun = Instant::now();
-        while traced.strace.try_wait().expect("waitable").is_none() {
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "the server survives a failed sync: {}",
-                traced.log()
-            );
-            if connect(address, None, 1000).is_some() {
-                let strace = &mut traced.strace;
-                load.run(address, |_| {
-                    let begun = Instant::now();
-                    while strace.try_wait().expect("waitable").is_none()
-                        && begun.elapsed() < TIMEOUT
-                    {
-                        std::thread::sleep(Duration::from_millis(5));
-                    }
-                });
+        let has_ended = Wait::USUAL.holds(|| {
+            let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
+            if !has_ended() && connect(address, None, 1000).is_some() {
+                load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));
             }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            has_ended()
+        });
+        assert!(has_ended, "the server survives a failed sync: {}", traced.log());
         let status = traced.strace.wait().expect("waited");
         assert_eq!(status.code(), Some(1), "when={when}: {}", traced.log());
         let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");

@@ -1,22 +1,14 @@
 //! The number of reactors, and what the server says when one of them takes no turns.
 
-use oxkeeper_compat_tests::ensemble::TIMEOUT;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
+use oxkeeper_testkit::{ChildGuard, Wait};
 use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
-use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Duration;
 use std::{fs, iter, thread};
-
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < TIMEOUT + Duration::from_secs(30), "never: {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
 
 #[test]
 fn the_option_and_the_variable_set_the_number_of_reactors() {
@@ -38,15 +30,6 @@ fn the_option_and_the_variable_set_the_number_of_reactors() {
             log.contains(&format!("with {expected} reactors")),
             "{option:?}, {variable:?}: {log}"
         );
-    }
-}
-
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -78,14 +61,20 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
         .env("NOTIFY_SOCKET", &socket)
         .env("WATCHDOG_USEC", "200000")
         .env("RUST_LOG", "info");
-    let mut running = Running(
-        command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program runs"),
-    );
-    wait_until("an idle server is alive", || {
+    let mut running = ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped()));
+    let mut log = running.stderr.take().expect("piped");
+    // A dead server would fail its probes too.
+    let mut until = |what: &str, holds: &dyn Fn() -> bool| {
+        Wait::USUAL.every(Duration::from_millis(20)).until(what, || {
+            assert!(running.is_running(), "the server has ended before {what}");
+            holds()
+        });
+    };
+    until("signs of life of an idle server", &|| {
         signs_of_life() > 0 && status("/livez") == 200 && !is_found()
     });
 
-    wait_until("health names the reactor", || {
+    until("a finding about the reactor", &|| {
         for _ in 0..5 {
             // Each word is a line in the log. The port's backlog is full in the end.
             let _ = TcpStream::connect_timeout(&server.address(), Duration::from_millis(20))
@@ -95,12 +84,11 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
         is_found()
     });
     signs_of_life();
-    wait_until("/livez fails", || status("/livez") == 503);
+    until("a failure of /livez", &|| status("/livez") == 503);
     assert_eq!((signs_of_life(), status("/readyz")), (0, 503));
 
-    let mut log = running.0.stderr.take().expect("piped");
     let reader = thread::spawn(move || io::copy(&mut log, &mut io::sink()));
-    wait_until("the server recovers", || {
+    until("the recovery", &|| {
         signs_of_life() > 0 && status("/livez") == 200 && status("/readyz") == 200 && !is_found()
     });
     drop(running);

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{EPOCH_STATES, STATES, dump, files};
-use oxkeeper_compat_tests::load::Random;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, copy_directory, oxkeeper_program,
 };
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, mask_numbers, run_class, run_ours};
 use oxkeeper_compat_tests::wire::{Request, op, open, request};
+use oxkeeper_testkit::{ChildGuard, Rng, wait_until};
 
 const TXN_LOG: &str = "server.persistence.TxnLogToolkit";
 const FORMATTER: &str = "server.SnapshotFormatter";
@@ -491,16 +491,6 @@ fn old_files_are_deleted_the_same() {
 // ------------------------------------------------------------------------------------------ backup
 // and restore
 
-/// A background process, killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// The expected tree after each zxid.
 #[derive(Default)]
 struct Model {
@@ -521,17 +511,15 @@ impl Model {
 }
 
 /// Sends random writes below `/m` and records the acknowledged ones.
-fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Random, writes: usize) {
+fn write_some(client: &mut Conversation, model: &mut Model, random: &mut Rng, writes: usize) {
     let mut known = model.at(i64::MAX);
     let mut requests = Vec::new();
     let mut effects = Vec::new();
     for _ in 0..writes {
-        let path = format!("/m/k{}", random.below(40));
-        let data = format!("{:016x}", random.below(u64::MAX))
-            .repeat(1 + random.below(8) as usize)
-            .into_bytes();
+        let path = format!("/m/k{}", random.u64(..40));
+        let data = format!("{:016x}", random.u64(..)).repeat(1 + random.usize(..8)).into_bytes();
         let (request, effect): (Request, Option<Vec<u8>>) =
-            match (known.contains_key(&path), random.below(4)) {
+            match (known.contains_key(&path), random.u64(..4)) {
                 (false, _) => {
                     (request::create_as(op::CREATE, &path, Some(&data), &open(), 0), Some(data))
                 }
@@ -595,7 +583,7 @@ fn wall_clock_ms() -> i64 {
 }
 
 /// Starts `oxkeeper backup` from the server's directory below `at` to `at/backup`.
-fn ship(at: &Path) -> Running {
+fn ship(at: &Path) -> ChildGuard {
     let mut command = Command::new(oxkeeper_program());
     command.args([
         "backup",
@@ -606,21 +594,20 @@ fn ship(at: &Path) -> Running {
         "--to",
         text(&at.join("backup")),
     ]);
-    Running(command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("oxkeeper runs"))
+    ChildGuard::spawn(command.stdout(Stdio::piped()).stderr(Stdio::inherit()))
 }
 
-fn wait_until_shipped(running: &mut Running, last: i64) {
-    let lines = BufReader::new(running.0.stdout.take().expect("piped")).lines();
-    let begun = Instant::now();
+fn wait_until_shipped(running: &mut ChildGuard, last: i64) {
+    let lines = BufReader::new(running.stdout.take().expect("piped")).lines();
     let through = |line: &str| {
         i64::from_str_radix(line.strip_prefix("through zxid 0x")?.split(':').next()?, 16).ok()
     };
-    for line in lines {
-        if through(&line.expect("text")).is_some_and(|zxid| zxid >= last) {
-            break;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "the backup does not reach {last:x}");
-    }
+    // A read of the pipe has no deadline, so a thread does it.
+    let reader = std::thread::spawn(move || {
+        lines.map_while(Result::ok).any(|line| through(&line).is_some_and(|zxid| zxid >= last))
+    });
+    wait_until(format!("a backup through {last:#x}"), || reader.is_finished());
+    assert!(reader.join().expect("no panic"), "the backup has ended before {last:#x}");
 }
 
 /// Restores `at/backup` to `at/<name>` with further arguments.
@@ -666,7 +653,7 @@ fn backed_up_under_load(subject: Subject) {
     let backup = at.join("backup");
     let mut running = ship(at);
     let mut model = Model::default();
-    let mut random = Random(17);
+    let mut random = Rng::with_seed(17);
     let mut marks = Vec::new();
     for round in 0..6 {
         let mut client = Conversation::begin(server.address());
@@ -701,10 +688,8 @@ fn backed_up_under_load(subject: Subject) {
     server.terminate();
     assert!(files(&at.join("server"), "log.").len() > 2, "too few logs");
     let zxids: Vec<i64> = model.writes.keys().copied().collect();
-    let chosen: Vec<i64> = (0..14)
-        .map(|_| zxids[random.below(zxids.len() as u64) as usize])
-        .chain([zxids[0], last])
-        .collect();
+    let chosen: Vec<i64> =
+        (0..14).map(|_| zxids[random.usize(..zxids.len())]).chain([zxids[0], last]).collect();
     for (index, zxid) in chosen.iter().enumerate() {
         let (to, outcome) =
             restore(at, &format!("z{index}"), &["--to-zxid", &format!("{zxid:#x}")]);

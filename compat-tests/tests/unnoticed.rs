@@ -17,8 +17,8 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases, tree_of};
 use oxkeeper_compat_tests::load::{ReadSession, Session, connect, header};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::wait_until;
 
-const BUDGET: Duration = Duration::from_secs(60);
 /// The clients of this test send no pings, so their sessions must outlive it.
 const SESSION_TIMEOUT_MS: i32 = 300_000;
 const WRITERS: usize = 4;
@@ -73,12 +73,9 @@ fn writer(
     })
 }
 
-fn wait_for(count: &AtomicUsize, more: usize, why: &str) {
-    let (begun, wanted) = (Instant::now(), count.load(Ordering::Relaxed) + more);
-    while count.load(Ordering::Relaxed) < wanted {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no {more} writes: {why}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+fn wait_for_writes(count: &AtomicUsize, more: usize, why: &str) {
+    let wanted = count.load(Ordering::Relaxed) + more;
+    wait_until(format!("{more} writes {why}"), || count.load(Ordering::Relaxed) >= wanted);
 }
 
 fn survive(name: &str, voters: &[Subject]) {
@@ -114,9 +111,9 @@ fn survive(name: &str, voters: &[Subject]) {
     }
     let addresses: Vec<SocketAddr> =
         survivors.iter().map(|index| ensemble.address(*index)).collect();
-    wait_for(&count, WRITES * writers.len(), "before the leader is killed");
+    wait_for_writes(&count, WRITES * writers.len(), "before the leader is killed");
     ensemble.kill(leader);
-    wait_for(&count, WRITES * writers.len(), "after the leader was killed");
+    wait_for_writes(&count, WRITES * writers.len(), "after the leader was killed");
     stop.store(true, Ordering::Relaxed);
     let written: Vec<Written> = writers
         .into_iter()
@@ -151,7 +148,7 @@ fn survive(name: &str, voters: &[Subject]) {
 
 #[test]
 fn clients_of_other_members_do_not_notice_that_the_leader_is_killed() {
-    run_cases("unnoticed", ensembles(), 2, BUDGET, |name, voters| survive(name, &voters));
+    run_cases("unnoticed", ensembles(), 5, |name, voters| survive(name, &voters));
 }
 
 /// All clients know only server 1, whose own end they must notice: otherwise they would count

@@ -1,13 +1,12 @@
 //! Members that have a wildcard in their own `server.N` line. Each needs a network namespace, and
 //! so root: on one machine a wildcard would lead to the right server.
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::fs;
 
 #[test]
 fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
@@ -55,10 +54,6 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
         .expect("the copy was written");
     let positions = ensemble.log_positions();
     ensemble.spawn(0);
-    let begun = Instant::now();
-    while !ensemble.log_since(0, &positions).contains("no address of server 3 is known") {
-        assert!(begun.elapsed() < TIMEOUT, "{}", ensemble.members[0].server.log_tail());
-        thread::sleep(Duration::from_millis(20));
-    }
+    ensemble.wait_for_log(0, &positions, "no address of server 3 is known");
     assert!(is_found(&ensemble));
 }

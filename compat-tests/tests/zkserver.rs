@@ -8,13 +8,14 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program,
+    Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, serves,
     target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::{Outcome, first_difference, run};
+use oxkeeper_testkit::{Wait, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.
 fn originals() -> Vec<PathBuf> {
@@ -137,26 +138,13 @@ impl Place {
     }
 
     fn wait_until_serving(&self) {
-        let start = Instant::now();
-        while !four_letter((Ipv4Addr::LOCALHOST, self.port).into(), b"srvr")
-            .is_ok_and(|text| text.contains("Mode:"))
-        {
-            assert!(
-                start.elapsed() < Duration::from_secs(60),
-                "{} does not serve: {}",
-                self.subject,
-                self.output_file()
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let has_started = Wait::USUAL.holds(|| serves((Ipv4Addr::LOCALHOST, self.port).into()));
+        assert!(has_started, "{} does not serve: {}", self.subject, self.output_file());
     }
 
     fn wait_until_gone(&self, id: u32) {
-        let start = Instant::now();
-        while Path::new(&format!("/proc/{id}/exe")).exists() {
-            assert!(start.elapsed() < Duration::from_secs(60), "process {id} does not end");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let program = PathBuf::from(format!("/proc/{id}/exe"));
+        wait_until(format!("the end of process {id}"), || !program.exists());
     }
 
     fn output_file(&self) -> String {
@@ -463,26 +451,20 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
         let started = script("start", id);
         assert!(started.output.contains("STARTED"), "{started:?}");
     }
-    let start = Instant::now();
-    loop {
+    POLL.for_ok("a leader and a follower", || {
         let roles = [0, 1].map(|id| script("status", id));
         let count = |role: &str| {
             roles.iter().filter(|status| status.output.contains(&format!("Mode: {role}\n"))).count()
         };
         if count("leader") == 1 && count("follower") == 1 {
             assert!(roles.iter().all(|status| status.code == Some(0)), "{roles:?}");
-            break;
+            return Ok(());
         }
-        assert!(start.elapsed() < Duration::from_secs(60), "no leader and follower: {roles:?}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        Err(format!("{roles:?}"))
+    });
     // One of two servers is no quorum and reports that it does not serve.
     assert!(script("stop", 0).output.contains("STOPPED"));
-    let start = Instant::now();
-    while script("status", 1).code == Some(0) {
-        assert!(start.elapsed() < Duration::from_secs(60), "one of two goes on serving");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    POLL.until("the loss of the quorum", || script("status", 1).code != Some(0));
     assert!(script("stop", 1).output.contains("STOPPED"));
 }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::subject::{
     TemporaryDirectory, copy_directory, target_directory, workspace,
 };
+use oxkeeper_testkit::ChildGuard;
 
 /// Packages that Hadoop accesses by reflection, which Java 17 must be told to allow.
 const OPENED: &[&str] = &[
@@ -43,7 +44,7 @@ pub struct Cluster {
     jars: PathBuf,
     /// Further options of each JVM, by the name of the process.
     pub options: fn(&Cluster, &str) -> Vec<String>,
-    processes: BTreeMap<String, Child>,
+    processes: BTreeMap<String, ChildGuard>,
 }
 
 impl Drop for Cluster {
@@ -136,7 +137,7 @@ impl Cluster {
 
     /// Starts a server without waiting.
     pub fn start(&mut self, process: &str, class: &str, arguments: &[&str]) {
-        let child = self.java(process, class, arguments).spawn().expect("java runs");
+        let child = ChildGuard::spawn(&mut self.java(process, class, arguments));
         assert!(self.processes.insert(process.to_owned(), child).is_none(), "{process} runs");
     }
 
@@ -190,8 +191,7 @@ impl Cluster {
             "the client programs cannot be compiled"
         );
         let mut command = self.java("client", program, arguments);
-        let mut client =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java runs");
+        let mut client = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let mut answers = client.stdin.take().expect("input of the client");
         let output = BufReader::new(client.stdout.take().expect("output of the client"));
         // Killed with the others if something fails.
@@ -204,7 +204,7 @@ impl Cluster {
                 writeln!(answers, "done").expect("answer to the client");
             }
         }
-        let status = self.processes.remove("client").expect("the client").wait().expect("waitable");
+        let status = self.processes.remove("client").expect("the client").wait_for_exit();
         assert!(status.success(), "the client ended with {status}");
     }
 }

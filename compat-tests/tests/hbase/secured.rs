@@ -3,10 +3,11 @@
 //! renewed, and the leader and the active name node killed, while HBase works.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, TIMEOUT, ours, tree_of};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
 use oxkeeper_compat_tests::subject::{copy_directory, free_port};
+use oxkeeper_testkit::Wait;
 
 use super::cluster::{Cluster, Settings, settings};
 use super::{ROLES, common};
@@ -248,12 +249,11 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         cluster.start(controller, CONTROLLER, &[]);
     }
     // A controller that reaches no member in time ends.
-    let begun = Instant::now();
-    while NAME_NODES.iter().any(|name| role_of(&cluster, name).is_none()) {
+    let wait = Wait::USUAL.within(START_LIMIT).every(Duration::from_millis(200));
+    wait.until("the roles of the name nodes", || {
         controllers.iter().for_each(|controller| cluster.keep(controller, CONTROLLER));
-        assert!(begun.elapsed() < START_LIMIT, "no name node is active");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        NAME_NODES.iter().all(|name| role_of(&cluster, name).is_some())
+    });
     cluster.start("datanode", "org.apache.hadoop.hdfs.server.datanode.DataNode", &[]);
     ROLES.iter().for_each(|(role, class)| cluster.start(role, class, &["start"]));
     cluster
@@ -274,20 +274,12 @@ fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
         .all_members()
         .into_iter()
         .for_each(|index| renew_certificate(ensemble, secrets, index));
-    let begun = Instant::now();
     for index in ensemble.all_members() {
         for ports in ["ssl.*", "ssl.quorum.*"] {
             let expected = format!(
                 "{ports}: the files have changed, and new connections use the new certificates"
             );
-            while !ensemble.log_since(index, &mark).contains(&expected) {
-                assert!(
-                    begun.elapsed() < TIMEOUT,
-                    "server {} does not use its new certificate for {ports}",
-                    index + 1
-                );
-                std::thread::sleep(Duration::from_millis(100));
-            }
+            ensemble.wait_for_log(index, &mark, &expected);
         }
     }
 }

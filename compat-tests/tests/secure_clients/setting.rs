@@ -5,9 +5,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::Connection;
 use oxkeeper_compat_tests::subject::{
@@ -16,9 +16,7 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, Writer, op, request};
 use oxkeeper_sasl::{DigestInitiator, Initiative, Initiator, Service};
-
-/// Time limit of a client program. Generous, because the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
 
 /// A file among the key stores of the crate `keystore`.
 pub fn store(name: &str) -> String {
@@ -80,15 +78,7 @@ impl SecureServer {
         let options = change(with_users(with_tls(Options::usual(), tls_port), &jaas));
         let server = Server::start(subject, &options);
         // Java opens it after the plain one, which may already answer.
-        let begun = Instant::now();
-        while !is_listening(tls_port) {
-            assert!(
-                begun.elapsed() < TIMEOUT,
-                "{subject} does not open its port for TLS:\n{}",
-                server.log_tail()
-            );
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        server.wait_until("the port for TLS", || is_listening(tls_port));
         Self { server, tls_port, files }
     }
 
@@ -185,21 +175,12 @@ pub fn output(command: &mut Command) -> String {
     let path = files.path.join("output");
     let file = fs::File::create(&path).expect("a file");
     let errors = file.try_clone().expect("a second handle");
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(file)
-        .stderr(errors)
-        .spawn()
-        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let begun = Instant::now();
-    while child.try_wait().expect("waitable").is_none() {
-        if begun.elapsed() > TIMEOUT {
-            let _ = child.kill();
-            let _ = child.wait();
-            panic!("{command:?} does not end:\n{}", fs::read_to_string(&path).unwrap_or_default());
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(file).stderr(errors));
+    assert!(
+        Wait::USUAL.holds(|| !child.is_running()),
+        "{command:?} does not end:\n{}",
+        fs::read_to_string(&path).unwrap_or_default()
+    );
     String::from_utf8_lossy(&fs::read(&path).expect("output")).into_owned()
 }
 
@@ -207,7 +188,7 @@ pub fn output(command: &mut Command) -> String {
 /// their own frames.
 pub struct Tunnel {
     pub address: SocketAddr,
-    programs: Arc<Mutex<Vec<Child>>>,
+    programs: Arc<Mutex<Vec<ChildGuard>>>,
 }
 
 impl Tunnel {
@@ -235,12 +216,10 @@ impl Tunnel {
                         &target,
                     ])
                     .args(&arguments);
-                let child = openssl
-                    .stdin(input)
-                    .stdout(OwnedFd::from(stream))
-                    .stderr(Stdio::null())
-                    .spawn();
-                kept.lock().expect("no panic").push(child.expect("openssl runs"));
+                openssl.stdin(input).stdout(OwnedFd::from(stream)).stderr(Stdio::null());
+                // Holds the lock from the start, so that a drop of the tunnel sees the child.
+                let mut kept = kept.lock().expect("no panic");
+                kept.push(ChildGuard::spawn(&mut openssl));
             }
         });
         Self { address, programs }
@@ -254,10 +233,7 @@ impl Tunnel {
 
 impl Drop for Tunnel {
     fn drop(&mut self) {
-        for child in self.programs.lock().expect("no panic").iter_mut() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.programs.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
 
