@@ -506,17 +506,20 @@ fn manifests_name_this_version() {
 
 /// The manifests for `kubectl` are what the chart makes of its own defaults.
 #[test]
-fn the_chart_makes_the_manifests() {
+#[ignore = "needs helm"]
+fn helm_makes_the_manifests_from_the_chart() {
     let chart = workspace().join("packaging/helm/oxkeeper");
     let installed = target_directory().join("clients/helm/bin/helm");
     let helm = if installed.exists() { installed } else { "helm".into() };
     let render = |chart: &Path, more: &[&str]| {
-        Command::new(&helm).args(["template", "oxkeeper"]).arg(chart).args(more).output()
+        Command::new(&helm)
+            .args(["template", "oxkeeper"])
+            .arg(chart)
+            .args(more)
+            .output()
+            .expect("helm is installed")
     };
-    let Ok(plain) = render(&chart, &[]) else {
-        println!("skipped: helm is not installed");
-        return;
-    };
+    let plain = render(&chart, &[]);
     let text = |output: &Output| {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -527,20 +530,15 @@ fn the_chart_makes_the_manifests() {
         "run the command in packaging/README.md"
     );
     let monitored = ["--set", "monitoring=true", "--show-only", "templates/servicemonitor.yaml"];
-    assert_eq!(
-        text(&render(&chart, &monitored).expect("helm runs")),
-        manifest("kubernetes/servicemonitor.yaml")
-    );
-    let five = text(
-        &render(&chart, &["--set", "members=5,options.snapCount=5000000"]).expect("helm runs"),
-    );
+    assert_eq!(text(&render(&chart, &monitored)), manifest("kubernetes/servicemonitor.yaml"));
+    let five = text(&render(&chart, &["--set", "members=5,options.snapCount=5000000"]));
     let variables = variables(&five);
     assert!(
         variables["ZOO_SERVERS"].ends_with("server.5=oxkeeper-4.oxkeeper-members:2888:3888;2181"),
         "{variables:?}"
     );
     assert!(variables["ZOO_CFG_EXTRA"].ends_with(" snapCount=5000000"), "{variables:?}");
-    let refused = render(&chart, &["--set", "options.a=b c"]).expect("helm runs");
+    let refused = render(&chart, &["--set", "options.a=b c"]);
     assert!(
         !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("options.a"),
         "{refused:?}"
@@ -556,17 +554,14 @@ struct ApiServer {
 }
 
 impl ApiServer {
-    /// Starts it. Returns `None` if its programs are neither there nor can be installed.
-    fn start() -> Option<ApiServer> {
+    /// Starts it, and installs its programs first if they are missing.
+    fn start() -> ApiServer {
         let installed = target_directory().join("clients/kubernetes");
         if !installed.join("bin/kube-apiserver").exists() {
             let mut install = Command::new("micromamba");
             install.args(["create", "-y", "-q", "-c", "conda-forge", "-p"]).arg(&installed);
-            install
-                .args(["kubernetes-server", "kubernetes-client", "etcd"])
-                .status()
-                .ok()
-                .filter(|status| status.success())?;
+            let status = install.args(["kubernetes-server", "kubernetes-client", "etcd"]).status();
+            assert!(status.expect("micromamba is installed").success(), "{install:?}");
         }
         let (directory, port) = (TemporaryDirectory::new(), free_port());
         let mut server =
@@ -619,7 +614,7 @@ impl ApiServer {
             "{}",
             fs::read_to_string(file("kube-apiserver.log")).unwrap_or_default()
         );
-        Some(server)
+        server
     }
 
     fn kubectl(&self, words: &[&str]) -> Output {
@@ -643,10 +638,7 @@ impl Drop for ApiServer {
 #[test]
 #[ignore = "waits for cargo xtask soak: installs 600 MB"]
 fn kubernetes_accepts_the_manifests() {
-    let Some(server) = ApiServer::start() else {
-        println!("skipped: micromamba cannot install the API server of Kubernetes");
-        return;
-    };
+    let server = ApiServer::start();
     let manifest = workspace().join("packaging/kubernetes/oxkeeper.yaml");
     let applied =
         server.kubectl(&["apply", "--validate=strict", "-f", &manifest.display().to_string()]);

@@ -242,26 +242,34 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-fn a_data_directory_of_any_kind_may_be_full_for_a_while() {
-    let mut tried = Vec::new();
-    for kind in ["tmpfs", "overlay", "ext4", "xfs"] {
-        let directory = TemporaryDirectory::new();
-        match SmallDisk::mount(kind, &directory.path) {
-            Ok(disk) => {
-                fill_and_make_room(&disk, &directory.path);
-                tried.push(kind);
-            }
-            Err(reason) => println!("SKIPPED {kind} as a data directory: {reason}"),
-        }
-    }
-    assert!(tried.contains(&"tmpfs"), "this test needs root to mount file systems");
+fn a_data_directory_on_tmpfs_may_be_full_for_a_while() {
+    fill_and_make_room("tmpfs");
 }
 
-fn fill_and_make_room(disk: &SmallDisk, directory: &Path) {
+#[test]
+fn a_data_directory_on_overlay_may_be_full_for_a_while() {
+    fill_and_make_room("overlay");
+}
+
+#[test]
+fn a_data_directory_on_ext4_may_be_full_for_a_while() {
+    fill_and_make_room("ext4");
+}
+
+#[test]
+#[ignore = "needs mkfs.xfs"]
+fn a_data_directory_on_xfs_may_be_full_for_a_while() {
+    fill_and_make_room("xfs");
+}
+
+fn fill_and_make_room(kind: &str) {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(kind, &directory.path)
+        .unwrap_or_else(|reason| panic!("this test needs root and a mountable {kind}: {reason}"));
     let data = disk.path().join("data").display().to_string();
     let options =
         Options::usual().line("dataDir", &data).line("preAllocSize", "64").line("forceSync", "yes");
-    let mut server = Server::start_in(Subject::Oxkeeper, &options, directory);
+    let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let (address, log) = (server.address(), server.log_path());
     let mut client = Client::open(address).expect("a session");
     assert_eq!(client.ask(&request::create("/before", "")), Some(0));

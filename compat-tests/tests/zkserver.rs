@@ -20,18 +20,12 @@ use oxkeeper_testkit::{Wait, wait_until};
 /// Returns the directories of the original scripts, the newest last.
 fn originals() -> Vec<PathBuf> {
     let later = target_directory().join("compat-scripts/3.9");
-    let mut found = vec![PathBuf::from("/usr/share/zookeeper/bin")];
-    if later.join("zkServer.sh").exists() {
-        found.push(later);
-    } else {
-        println!("zkServer.sh of 3.9 is missing: comparing with 3.8 only");
-        assert_ne!(
-            std::env::var("OXKEEPER_CASES").as_deref(),
-            Ok("all"),
-            "the long form needs both: cargo xtask prerequisites"
-        );
-    }
-    found
+    assert!(
+        later.join("zkServer.sh").exists(),
+        "{} is missing: run `cargo xtask prerequisites`",
+        later.display()
+    );
+    vec![PathBuf::from("/usr/share/zookeeper/bin"), later]
 }
 
 fn newest_original() -> PathBuf {
