@@ -5,8 +5,6 @@
 //! CI runs a selection of cases. For `OXKEEPER_CASES`, `OXKEEPER_SEED` and
 //! `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
-use std::time::Duration;
-
 use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_cases};
@@ -62,6 +60,13 @@ fn close(client: &mut Conversation, name: &str) {
     client.expect_close(name);
 }
 
+/// Waits until the probe's session is the only local one.
+fn wait_for_expiry(ensemble: &Ensemble, seat: usize) {
+    ensemble.wait_until("the expiry of a local session", || {
+        ensemble.monitor(seat).get("local_sessions").is_some_and(|count| count == "1")
+    });
+}
+
 /// A session without ephemerals, which stays local.
 fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     client.note("opening it needs no transaction");
@@ -105,11 +110,13 @@ fn plain(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
     client.note("a silent session expires without a transaction");
     client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
     client.disconnect_and_keep("silent", "gone");
-    std::thread::sleep(Duration::from_secs(3));
+    wait_for_expiry(ensemble, seat);
     client.reconnect("late", "gone");
     client.expect_close("late");
     client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
     client.expect_close("silent");
+    // Java has a timer for silent connections, which may close this one before its session ends.
+    wait_for_expiry(ensemble, seat);
     client.drain("probe");
 }
 

@@ -18,7 +18,7 @@ use oxkeeper_compat_tests::c_library::{Implementation, Threading, compile, on};
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, run_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
-use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 use oxkeeper_testkit::ChildGuard;
@@ -952,8 +952,16 @@ fn a_reconfiguration_is_kept_where_zoo_cfg_cannot_be_written() {
     for left in [0, 1] {
         scenario.ensemble.spawn(left);
     }
-    // Gives the removed members the time to elect each other, which they must not.
-    std::thread::sleep(Duration::from_secs(2));
+    // The removed members must not elect each other. A member reports a critical finding only after
+    // it has looked for a leader for seconds, so by then both have had their chance.
+    scenario.ensemble.wait_until("the removed members to give up", || {
+        [0, 1].into_iter().all(|left| {
+            assert!(!serves(scenario.clients[left]), "the removed server {} serves", left + 1);
+            let health = four_letter(scenario.clients[left], b"hlth").unwrap_or_default();
+            serde_json::from_str::<serde_json::Value>(&health)
+                .is_ok_and(|health| health["verdict"] == "critical")
+        })
+    });
     for stayed in [LEADER, JOINER] {
         scenario.ensemble.spawn(stayed);
     }

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use oxkeeper_testkit::Wait;
+
 use super::{Script, Setup};
 use crate::connection::{Connect, Connection};
-use crate::conversation::Conversation;
+use crate::conversation::{Conversation, REPLY_TIMEOUT};
 use crate::wire::{Writer, frame, hex, op, request};
 
 pub const SCRIPTS: &[Script] = &[
@@ -252,7 +254,7 @@ fn half(client: &mut Conversation, bytes: &[u8]) {
 
 fn note_rest(client: &mut Conversation, mut connection: Connection) {
     loop {
-        match connection.receive(Duration::from_secs(3)) {
+        match connection.receive(REPLY_TIMEOUT) {
             Ok(payload) => match crate::connection::Connected::parse(&payload) {
                 Ok(connected) => client.note(format!(
                     "< connected timeout {} rest {}",
@@ -298,23 +300,30 @@ fn pipelined_connect(client: &mut Conversation) {
     }
 }
 
+/// Connects as soon as there is a place: a server counts a closed connection until it has noticed
+/// the close. Only the last attempt stays in the transcript.
+fn connect_when_free(client: &mut Conversation, name: &str) {
+    let mark = client.transcript.len();
+    let _ = Wait::USUAL.within(REPLY_TIMEOUT).holds(|| {
+        client.transcript.truncate(mark);
+        client.connect_with(name, &Connect::default()).is_some()
+    });
+}
+
 fn per_address(client: &mut Conversation) {
     for name in ["a", "b", "c", "d"] {
-        client.connect(name);
+        connect_when_free(client, name);
     }
     client.note("one too many");
     client.connect("e");
     client.note("a closed connection frees its place");
     client.ask("a", &request::bare(op::CLOSE_SESSION));
     client.expect_close("a");
-    // The server counts a connection until it has noticed the close.
-    std::thread::sleep(Duration::from_millis(200));
-    client.connect("e");
+    connect_when_free(client, "e");
     for name in ["b", "c", "d", "e"] {
         client.ask(name, &request::bare(op::CLOSE_SESSION));
         client.expect_close(name);
     }
-    std::thread::sleep(Duration::from_millis(200));
 }
 
 fn silent(client: &mut Conversation) {
