@@ -183,6 +183,15 @@ impl Conversation {
         }
     }
 
+    /// As [`Conversation::disconnect_and_keep`], and waits until the server has closed its side.
+    pub fn hang_up_and_keep(&mut self, name: &str, kept: &str) {
+        if let Some(open) = self.connections.get_mut(name) {
+            self.kept.insert(kept.to_owned(), (open.session, open.password.clone()));
+            open.connection.shut_write();
+        }
+        self.expect_close(name);
+    }
+
     /// Closes every session that the script left open, so that none expires during the next script.
     pub fn finish(&mut self) {
         self.transcript.push("(end)".to_owned());

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::mask::session_password;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, four_letter};
-use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
+use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, open, request};
 use oxkeeper_testkit::{TIMEOUT, Wait, wait_until};
 
 const NO_AUTH: i32 = -102;
@@ -285,7 +286,7 @@ fn zookeeper_4306_a_session_ends_in_a_transaction_that_can_be_read() {
     let options = Options::usual().property("jute.maxbuffer", "8192");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
     let mut client = Conversation::begin(server.address());
-    client.connect_with("owner", &Connect { timeout_ms: 1000, ..Connect::default() });
+    client.connect("owner");
     client.ask("owner", &request::create("/e", ""));
     let mut made = 0;
     let refused = loop {
@@ -330,26 +331,27 @@ fn a_node_that_is_set_in_time_does_not_expire() {
         let mut client = Conversation::begin(server.address());
         client.connect("a");
         let paths: Vec<String> = (0..6).map(|at| format!("/outlived{at}")).collect();
-        for path in &paths {
-            assert_eq!(error(&mut client, "a", &request::create_ttl(path, &open(), 5, 2000)), 0);
-        }
-        let begun = Instant::now();
+        // One transaction gives all nodes the same time, so that one check selects them all.
+        let creates: Vec<Request> =
+            paths.iter().map(|path| request::create_ttl(path, &open(), 5, 2000)).collect();
+        let reply = client.ask("a", &request::multi(op::MULTI, &creates)).expect("a reply");
+        assert!(multi_errors(&reply.frame).iter().all(|error| *error == 0), "{subject}");
+        let mut succeeds = |request: Request| error(&mut client, "a", &request) == 0;
+        let exists = |path: &str| request::read(op::EXISTS, path, false);
         let mut living = paths;
-        while living.len() == 6 {
-            assert!(begun.elapsed() < TIMEOUT, "{subject}: no node expires");
-            living.retain(|path| {
-                error(&mut client, "a", &request::read(op::EXISTS, path, false)) == 0
-            });
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        let begun = Instant::now();
+        POLL.until(format!("the first expiry on {subject}"), || {
+            living.retain(|path| succeeds(exists(path)));
+            living.len() < creates.len()
+        });
         let before = living.len();
-        while begun.elapsed() < Duration::from_secs(8) {
-            living.retain(|path| {
-                error(&mut client, "a", &request::set_data(path, Some(b"again"), -1)) == 0
-            });
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        // This node outlives the others' time to live. Its deletion proves that the server has
+        // finished with the nodes that it had selected, and has checked again.
+        assert!(succeeds(request::create_ttl("/witness", &open(), 5, 4000)), "{subject}");
+        POLL.until(format!("a later expiry on {subject}"), || {
+            let is_over = !succeeds(exists("/witness"));
+            living.retain(|path| succeeds(request::set_data(path, Some(b"again"), -1)));
+            is_over || living.len() < before
+        });
         match subject {
             Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
             _ => assert!(

@@ -11,6 +11,9 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::TIMEOUT;
 
+/// No session expires during the test: its end would be a write at an arbitrary moment, and the
+/// test counts the refusals in the log.
+const SESSION_TIMEOUT_MS: i32 = 600_000;
 const NO_SPACE: &str = "No space left for the transaction log";
 
 fn count(server: &Server, text: &str) -> usize {
@@ -20,7 +23,7 @@ fn count(server: &Server, text: &str) -> usize {
 /// Makes every snapshot larger than the space that a restart gains when it cuts the log's prepared
 /// end off.
 fn create_large_node(address: SocketAddr) {
-    let (mut connection, _) = connect(address, None, 1000).expect("a session");
+    let (mut connection, _) = connect(address, None, SESSION_TIMEOUT_MS).expect("a session");
     connection.send(&request::create("/large", &"l".repeat(512 << 10)).frame(1));
     let (_, _, error) = header(&connection.receive(TIMEOUT).expect("a reply"));
     assert_eq!(error, 0);
@@ -33,6 +36,7 @@ fn a_full_disk_stops_only_writes() {
     let data = disk.path.join("data");
     let options = Options::usual()
         .line("forceSync", "yes")
+        .line("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
         .line("preAllocSize", "64")
         .line("snapCount", "2000")
         .line("dataDir", &data.display().to_string());
@@ -54,7 +58,10 @@ fn a_full_disk_stops_only_writes() {
         assert!(load.refused() > refused, "round {round}: no write was refused");
         // Reads continue and return exactly the acknowledged writes.
         load.verify_with(&mut session);
-        assert!(connect(address, None, 1000).is_none(), "opening a session needs a write");
+        assert!(
+            connect(address, None, SESSION_TIMEOUT_MS).is_none(),
+            "opening a session needs a write"
+        );
         if round == 2 {
             server.kill();
             server.restart();
@@ -65,7 +72,7 @@ fn a_full_disk_stops_only_writes() {
         }
         assert_eq!(count(&server, NO_SPACE), round, "one log line for all writes");
         disk.make_room();
-        server.wait_until("the recovery", || connect(address, None, 1000).is_some());
+        server.wait_until("the recovery", || connect(address, None, SESSION_TIMEOUT_MS).is_some());
         let acknowledged = load.acknowledged();
         load.run(address, |progress| wait_for_replies(progress, 1000));
         assert!(load.acknowledged() > acknowledged + 500, "writes succeed again");

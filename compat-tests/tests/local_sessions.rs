@@ -8,7 +8,7 @@
 use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_cases};
-use oxkeeper_compat_tests::subject::{Subject, four_letter};
+use oxkeeper_compat_tests::subject::{Subject, applied_zxid, four_letter};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 
 /// Three voters, the last of which leads, and an observer.
@@ -58,6 +58,23 @@ fn counts(client: &mut Conversation, ensemble: &Ensemble, seat: usize) {
 fn close(client: &mut Conversation, name: &str) {
     client.ask(name, &request::bare(op::CLOSE_SESSION));
     client.expect_close(name);
+}
+
+/// Waits until a member has applied all that the member at `seat` has.
+fn wait_until_applied(ensemble: &Ensemble, member: usize, seat: usize) {
+    let zxid = applied_zxid(ensemble.address(seat)).expect("it serves");
+    ensemble.wait_until(format!("{zxid:#x} at server {}", member + 1), || {
+        applied_zxid(ensemble.address(member)).is_some_and(|applied| applied >= zxid)
+    });
+}
+
+/// Returns whether a member silently drops some requests of a session that is being upgraded.
+///
+/// Java's `LearnerSessionTracker.touchSession` drops a request unless the session is global or,
+/// checked afterwards, being upgraded by this member. Neither holds if the upgrade is committed
+/// between the two checks, or if another member's upgrade has not been applied here yet.
+fn drops_requests_during_upgrades(ensemble: &Ensemble, member: usize) -> bool {
+    member != LEADER && ensemble.members[member].server.subject != Subject::Oxkeeper
 }
 
 /// Waits until the probe's session is the only local one.
@@ -126,6 +143,9 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
         let (other, role) =
             SEATS.into_iter().find(|(other, _)| *other != seat).expect("there are three");
         client.note(format!("at the {role}"));
+        if drops_requests_during_upgrades(ensemble, other) {
+            wait_until_applied(ensemble, other, seat);
+        }
         client.address = ensemble.address(other);
         client.reconnect(name, from);
         client.address = ensemble.address(seat);
@@ -161,7 +181,15 @@ fn ephemerals(client: &mut Conversation, ensemble: &Ensemble, seat: usize, upgra
             request::set_data("/local", Some(b"1"), -1),
             write,
         ];
-        client.pipeline("e", &behind);
+        if upgrading && drops_requests_during_upgrades(ensemble, seat) {
+            let mark = client.transcript.len();
+            client.ask("e", &behind[0]);
+            client.pipeline("e", &behind[1..]);
+            // Records the requests before the replies, as one pipeline does.
+            client.transcript[mark..].sort_by_key(|line| line.starts_with('<'));
+        } else {
+            client.pipeline("e", &behind);
+        }
         client.ask("e", &request::path(op::EPHEMERALS, "/"));
         counts(client, ensemble, seat);
         if upgrading {
@@ -201,6 +229,9 @@ fn transcript(ensemble: &Ensemble, seat: usize, upgrading: bool) -> Vec<String> 
     plain(&mut client, ensemble, seat);
     ephemerals(&mut client, ensemble, seat, upgrading);
     client.finish();
+    // The next transcript counts zxids from what another member has applied, and opening a local
+    // session there does not wait for the leader.
+    SEATS.into_iter().for_each(|(member, _)| wait_until_applied(ensemble, member, seat));
     client.transcript
 }
 

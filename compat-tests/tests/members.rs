@@ -212,6 +212,8 @@ fn words(ensemble: &Ensemble, seat: usize) -> BTreeMap<&'static str, Vec<String>
         ],
     );
     answers.insert("conf: the quorum", conf);
+    // Their expiry would use zxids in the middle of whichever script runs 30 seconds from now.
+    clients.iter_mut().for_each(Conversation::finish);
     answers
 }
 
@@ -240,49 +242,72 @@ fn comparable(transcript: &[String], is_leader: bool) -> Vec<String> {
     transcript.iter().map(line).collect()
 }
 
-fn compare(name: &str, members: Members, seat: usize) {
-    let reference = start(&format!("reference of {name}"), [Subject::Java39; 4]);
-    let subject = start(&format!("members {name}"), members);
-    let mut report = String::new();
+/// What a member has answered, by word and by script.
+struct Answers {
+    words: BTreeMap<&'static str, Vec<String>>,
+    scripts: BTreeMap<&'static str, Vec<String>>,
+}
+
+fn answers(ensemble: &Ensemble, seat: usize) -> Answers {
+    let words = words(ensemble, seat);
+    let mut scripts = transcripts(ensemble, seat);
+    scripts.values_mut().for_each(|lines| *lines = comparable(lines, seat == LEADER));
+    Answers { words, scripts }
+}
+
+/// Describes each word and script in which the subject differs from the reference.
+fn mismatches(theirs: &Answers, mine: &Answers, is_ours: bool) -> BTreeMap<&'static str, String> {
     let shown: usize =
         std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(6);
-    let (theirs, mine) = (words(&reference, seat), words(&subject, seat));
-    for (word, theirs) in &theirs {
-        let mine = &mine[word];
+    let mut reports = BTreeMap::new();
+    for (&word, theirs) in &theirs.words {
+        let mine = &mine.words[word];
         if theirs != mine {
-            report += &format!("== {word}\n");
-            theirs
-                .iter()
-                .filter(|line| !mine.contains(line))
-                .for_each(|line| report += &format!("  reference {line}\n"));
-            mine.iter()
-                .filter(|line| !theirs.contains(line))
-                .for_each(|line| report += &format!("  subject {line}\n"));
+            let only = |who: &str, these: &[String], others: &[String]| -> String {
+                let lines = these.iter().filter(|line| !others.contains(line));
+                lines.map(|line| format!("  {who} {line}\n")).collect()
+            };
+            let lines = only("reference", theirs, mine) + &only("subject", mine, theirs);
+            reports.insert(word, format!("== {word}\n{lines}"));
         }
     }
+    for (&script, theirs) in &theirs.scripts {
+        let found = differences(theirs, &mine.scripts[script]);
+        let is_known = is_ours && KNOWN.iter().any(|(name, _)| *name == script);
+        if is_known && found.is_empty() {
+            reports.insert(script, format!("== {script}: no longer differs\n"));
+        } else if !is_known && !found.is_empty() {
+            let head = format!("== {script}: {} of {} differ\n", found.len(), theirs.len());
+            reports.insert(script, head + &found[..shown.min(found.len())].concat());
+        }
+    }
+    reports
+}
+
+/// Java's ensembles do not always answer alike, so after a difference a second reference is asked.
+/// The subject is never asked again: each of its answers must equal that of one of the two.
+fn compare(name: &str, members: Members, seat: usize) {
+    let start_reference = || start(&format!("reference of {name}"), [Subject::Java39; 4]);
+    let reference = start_reference();
+    let subject = start(&format!("members {name}"), members);
     // Runs both at the same time, since they mostly wait.
     let (theirs, mine) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| transcripts(&reference, seat));
-        let mine = transcripts(&subject, seat);
-        (expected.join().expect("the reference scripts"), mine)
+        let expected = scope.spawn(|| answers(&reference, seat));
+        let mine = answers(&subject, seat);
+        (expected.join().expect("the reference answers"), mine)
     });
-    let mut steps = 0;
-    for (script, theirs) in &theirs {
-        steps += theirs.len();
-        let [theirs, mine] =
-            [theirs, &mine[script]].map(|transcript| comparable(transcript, seat == LEADER));
-        let found = differences(&theirs, &mine);
-        let is_known =
-            members[seat] == Subject::Oxkeeper && KNOWN.iter().any(|(name, _)| name == script);
-        if is_known && found.is_empty() {
-            report += &format!("== {script}: no longer differs\n");
-        } else if !is_known && !found.is_empty() {
-            report += &format!("== {script}: {} of {} differ\n", found.len(), theirs.len());
-            found.iter().take(shown).for_each(|text| report += text);
-        }
+    let steps: usize = theirs.scripts.values().map(Vec::len).sum();
+    println!("  {} scripts, {steps} lines of transcript compared", theirs.scripts.len());
+    let is_ours = members[seat] == Subject::Oxkeeper;
+    let mut reports = mismatches(&theirs, &mine, is_ours);
+    let report = |reports: &BTreeMap<&str, String>| reports.values().cloned().collect::<String>();
+    if !reports.is_empty() {
+        println!("  asking a second reference about:\n{}", report(&reports));
+        drop(reference);
+        let again = mismatches(&answers(&start_reference(), seat), &mine, is_ours);
+        reports.retain(|what, _| again.contains_key(what));
     }
-    println!("  {} scripts, {steps} lines of transcript compared", theirs.len());
-    assert!(report.is_empty(), "{name}\n{report}");
+    assert!(reports.is_empty(), "{name}\n{}", report(&reports));
     subject.assert_same_everywhere();
 }
 

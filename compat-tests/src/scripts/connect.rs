@@ -139,7 +139,9 @@ fn take_over(client: &mut Conversation) {
     client.ask("b", &request::path(op::EPHEMERALS, "/"));
     client.ask("b", &request::set_data("/take-over", Some(b"2"), -1));
     client.note("after the socket is gone");
-    client.disconnect_and_keep("b", "kept");
+    // Java forgets which connection has a session if it notices the end of the old one during a
+    // take-over. It would then not close "c" below.
+    client.hang_up_and_keep("b", "kept");
     client.reconnect("c", "kept");
     client.drain("c");
     client.note("another timeout is negotiated anew");
@@ -418,7 +420,10 @@ fn expiry(client: &mut Conversation) {
     client.note("a connection that stays open and silent is closed by the server");
     client.connect_with("silent", &Connect { timeout_ms: 1000, ..Connect::default() });
     client.ask("silent", &request::create_flags("/expiry/s", 1));
+    client.ask("a", &request::read(op::EXISTS, "/expiry/s", true));
     client.expect_close("silent");
+    // Java has a timer for silent connections, which may close this one before its session ends.
+    client.wait_for_event("a");
     client.ask("a", &request::read(op::CHILDREN2, "/expiry", false));
     client.remove_tree("a", "/expiry");
 }
