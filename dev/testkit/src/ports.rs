@@ -7,9 +7,10 @@
 //! releases the lock when the process ends. All users share these files, as they share the ports.
 
 use rustix::fs::{FlockOperation, flock};
+use socket2::{Domain, Socket, Type};
 use std::fs::{self, File, Permissions};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -53,7 +54,7 @@ impl Ports {
                 continue;
             };
             // A program that does not use these locks may listen there.
-            if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+            if is_free(port)? {
                 return Ok(port);
             }
         }
@@ -95,6 +96,16 @@ impl Ports {
     }
 }
 
+/// Returns whether a server could listen on a port.
+///
+/// The probe binds and does not listen. A child that another thread is starting holds a copy of the
+/// socket until its `exec`, and a listening copy would keep the server from binding.
+fn is_free(port: u16) -> io::Result<bool> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    Ok(socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()).is_ok())
+}
+
 /// Creates a directory in which, as in `/tmp`, every user can create files.
 fn create_shared_directory(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory)?;
@@ -128,6 +139,7 @@ fn end() -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::TcpListener;
 
     fn none() -> Ports {
         Ports { blocks: Vec::new(), left: 0..0, reused: 0 }
