@@ -7,7 +7,7 @@
 
 use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_cases};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, run_fixed_cases};
 use oxkeeper_compat_tests::subject::{Subject, applied_zxid, four_letter};
 use oxkeeper_compat_tests::wire::{acl, op, open, request};
 
@@ -271,5 +271,8 @@ fn local_sessions_behave_as_in_java() {
             cases.push((format!("{what}, {how}"), (members, upgrading)));
         }
     }
-    run_cases("ensemble", cases, 1, |name, (members, upgrading)| compare(name, members, upgrading));
+    let usual = ["ours alone, upgraded", "ours under java, not upgraded"];
+    run_fixed_cases("ensemble", cases, &usual, |name, (members, upgrading)| {
+        compare(name, members, upgrading)
+    });
 }
