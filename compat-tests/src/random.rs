@@ -16,12 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use oxkeeper_testkit::{Rng, TIMEOUT};
 
 use crate::connection::{Connect, Connected, Connection};
+use crate::ensemble::POLL;
 use crate::mask::{Names, session_password};
+use crate::subject::{Server, Subject};
 use crate::wire::{
     self, Acl, Request, acl, multi_errors, op, op_name, open, render_reply, request,
 };
@@ -384,6 +385,7 @@ fn depends_on_version(request: &Request, frame: &[u8]) -> bool {
 /// A server with its connections.
 struct Side {
     address: SocketAddr,
+    is_java: bool,
     names: Names,
     connections: Vec<Option<Connection>>,
     sessions: Vec<i64>,
@@ -402,9 +404,10 @@ type Failure = String;
 type Received = (Vec<Line>, Vec<Vec<u8>>);
 
 impl Side {
-    fn new(address: SocketAddr) -> Side {
+    fn new(server: &Server) -> Side {
         Side {
-            address,
+            address: server.address(),
+            is_java: server.subject != Subject::Oxkeeper,
             names: Names::new(0),
             connections: (0..CONNECTIONS).map(|_| None).collect(),
             sessions: vec![0; CONNECTIONS],
@@ -509,11 +512,9 @@ impl Side {
                 }
                 let before = self.ping_all()?;
                 self.connections[connection] = None;
-                let start = std::time::Instant::now();
-                loop {
-                    std::thread::sleep(Duration::from_millis(50));
+                let end = POLL.poll(|| {
                     let mark: Vec<usize> = self.streams.iter().map(Vec::len).collect();
-                    let now = self.ping_all()?;
+                    let now = self.ping_all();
                     // The number of pings depends on timing, so only the events of these rounds are
                     // kept.
                     for (stream, mark) in self.streams.iter_mut().zip(mark) {
@@ -521,15 +522,14 @@ impl Side {
                             stream.drain(mark..).filter(|line| line.is_event).collect();
                         stream.extend(events);
                     }
-                    if now > before {
-                        self.closes.insert(now);
-                        self.ping_all()?;
-                        break;
-                    }
-                    if start.elapsed() > TIMEOUT {
-                        return Err("a session does not expire".to_owned());
-                    }
+                    if now == Ok(before) { Err("a session does not expire") } else { Ok(now) }
+                });
+                let end = end??;
+                if end < before {
+                    return Err(format!("zxid {end:x} after {before:x}"));
                 }
+                self.closes.insert(end);
+                self.ping_all()?;
             }
             Quiet::Authenticate { connection, data } => {
                 let request = request::auth("digest", data.as_bytes());
@@ -749,8 +749,8 @@ pub struct Outcome {
 /// # Errors
 /// The first difference, with the requests that led to it.
 pub fn compare(
-    free: SocketAddr,
-    replay: SocketAddr,
+    free: &Server,
+    replay: &Server,
     seed: u64,
     operations: usize,
 ) -> Result<Outcome, String> {
@@ -889,7 +889,7 @@ impl Generator {
 /// Carries out a phase on the free server.
 fn free_phase(
     side: &mut Side,
-    plan: Plan,
+    mut plan: Plan,
     is_first: bool,
     reached: &mut Reached,
 ) -> Result<Phase, String> {
@@ -902,7 +902,14 @@ fn free_phase(
     if is_first {
         rebase(side)?;
     }
-    let order = run_freely(side, &plan.requests, reached)?;
+    // While a closeSession is in flight, Java still counts the session's ephemerals as children and
+    // refuses to delete their parents. So it gets its closes after all other requests.
+    let mut closes = vec![Vec::new(); CONNECTIONS];
+    if side.is_java {
+        plan.closing.iter().for_each(|&at| closes[at].extend(plan.requests[at].pop()));
+    }
+    let mut order = run_freely(side, &plan.requests, reached)?;
+    order.extend(run_freely(side, &closes, reached)?);
     for connection in plan.closing {
         side.connections[connection] = None;
     }

@@ -22,7 +22,7 @@ fn run(free: Subject, replay: Subject) -> Reached {
     let (seed, operations) = (seed(), number("OXKEEPER_OPERATIONS", 20_000));
     let (free_server, replay_server) =
         (Server::start(free, &options()), Server::start(replay, &options()));
-    match compare(free_server.address(), replay_server.address(), seed, operations as usize) {
+    match compare(&free_server, &replay_server, seed, operations as usize) {
         Err(difference) => panic!("{free} concurrent, {replay} in order: {difference}"),
         Ok(outcome) => {
             println!(
