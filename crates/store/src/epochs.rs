@@ -1,4 +1,4 @@
-//! The epoch files `acceptedEpoch` and `currentEpoch`, and `myid`: small files with one number.
+//! The epoch files `acceptedEpoch` and `currentEpoch`: small files with one number.
 //!
 //! ZooKeeper's epoch files have no checksum, and nothing ties them to the logs beside them. A
 //! changed digit or a restored backup would let a member claim more than it has. So a member also
@@ -529,19 +529,4 @@ fn parse_epoch(bytes: &[u8]) -> Option<i64> {
     // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
     let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
     Some(epoch.into())
-}
-
-/// Reads the number in `<dataDir>/myid`: the first line, which is not trimmed, as in Java.
-///
-/// # Errors
-/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it has no server id.
-pub fn read_my_id(disk: &DiskRef, data: &Path) -> io::Result<i64> {
-    let path = data.join("myid");
-    let error =
-        |kind, reason: String| io::Error::new(kind, format!("{}: {reason}", path.display()));
-    let bytes = disk.read(&path).map_err(|cause| error(cause.kind(), cause.to_string()))?;
-    let text = String::from_utf8_lossy(&bytes);
-    let line = text.split(['\n', '\r']).next().unwrap_or_default();
-    line.parse()
-        .map_err(|_| error(io::ErrorKind::InvalidData, format!("{line:?} is not a server id")))
 }

@@ -4,7 +4,6 @@ mod common;
 
 use common::{directories, history, open, options, payload, shared};
 use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
-use oxkeeper_store::epochs::read_my_id;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::sim_disk::SimDisk;
@@ -586,23 +585,6 @@ fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
     disk.put(&Path::new(DIRECTORY).join("acceptedEpoch"), b"2");
     disk.put(&Path::new(DIRECTORY).join("currentEpoch"), b"2");
     assert_eq!(claims(&disk), (Standing::Whole, None));
-}
-
-#[test]
-fn my_id_is_read_without_trimming() {
-    for (text, expected) in [
-        ("3", Some(3)),
-        ("3\n", Some(3)),
-        ("3\r\nx", Some(3)),
-        (" 3", None),
-        ("3 ", None),
-        ("", None),
-        ("x", None),
-    ] {
-        let disk = SimDisk::new();
-        disk.put(Path::new("/data/myid"), text.as_bytes());
-        assert_eq!(read_my_id(&shared(&disk), Path::new("/data")).ok(), expected, "{text:?}");
-    }
 }
 
 /// A Java member was killed while it took in the snapshot of its leader, which is beyond its own
