@@ -150,6 +150,10 @@ impl Ledger {
                 Ok(Stepped::Unchanged)
             }
             DiskStep::AnnounceEpoch(epoch) => {
+                // The first transaction of a later epoch follows. Any epoch may follow any zxid, so
+                // if it were logged behind a removed log, a start after a crash would not see that
+                // the end of the earlier epoch is missing, and would serve a history with a hole.
+                self.check_logs()?;
                 self.store()
                     .epochs()
                     .announce_current(epoch)
@@ -455,6 +459,16 @@ mod tests {
     /// Otherwise a short history would win the next election by its epoch.
     #[test]
     fn no_epoch_is_claimed_for_a_log_that_was_removed() {
+        assert_refused_after_the_log_was_removed(DiskStep::CommitEpoch(1));
+    }
+
+    /// Otherwise the first transaction of that epoch would hide the hole.
+    #[test]
+    fn no_later_epoch_is_logged_behind_a_log_that_was_removed() {
+        assert_refused_after_the_log_was_removed(DiskStep::AnnounceEpoch(2));
+    }
+
+    fn assert_refused_after_the_log_was_removed(step: DiskStep) {
         let disk: DiskRef = Arc::new(SimDisk::new());
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
         let mut ledger =
@@ -471,7 +485,7 @@ mod tests {
             .collect();
         logs.iter().for_each(|log| disk.remove(&directory.join(&log.name)).expect("is there"));
         assert_eq!(logs.len(), 1);
-        let refused = ledger.step(DiskStep::CommitEpoch(1), None, Zxid::ZERO);
+        let refused = ledger.step(step, None, Zxid::ZERO);
         assert!(refused.is_err_and(|error| error.to_string().contains("was removed")));
     }
 

@@ -81,6 +81,13 @@ fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
     seeds(83_287, 1, None);
 }
 
+/// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
+/// leader sends transactions of its own epoch.
+#[test]
+fn a_new_epoch_does_not_hide_a_removed_log() {
+    seeds(89_099, 1, None);
+}
+
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
 fn whatever_goes_wrong() {
