@@ -103,7 +103,7 @@ impl Pending {
 }
 
 /// A reusable buffer for the strings that are passed to callbacks. Vectors are allocated with
-/// `malloc` instead, see [`lend`].
+/// `malloc` instead, see `lend`.
 #[derive(Default)]
 pub struct Scratch {
     bytes: Vec<u8>,

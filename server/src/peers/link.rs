@@ -1,7 +1,7 @@
 //! One connection between a learner and the server that feeds it: the packets to send, and the
 //! socket.
 //!
-//! Any thread may send. Reading is left to the thread of the peers ([`super::readers`]).
+//! Any thread may send. Reading is left to the thread of the peers (`readers`).
 
 use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
 use super::transport::Transport;

@@ -2,10 +2,10 @@
 //!
 //! Members elect a leader over the election port ([`election_links`]). The leader then opens its
 //! quorum port, and learners connect to it ([`links`]). Both kinds of connections are made by
-//! [`dial`] and [`listen`], and pass through the stages that [`connection`] lists.
+//! `dial` and `listen`, and pass through the stages that `connection` lists.
 //!
 //! This thread reads packets and passes them to the core in batches. Most packets are sent by the
-//! thread that caused them. The election connections have a thread of their own ([`beats`]).
+//! thread that caused them. The election connections have a thread of their own (`beats`).
 
 mod beats;
 mod connection;

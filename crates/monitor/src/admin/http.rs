@@ -2,7 +2,7 @@
 //! requests and answers. A [`Handler`] answers the requests.
 //!
 //! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`]. A new connection
-//! replaces the one that has been idle longest. The head of a request has [`HEAD_TIME`] in all, and
+//! replaces the one that has been idle longest. The head of a request has `HEAD_TIME` in all, and
 //! bodies and answers have a minimum rate. If the system has no thread for us, the accepting thread
 //! answers requests itself, so that health checks still work.
 

@@ -1,6 +1,6 @@
 //! The busiest paths of the last seconds, in bounded memory.
 //!
-//! Each of two windows counts at most [`PLACES`] paths by the space-saving algorithm: a new path
+//! Each of two windows counts at most `PLACES` paths by the space-saving algorithm: a new path
 //! replaces the one with the lowest count and inherits that count as its error, which is subtracted
 //! again when it is shown. A path with more than its share of the requests is always found, and
 //! none is shown with more than it had. `/parent/*` stands for all children of a znode when no
