@@ -1,6 +1,8 @@
 //! System calls of Linux that no library offers without `unsafe`. All other crates of the server
 //! forbid `unsafe`.
 
+pub mod huge_pages;
+
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -16,7 +18,7 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// # Errors
 /// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are
 /// temporary, for instance that there is no free huge page.
-pub fn collapse(start: usize, bytes: usize) -> io::Result<()> {
+fn collapse(start: usize, bytes: usize) -> io::Result<()> {
     // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
     let done =
         unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };

@@ -1,4 +1,5 @@
-//! What operators see of a server: metrics, health, logs, four-letter words and the AdminServer.
+//! What operators see of a server: metrics, health, logs, four-letter words, the AdminServer, and
+//! the status of its service.
 //!
 //! The running server gathers plain views of its state, and this crate renders them. It knows
 //! neither the server's threads nor its locks, so every answer can be tested without a server.
@@ -12,4 +13,5 @@ pub mod health;
 pub mod json;
 pub mod logging;
 pub mod metrics;
+pub mod service_manager;
 pub mod version;

@@ -24,7 +24,6 @@ use crate::peers::security::LinkSecurity;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::notify::{self, Notifier};
 use crate::system::thread_group::{Place, ThreadGroup};
 use crate::{sasl, tls};
 use log::{info, warn};
@@ -34,6 +33,7 @@ use oxkeeper_config::{EXIT_INVALID_INVOCATION, MetricsProvider, ServerConfig};
 use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Core;
@@ -456,7 +456,7 @@ fn open_peer(
 fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     // While a snapshot is restored there is no dispatcher, and the process counts as alive.
     let guarded = Arc::downgrade(dispatcher);
-    let notifier = notify::serving(status, move || {
+    let notifier = service_manager::serving(status, move || {
         if let Some(dispatcher) = guarded.upgrade() {
             drop(dispatcher.core());
             drop(dispatcher.tree());

@@ -7,7 +7,6 @@
 mod answers;
 mod console;
 mod guard;
-mod rate_limiter;
 
 use crate::clients::tasks::Tasks;
 use crate::disk::restore;
@@ -18,7 +17,6 @@ use crate::dispatch::hand_over::{self, Wish};
 use crate::dispatch::services::Services;
 use crate::operator::health;
 use crate::operator::https;
-use crate::operator::metrics_page;
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -29,7 +27,9 @@ use oxkeeper_monitor::admin::commands::{
     self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
 };
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
+use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::admin::page::Page;
+use oxkeeper_monitor::admin::rate_limiter::RateLimiter;
 use oxkeeper_monitor::four_letter::{Mode, environment};
 use oxkeeper_monitor::health::{Health, Serving, ShownRole};
 use oxkeeper_monitor::json::Json;
@@ -37,7 +37,6 @@ use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
-use rate_limiter::RateLimiter;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;

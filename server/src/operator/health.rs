@@ -4,12 +4,13 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::status::Status;
-use crate::system::{clock, notify};
+use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
 use oxkeeper_monitor::health::{
     Certificate, Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time,
 };
+use oxkeeper_monitor::service_manager;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -162,7 +163,7 @@ impl HealthWatch {
 
     fn show(&mut self, summary: String) {
         if self.summary != summary {
-            notify::show_status(&summary);
+            service_manager::show_status(&summary);
             self.summary = summary;
         }
     }

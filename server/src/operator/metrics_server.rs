@@ -2,13 +2,13 @@
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::https;
-use crate::operator::metrics_page;
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::tls::PortMode;
 use log::info;
 use oxkeeper_config::{MetricsProvider, ServerConfig};
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
+use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::metrics::prometheus;
 use std::io;
 use std::net::IpAddr;

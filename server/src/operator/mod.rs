@@ -6,6 +6,5 @@ pub mod four_letter;
 pub mod health;
 mod https;
 mod loopback;
-mod metrics_page;
 pub mod metrics_server;
 mod views;

@@ -2,10 +2,13 @@
 //!
 //! - `http`: connections, limits, deadlines.
 //! - `commands`: which commands there are, and what each prints of a view.
-//! - `page`: the console's page.
+//! - `page`, `metrics_page`: the console's page, and `/metrics`.
+//! - `rate_limiter`: how often something expensive may be asked for.
 //!
 //! The server's `operator::admin` runs the thread and gathers the views.
 
 pub mod commands;
 pub mod http;
+pub mod metrics_page;
 pub mod page;
+pub mod rate_limiter;

@@ -4,7 +4,7 @@
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
-use oxkeeper_kernel::collapse;
+use crate::collapse;
 use rustix::param::page_size;
 use std::collections::HashSet;
 use std::fs::{self, File};

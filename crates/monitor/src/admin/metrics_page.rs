@@ -1,7 +1,7 @@
 //! The page `/metrics`, on the port of the Prometheus provider and on that of the AdminServer.
 
-use oxkeeper_monitor::admin::http::{Request, Response};
-use oxkeeper_monitor::metrics::{Family, prometheus};
+use crate::admin::http::{Request, Response};
+use crate::metrics::{Family, prometheus};
 
 /// Prints metrics, or those that the request asks for with `name[]`.
 pub fn print(mut families: Vec<Family>, request: &Request) -> Response {
