@@ -32,7 +32,7 @@ const READ_ONLY_FLAG: c_int = 1;
 const NO_ENVIRONMENT_FLAG: c_int = 2;
 
 /// The version that the headers name.
-pub const VERSION: &CStr = c"3.9.5";
+pub const VERSION: &CStr = c"3.9.6";
 
 /// `clientid_t`.
 #[repr(C)]

@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- The judge: names the release of Apache ZooKeeper whose server the differential tests run against.
-     `cargo xtask test` copies its jars to target/compat-java/3.9.5; nothing is compiled here. -->
+     `cargo xtask test` copies its jars to target/compat-java/3.9.6; nothing is compiled here. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
@@ -13,7 +13,7 @@
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>
-      <version>3.9.5</version>
+      <version>3.9.6</version>
     </dependency>
     <!-- Optional dependencies of the server that its release tarball carries, in that release's versions:
          logging, metrics, snappy snapshots, the AdminServer's JSON and HTTP, the tools' command lines. -->
@@ -48,7 +48,7 @@
       <version>1.5.0</version>
     </dependency>
     <!-- The metrics provider whose names, labels and types tests/metrics.rs compares, in the last release of it
-         that Maven's central repository has. It runs in the server of 3.9.5 above. -->
+         that Maven's central repository has. It runs in the server of 3.9.6 above. -->
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper-prometheus-metrics</artifactId>

@@ -683,7 +683,7 @@ fn last_warnings(log: &str) -> Vec<&str> {
 }
 
 /// Returns the server under test: ours, or the one in `OXKEEPER_ENSEMBLE_SUBJECT` (`java380`,
-/// `java395`), which checks the tests themselves against Java.
+/// `java396`), which checks the tests themselves against Java.
 ///
 /// # Panics
 /// If the variable has another value.
@@ -691,7 +691,7 @@ pub fn ours() -> Subject {
     match std::env::var("OXKEEPER_ENSEMBLE_SUBJECT").as_deref() {
         Err(_) | Ok("oxkeeper") => Subject::Oxkeeper,
         Ok("java380") => Subject::Java38,
-        Ok("java395") => Subject::Java39,
+        Ok("java396") => Subject::Java39,
         Ok(other) => panic!("OXKEEPER_ENSEMBLE_SUBJECT: no subject {other:?}"),
     }
 }

@@ -1,6 +1,6 @@
 //! The black box: runs the same behaviour tests against Apache ZooKeeper and Oxkeeper.
 //!
-//! The reference is a running Apache ZooKeeper 3.9.5; no recorded transcript is used. A test sends
+//! The reference is a running Apache ZooKeeper 3.9.6; no recorded transcript is used. A test sends
 //! both servers the same raw bytes (`wire`, `connection`), renders the replies as a transcript
 //! (`conversation`), masks the values listed in `mask`, and compares. `scripts` has the
 //! hand-written cases, `random` the generated ones, `directory` the data directories.

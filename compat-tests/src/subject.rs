@@ -1,4 +1,4 @@
-//! Runs one server: Java 3.8.0 (Debian), Java 3.9.5 (the reference) or ours. Each is started as its
+//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference) or ours. Each is started as its
 //! users start it, in a temporary directory on a free loopback port, and killed when the value is
 //! dropped.
 
@@ -18,7 +18,7 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 pub enum Subject {
     /// Apache ZooKeeper 3.8.0 as Debian 12 packages it.
     Java38,
-    /// Apache ZooKeeper 3.9.5, the reference.
+    /// Apache ZooKeeper 3.9.6, the reference.
     Java39,
     /// The server of this workspace.
     Oxkeeper,
@@ -28,7 +28,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Subject::Java38 => "java-3.8.0",
-            Subject::Java39 => "java-3.9.5",
+            Subject::Java39 => "java-3.9.6",
             Subject::Oxkeeper => "oxkeeper",
         })
     }
@@ -105,9 +105,9 @@ pub fn class_path(subject: Subject) -> String {
     match subject {
         Subject::Java38 => "/usr/share/java/zookeeper.jar".to_owned(),
         _ => {
-            let jars = target_directory().join("compat-java/3.9.5");
+            let jars = target_directory().join("compat-java/3.9.6");
             assert!(
-                jars.join("zookeeper-3.9.5.jar").exists(),
+                jars.join("zookeeper-3.9.6.jar").exists(),
                 "{} is missing: run `cargo xtask prerequisites`",
                 jars.display()
             );

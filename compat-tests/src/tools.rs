@@ -15,7 +15,7 @@ pub struct Outcome {
     pub errors: String,
 }
 
-/// Runs a main class of Java 3.9.5 (`server.SnapshotFormatter`), or our replacement for it.
+/// Runs a main class of Java 3.9.6 (`server.SnapshotFormatter`), or our replacement for it.
 pub fn run_class(
     subject: Subject,
     class: &str,

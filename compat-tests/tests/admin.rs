@@ -1,4 +1,4 @@
-//! Compares the AdminServers of Java 3.9.5 and ours after the same requests: every command under
+//! Compares the AdminServers of Java 3.9.6 and ours after the same requests: every command under
 //! every name, methods, invalid requests, logins, snapshots. Also tests our own features:
 //! deadlines, limits, probes, security.
 
@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_testkit::TemporaryDirectory;
 use serde_json::Value;
 
-/// The names of every command in ZooKeeper 3.9.5.
+/// The names of every command in ZooKeeper 3.9.6.
 const COMMANDS: &[&[&str]] = &[
     &["configuration", "conf", "config"],
     &["connection_stat_reset", "crst"],

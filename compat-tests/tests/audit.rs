@@ -1,4 +1,4 @@
-//! Compares the audit logs of Java 3.9.5 and ours after the same requests, line by line.
+//! Compares the audit logs of Java 3.9.6 and ours after the same requests, line by line.
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject};

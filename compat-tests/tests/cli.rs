@@ -1,4 +1,4 @@
-//! The command line: runs the same commands in Java's zkCli 3.9.5 and `oxkeeper cli`, each on a new
+//! The command line: runs the same commands in Java's zkCli 3.9.6 and `oxkeeper cli`, each on a new
 //! server. Both output streams, their order and the exit codes must be equal. Also tests our own
 //! features.
 //!
@@ -86,7 +86,7 @@ fn host_port(server: &Server) -> String {
 /// Masks values that differ between runs.
 fn masked(line: &str, server: &str) -> String {
     let line = line.trim_end().replace(server, "HOST:PORT");
-    for label in ["ctime = ", "mtime = ", "ZooKeeper CLI version: 3.9.5-"] {
+    for label in ["ctime = ", "mtime = ", "ZooKeeper CLI version: 3.9.6-"] {
         if line.starts_with(label) {
             return format!("{label}(masked)");
         }
@@ -747,7 +747,7 @@ fn top_shows_two_servers() {
             .lines()
             .rfind(|line| line.starts_with(&host_port(server)))
             .expect("a row for each server");
-        assert!(row.contains("standalone") && row.contains("3.9.5"), "{row}");
+        assert!(row.contains("standalone") && row.contains("3.9.6"), "{row}");
     }
     assert!(
         text.lines().any(|line| line.contains("0x1") && line.contains("127.0.0.1:")),

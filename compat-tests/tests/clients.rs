@@ -4,8 +4,8 @@
 //!
 //! `cargo xtask prerequisites` downloads the clients; the tests fail without them.
 //!
-//! `OXKEEPER_CLIENT_SUBJECTS` selects the two servers (`java395`, `java380`, `oxkeeper`; default
-//! `java395,oxkeeper`), for instance to check the programs on two Java versions.
+//! `OXKEEPER_CLIENT_SUBJECTS` selects the two servers (`java396`, `java380`, `oxkeeper`; default
+//! `java396,oxkeeper`), for instance to check the programs on two Java versions.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -35,8 +35,8 @@ const PROPERTIES: &[&str] = &[
 /// The compared servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
-    /// The official server 3.9.5, the reference.
-    Java395,
+    /// The official server 3.9.6, the reference.
+    Java396,
     /// Debian's server 3.8.0.
     Java380,
     Oxkeeper,
@@ -45,7 +45,7 @@ enum Subject {
 impl Subject {
     fn parse(name: &str) -> Self {
         match name {
-            "java395" => Self::Java395,
+            "java396" => Self::Java396,
             "java380" => Self::Java380,
             "oxkeeper" => Self::Oxkeeper,
             other => panic!("OXKEEPER_CLIENT_SUBJECTS: no subject {other:?}"),
@@ -55,7 +55,7 @@ impl Subject {
     /// Returns the reference and the compared server.
     fn pair() -> [Self; 2] {
         let names =
-            std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java395,oxkeeper".into());
+            std::env::var("OXKEEPER_CLIENT_SUBJECTS").unwrap_or_else(|_| "java396,oxkeeper".into());
         let (reference, subject) =
             names.split_once(',').expect("OXKEEPER_CLIENT_SUBJECTS: two names and a comma");
         [Self::parse(reference), Self::parse(subject)]
@@ -75,7 +75,7 @@ impl Subject {
             command
         };
         let mut command = match self {
-            Self::Java395 => java(format!("{}/*", prepared("java-3.9").display())),
+            Self::Java396 => java(format!("{}/*", prepared("java-3.9").display())),
             Self::Java380 => {
                 java("/etc/zookeeper/conf_example:/usr/share/java/zookeeper.jar".into())
             }

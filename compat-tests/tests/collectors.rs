@@ -72,7 +72,7 @@ fn under_use(subject: Subject, options: &Options) -> Server {
 #[test]
 fn lines_are_taken_apart_as_the_programs_do() {
     for (line, expected) in [
-        ("zk_version\t3.9.5-abc, built on x", Some(("version", "3.9.5-abc"))),
+        ("zk_version\t3.9.6-abc, built on x", Some(("version", "3.9.6-abc"))),
         ("zk_avg_latency\t0.5", Some(("avg_latency", "0.5"))),
         ("zk_readlatency{quantile=\"0.5\"}\t1.0", None),
         ("This ZooKeeper instance is not currently serving requests", None),

@@ -1,5 +1,5 @@
 //! Known vulnerabilities of ZooKeeper that concern a standalone server: one test for each CVE, and
-//! for those without a number. Each compares a conversation with Java 3.9.5 and ours, and checks
+//! for those without a number. Each compares a conversation with Java 3.9.6 and ours, and checks
 //! what must hold on both. `storm.rs` tests load and memory.
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! Runs our client (`client` and `driver`) against Java 3.9.5 and our server: operations, watches,
+//! Runs our client (`client` and `driver`) against Java 3.9.6 and our server: operations, watches,
 //! sessions and reconnections must look the same on both, with and without a chroot.
 
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Compares the four-letter words of Java 3.9.5 and another server after the same requests.
+//! Compares the four-letter words of Java 3.9.6 and another server after the same requests.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Prometheus metrics: names, types and labels equal those of Java 3.9.5, both live and as captured
+//! Prometheus metrics: names, types and labels equal those of Java 3.9.6, both live and as captured
 //! from each role of an ensemble. promtool accepts the page, `monitor` uses the provider's names,
 //! and values count what happened.
 

@@ -4,7 +4,7 @@
 //!
 //! CI runs a selection, drawn from a fixed seed. `OXKEEPER_CASES=all` runs all cases,
 //! `OXKEEPER_CASES=<text>` those whose names contain the text, and `OXKEEPER_SEED` selects others.
-//! `OXKEEPER_ENSEMBLE_SUBJECT=java395` replaces our server by a Java one.
+//! `OXKEEPER_ENSEMBLE_SUBJECT=java396` replaces our server by a Java one.
 
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{

@@ -99,7 +99,7 @@ fn debian_packages_pass_lintian() {
         .expect("the server's package");
     let fields = must("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
     for wanted in [
-        "Provides: zookeeper (= 3.9.5), zookeeperd",
+        "Provides: zookeeper (= 3.9.6), zookeeperd",
         "Conflicts: zookeeper, zookeeperd",
         "Replaces: zookeeper, zookeeperd",
     ] {
@@ -574,7 +574,7 @@ fn runs_in_a_chroot(image: &Path) {
     fs::write(root.join("conf/zoo.cfg"), configured.replace("777", "778")).expect("writable");
     let version =
         run(enter(&["/docker-entrypoint.sh", "zkServer.sh", "version"]), &workspace(), "");
-    assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.5"), "{version:?}");
+    assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.6"), "{version:?}");
     assert!(fs::read_to_string(root.join("conf/zoo.cfg")).expect("there").contains("778"));
 }
 
@@ -664,11 +664,11 @@ fn the_rpm_installs_into_a_root() {
     fs::create_dir(&root).expect("writable");
     let package = &built(".rpm")[0];
     let provided = must("rpm", &["-qp", "--provides", text(package)]);
-    assert!(provided.contains("zookeeper-server = 3.9.5"), "{provided}");
+    assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
     // The root directory has neither a shell for scripts nor the required packages.
     must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
     let version = program(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
-    assert!(version.output.contains("Apache ZooKeeper 3.9.5"), "{version:?}");
+    assert!(version.output.contains("Apache ZooKeeper 3.9.6"), "{version:?}");
     for wanted in [
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",

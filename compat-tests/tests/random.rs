@@ -1,4 +1,4 @@
-//! Random operations: compares Java 3.9.5 and another server, each running concurrently in turn.
+//! Random operations: compares Java 3.9.6 and another server, each running concurrently in turn.
 //! `OXKEEPER_OPERATIONS` and `OXKEEPER_SEED` select the number and the seed.
 
 use oxkeeper_compat_tests::random::{Reached, compare, table};

@@ -1,4 +1,4 @@
-//! The scripted conversations: compares every reply and event of Java 3.9.5 and another server.
+//! The scripted conversations: compares every reply and event of Java 3.9.6 and another server.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,4 @@
-//! Clients over TLS and SASL, as their users configure them, on Java 3.9.5 and ours.
+//! Clients over TLS and SASL, as their users configure them, on Java 3.9.6 and ours.
 
 #[path = "secure_clients/programs.rs"]
 mod programs;

@@ -1,4 +1,4 @@
-//! The AdminServer and `/metrics` over TLS, asked by curl. Java 3.9.5 has the former, too.
+//! The AdminServer and `/metrics` over TLS, asked by curl. Java 3.9.6 has the former, too.
 
 use std::process::Command;
 use std::time::Duration;

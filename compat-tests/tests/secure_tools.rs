@@ -1,5 +1,5 @@
 //! Our tools and C library on a server whose only port for clients is secured, as operators call
-//! them. The server is Java's 3.9.5.
+//! them. The server is Java's 3.9.6.
 
 use std::fs;
 use std::path::PathBuf;

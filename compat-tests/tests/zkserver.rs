@@ -1,4 +1,4 @@
-//! Compares the original zkServer.sh, running Java 3.9.5, with ours: output and exit codes, with
+//! Compares the original zkServer.sh, running Java 3.9.6, with ours: output and exit codes, with
 //! masked process ids, paths and times. The original's zkEnv.sh is replaced by one with the
 //! reference server's jars. The originals come from Debian's 3.8 and, if
 //! `cargo xtask prerequisites` could download it, 3.9.
@@ -263,7 +263,7 @@ fn compare_roles(originals: &Path) {
     let mut places = places(&directory.path, originals);
     let mut report = Report(String::new());
     for (text, code) in [
-        ("Zookeeper version: 3.9.5\nMode: leader\nNode count: 5\n", 0),
+        ("Zookeeper version: 3.9.6\nMode: leader\nNode count: 5\n", 0),
         ("Mode: follower\n", 0),
         ("Mode: observer\n", 0),
         ("Mode: read-only\n", 0),
@@ -352,10 +352,10 @@ fn compare_arguments(originals: &Path) {
         .filter(|line| line.starts_with("ZooKeeper") && !ours.errors.contains(line))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
-    // The version is 3.9.5, with another build.
+    // The version is 3.9.6, with another build.
     let versions = [0, 1].map(|side| places[side].script("zkServer.sh", &["version"], &[]));
     for version in &versions {
-        assert!(version.output.contains("Apache ZooKeeper, version 3.9.5 20"), "{version:?}");
+        assert!(version.output.contains("Apache ZooKeeper, version 3.9.6 20"), "{version:?}");
     }
     // The command is ours: it accepts -D options and contains the configuration and the log.
     let printed = places[1].script(

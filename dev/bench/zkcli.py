@@ -39,13 +39,13 @@ def main():
     arguments.add_argument("--oxkeeper", default=str(ROOT / "target/release/oxkeeper"))
     arguments.add_argument("--rounds", type=int, default=9)
     given = arguments.parse_args()
-    jars = glob.glob(str(ROOT / "target/compat-java/3.9.5/*.jar"))
+    jars = glob.glob(str(ROOT / "target/compat-java/3.9.6/*.jar"))
     if not jars:
-        raise SystemExit("the jars of ZooKeeper 3.9.5 are missing: cargo xtask prerequisites")
+        raise SystemExit("the jars of ZooKeeper 3.9.6 are missing: cargo xtask prerequisites")
     port = free_port()
     words = ["-server", f"127.0.0.1:{port}", "ls", "/"]
     commands = {
-        "Java 3.9.5": ["java", "-cp", ":".join(jars), "org.apache.zookeeper.ZooKeeperMain", *words],
+        "Java 3.9.6": ["java", "-cp", ":".join(jars), "org.apache.zookeeper.ZooKeeperMain", *words],
         "Oxkeeper": [given.oxkeeper, "cli", *words],
     }
     with tempfile.TemporaryDirectory() as directory:
@@ -62,7 +62,7 @@ def main():
     for name in commands:
         clock, cpu = (statistics.median(each[name][at] for each in rounds) for at in (0, 1))
         lines.append(f"| {name} | {clock:.3f} | {cpu:.3f} |")
-    ratios = [statistics.median(each["Java 3.9.5"][at] / max(each["Oxkeeper"][at], 1e-6) for each in rounds) for at in (0, 1)]
+    ratios = [statistics.median(each["Java 3.9.6"][at] / max(each["Oxkeeper"][at], 1e-6) for each in rounds) for at in (0, 1)]
     load = os.getloadavg()[0] / os.cpu_count()
     text = "\n".join(lines) + (
         f"\n\nOurs takes 1/{ratios[0]:.0f} of Java's time by the clock and 1/{ratios[1]:.0f} of its CPU time (medians of the ratios of "

@@ -317,7 +317,7 @@ pub fn clean_up(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
 }
 
 fn version_info(_: &[String]) -> Result<u8, Failure> {
-    // `3.9.5-<revision>, built on <date>`; the class prints release and date.
+    // `3.9.6-<revision>, built on <date>`; the class prints release and date.
     let full = version::full();
     let built = full.split_once(", built on ").map_or("", |(_, date)| date);
     say!("Apache ZooKeeper, version {} {built}", version::ZOOKEEPER);

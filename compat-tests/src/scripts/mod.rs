@@ -166,8 +166,8 @@ pub fn all() -> Vec<Script> {
     .collect()
 }
 
-/// Known differences between 3.8.0 and 3.9.5: the reason, and the scripts that show it. Oxkeeper
-/// follows 3.9.5.
+/// Known differences between 3.8.0 and 3.9.6: the reason, and the scripts that show it. Oxkeeper
+/// follows 3.9.6.
 pub const UNLIKE_38: &[(&str, &[&str])] = &[
     (
         "events carry the zxid of the change since 3.9; before, -1",

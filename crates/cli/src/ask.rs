@@ -213,7 +213,7 @@ mod tests {
         let full =
             r#"{"verdict":"critical","summary":"the disk is full: reads only","findings":[]}"#;
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
-        let mode = "Zookeeper version: 3.9.5\nMode: standalone\n";
+        let mode = "Zookeeper version: 3.9.6\nMode: standalone\n";
         for (srvr, health, cause) in [
             (not_serving, "", "is up, has no leader"),
             (not_serving, no_quorum, "is up, but not serving: no quorum; start them"),

@@ -1,7 +1,7 @@
 //! The table of options: a row for each zoo.cfg key and each property of ZooKeeper 3.9.
 //!
 //! The rows, defined in `src/rows`, set the fields of the configuration and make the manual
-//! (`docs/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.5 unless the
+//! (`docs/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.6 unless the
 //! row says otherwise.
 
 use crate::rows::SUBJECTS;

@@ -1,6 +1,6 @@
 //! The version that this server reports.
 //!
-//! `srvr`, `stat`, `mntr` and `envi` print `3.9.5-<revision>, built on <date>`, as ZooKeeper 3.9.5
+//! `srvr`, `stat`, `mntr` and `envi` print `3.9.6-<revision>, built on <date>`, as ZooKeeper 3.9.6
 //! does. Monitoring programs and clients parse it: the revision must not contain an underscore, a
 //! blank or a comma.
 //!
@@ -11,13 +11,13 @@
 use oxkeeper_java_text::Civil;
 
 /// The release of ZooKeeper whose behaviour this server has.
-pub const ZOOKEEPER: &str = "3.9.5";
+pub const ZOOKEEPER: &str = "3.9.6";
 /// The version of Oxkeeper.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
 /// The date without `SOURCE_DATE_EPOCH`: 2026-11-23 00:00 UTC.
 const RELEASED_EPOCH_SECONDS: i64 = 1_795_392_000;
 
-/// Returns `3.9.5-<revision>, built on <date>`, as ZooKeeper's `Version` does.
+/// Returns `3.9.6-<revision>, built on <date>`, as ZooKeeper's `Version` does.
 pub fn full() -> String {
     text(option_env!("OXKEEPER_REVISION"), option_env!("SOURCE_DATE_EPOCH"))
 }
@@ -53,13 +53,13 @@ mod tests {
     #[test]
     fn the_text_is_zookeepers() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
-        let ours = format!("3.9.5-oxkeeper-{OXKEEPER}, built on 2026-11-23 00:00 UTC");
+        let ours = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-11-23 00:00 UTC");
         for (revision, built, expected) in [
-            // The text of ZooKeeper 3.9.5.
+            // The form of ZooKeeper's own text.
             (
                 Some(hash),
                 Some("1770841080"),
-                format!("3.9.5-{hash}, built on 2026-02-11 20:18 UTC"),
+                format!("3.9.6-{hash}, built on 2026-02-11 20:18 UTC"),
             ),
             (None, None, ours.clone()),
             (Some("v1, dirty"), Some("yesterday"), ours),
@@ -85,7 +85,7 @@ mod tests {
             .split('.')
             .map(|part| part.parse().unwrap())
             .collect();
-        assert_eq!(numbers, [3, 9, 5]);
+        assert_eq!(numbers, [3, 9, 6]);
         assert_eq!(date.len(), "2026-02-11 20:18 UTC".len());
         assert!(banner().starts_with("oxkeeper ") && banner().contains(&full));
     }

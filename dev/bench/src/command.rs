@@ -38,11 +38,11 @@ oxkeeper-bench ensemble [workload...] [options]  the same with ensembles of thre
 oxkeeper-bench elections [event...] [options]    measures what clients of the other members notice when a leader is killed
                         (kill), falls silent (silence) or stops as planned (stop), and whether short pauses of members
                         cause elections (pauses); default kill, silence, stop
-  --servers LIST        (default java-3.9.5,oxkeeper)   --oxkeeper, --directory, --warm as above
+  --servers LIST        (default java-3.9.6,oxkeeper)   --oxkeeper, --directory, --warm as above
   --rounds N            (default 20)                    --seconds S   of the pauses (default 60)
   --znodes N            size of the tree (default 0)    --tree DIR    keeps this tree for the next run
   --rest S              clients rest between their writes (default 0), for a run of hours beside other work
-oxkeeper-bench tls [workload...] [options]       Java 3.9.5 and ours over TLS, and our plain port; options as for compare;
+oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, and our plain port; options as for compare;
                         --servers has no echo, and --write replaces the whole file
   --connections N       of reconnect and idle (default 10,000)
 oxkeeper-bench document [ensemble] --write FILE  format the document again, without measuring
@@ -261,7 +261,7 @@ fn scratch(options: &Options) -> Result<Scratch, String> {
 
 fn run_secured(options: &Options) -> Result<(), String> {
     let scratch = scratch(options)?;
-    let settings = settings(options, OVER_TLS, "java-3.9.5,oxkeeper", (5, 0.5), &scratch)?;
+    let settings = settings(options, OVER_TLS, "java-3.9.6,oxkeeper", (5, 0.5), &scratch)?;
     if settings.servers.iter().any(Kind::is_echo) {
         return Err("the echo server has no TLS".into());
     }
@@ -327,7 +327,7 @@ fn run_elections(options: &Options) -> Result<(), String> {
     let scratch =
         Scratch::new(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let oxkeeper = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let names = options.text("servers").unwrap_or("java-3.9.5,oxkeeper").split(',');
+    let names = options.text("servers").unwrap_or("java-3.9.6,oxkeeper").split(',');
     let events = match options.words.is_empty() {
         true => vec![Event::Kill, Event::Silence, Event::Stop],
         false => {

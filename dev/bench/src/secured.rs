@@ -333,7 +333,7 @@ mod tests {
             (50.0, "**falls short**, expected >= 0.6: ops/s 0.50 x"),
         ] {
             let series = vec![
-                series("java-3.9.5", 5.0),
+                series("java-3.9.6", 5.0),
                 series("oxkeeper", over_tls),
                 series("oxkeeper without TLS", 100.0),
             ];

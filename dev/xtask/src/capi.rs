@@ -23,7 +23,7 @@ const LIBRARIES: &[(&str, &str, &str, &str)] = &[
 const FILE_VERSION: &str = "2.0.0";
 
 /// Version of the interface, for pkg-config.
-const INTERFACE_VERSION: &str = "3.9.5";
+const INTERFACE_VERSION: &str = "3.9.6";
 
 /// System libraries that programs need with the static archive.
 const PRIVATE_LIBRARIES: &str = "-lpthread -ldl -lm -lgcc_eh";

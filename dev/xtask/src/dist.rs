@@ -18,7 +18,7 @@ use crate::process::output;
 const RELEASED_EPOCH_SECONDS: &str = "1795392000";
 /// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
 /// Hat.
-const ZOOKEEPER: &str = "3.9.5";
+const ZOOKEEPER: &str = "3.9.6";
 /// Required version of glibc if the program's symbols do not show it.
 const LEAST_GLIBC: &str = "2.34";
 

@@ -63,7 +63,7 @@ pub static PACKAGING: Need = Need::packages(
     "packaging",
     &["busybox-static", "debootstrap", "lintian", "rpm", "shellcheck", "skopeo", "systemd"],
 );
-/// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.5.
+/// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.6.
 pub static JAVA: Need = Need {
     fetch: fetch_reference,
     ..Need::packages(
@@ -192,7 +192,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("go
 
 /// Directory of the reference server's jars below the target directory, where `compat-tests`
 /// expects them.
-const REFERENCE: &str = "compat-java/3.9.5";
+const REFERENCE: &str = "compat-java/3.9.6";
 
 /// Directory of ZooKeeper 3.9's scripts below the target directory, and the Debian release that
 /// contains them.
@@ -278,7 +278,7 @@ pub fn install_packages(packages: &[&str]) -> Result<(), String> {
 fn fetch_reference() -> Result<(), String> {
     let reference = clients::target().join(REFERENCE);
     let wanted = [
-        "zookeeper-3.9.5.jar",
+        "zookeeper-3.9.6.jar",
         "logback-classic-1.3.15.jar",
         "zookeeper-prometheus-metrics-3.9.4.jar",
     ];
@@ -297,7 +297,7 @@ fn fetch_reference() -> Result<(), String> {
             &directory,
         ]))?;
     }
-    if !reference.join("zookeeper-3.9.5.jar").exists() {
+    if !reference.join("zookeeper-3.9.6.jar").exists() {
         return Err(format!(
             "maven did not copy the reference server's jars to {}",
             reference.display()

@@ -41,7 +41,7 @@ pub fn build() -> Result<(), String> {
     let source = download(&place.join("source"))?;
     let generated = place.join("generated");
     create(&generated)?;
-    let jars = std::path::absolute(clients::target().join("compat-java/3.9.5"))
+    let jars = std::path::absolute(clients::target().join("compat-java/3.9.6"))
         .map_err(|error| error.to_string())?;
     let mut jute = Command::new("java");
     jute.arg("-cp").arg(format!("{}/*", jars.display())).args([

@@ -295,7 +295,7 @@ const DELETE_QUOTA: &[CliOption] = &[
     flag("B", "bytes hard quota"),
 ];
 
-/// The commands of Java's zkCli 3.9.5 that need a session.
+/// The commands of Java's zkCli 3.9.6 that need a session.
 pub const JAVA: &[Command] = &[
     command(
         "addWatch",

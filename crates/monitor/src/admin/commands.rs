@@ -1,4 +1,4 @@
-//! The commands under `/commands`, with the fields that ZooKeeper 3.9.5 prints.
+//! The commands under `/commands`, with the fields that ZooKeeper 3.9.6 prints.
 //!
 //! The runtime carries out what a command does beside printing, and checks the permissions.
 

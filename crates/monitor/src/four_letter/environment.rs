@@ -185,12 +185,12 @@ mod tests {
 
     #[test]
     fn no_value_is_empty_and_the_process_uses_memory() {
-        let environment = gather("3.9.5-x, built on y");
+        let environment = gather("3.9.6-x, built on y");
         assert!(environment.iter().all(|(_, value)| !value.is_empty() && !value.contains('\n')));
         let of = |key| {
             &environment.iter().find(|(found, _)| *found == key).expect("every key is there").1
         };
-        assert_eq!(of("zookeeper.version"), "3.9.5-x, built on y");
+        assert_eq!(of("zookeeper.version"), "3.9.6-x, built on y");
         let megabytes =
             |key| of(key).strip_suffix("MB").expect("a unit").parse::<u64>().expect("a number");
         assert!(megabytes("os.memory.total") >= megabytes("os.memory.free"));

@@ -1,4 +1,4 @@
-//! The answers to four-letter words, which are those of ZooKeeper 3.9.5.
+//! The answers to four-letter words, which are those of ZooKeeper 3.9.6.
 //!
 //! The runtime gathers the data of an answer (`view`), which `render` prints. It also reads the
 //! words from the sockets, and carries out `srst`, `crst` and `stmk`.

@@ -1,4 +1,4 @@
-//! Prints the answers to four-letter words, which are those of ZooKeeper 3.9.5.
+//! Prints the answers to four-letter words, which are those of ZooKeeper 3.9.6.
 //!
 //! Paths are printed as [`Field`]s: that of a watch or of a failed request may contain any
 //! character.

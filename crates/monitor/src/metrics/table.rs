@@ -1,6 +1,6 @@
 //! The table of metrics: name, kind and meaning of each.
 //!
-//! Names and kinds are those of ZooKeeper 3.9.5. Metrics whose meaning begins with `neutral:` never
+//! Names and kinds are those of ZooKeeper 3.9.6. Metrics whose meaning begins with `neutral:` never
 //! change here, and exist since dashboards and alerts need their names; `docs/operations.md` lists
 //! them. Those with `quorum:` change only in an ensemble, as in ZooKeeper. `/metrics` shows the
 //! meanings as help texts.
