@@ -11,6 +11,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -36,7 +37,7 @@ enum Cli {
 impl Cli {
     fn command(self) -> Command {
         match self {
-            Cli::Java => java("org.apache.zookeeper.ZooKeeperMain", None),
+            Cli::Java => java("WholeLines"),
             Cli::Ours => {
                 let mut command = Command::new(oxkeeper_program());
                 command.arg("cli");
@@ -55,7 +56,22 @@ fn script(name: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn java(class: &str, classes: Option<&Path>) -> Command {
+/// Compiles the Java programs of `clients/zkcli` once, and returns the directory of their classes.
+fn classes() -> &'static Path {
+    static CLASSES: OnceLock<PathBuf> = OnceLock::new();
+    CLASSES.get_or_init(|| {
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("zkcli");
+        let mut compile = Command::new("javac");
+        compile.arg("-nowarn").arg("-d").arg(&directory);
+        compile.arg("-cp").arg(class_path(Subject::Java39));
+        compile.args(["OneShots.java", "WholeLines.java"].map(|name| sources().join(name)));
+        let output = compile.output().expect("javac");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        directory
+    })
+}
+
+fn java(class: &str) -> Command {
     let mut command = Command::new("java");
     command.args([
         "-Xmx256m",
@@ -65,8 +81,8 @@ fn java(class: &str, classes: Option<&Path>) -> Command {
         "-Dfile.encoding=UTF-8",
     ]);
     command.arg(format!("-Dlogback.configurationFile={}", sources().join("logback.xml").display()));
-    let classes = classes.map(|path| format!("{}:", path.display())).unwrap_or_default();
-    command.arg("-cp").arg(format!("{classes}{}", class_path(Subject::Java39))).arg(class);
+    command.arg("-cp").arg(format!("{}:{}", classes().display(), class_path(Subject::Java39)));
+    command.arg(class);
     command
 }
 
@@ -236,19 +252,9 @@ fn one_shots(cli: Cli, server: &Server, lines: &[&str]) -> Vec<Printed> {
             lines.iter().map(run).collect()
         }
         Cli::Java => {
-            let directory = TemporaryDirectory::new();
-            let mut compile = Command::new("javac");
-            compile
-                .arg("-nowarn")
-                .arg("-d")
-                .arg(&directory.path)
-                .arg("-cp")
-                .arg(class_path(Subject::Java39));
-            let output = compile.arg(sources().join("OneShots.java")).output().expect("javac");
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             let input: String =
                 lines.iter().map(|line| with_options(line).join("\t") + "\n").collect();
-            let mut command = java("OneShots", Some(&directory.path));
+            let mut command = java("OneShots");
             let mut child = ChildGuard::spawn(
                 command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
             );

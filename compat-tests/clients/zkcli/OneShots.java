@@ -20,6 +20,7 @@ public class OneShots {
     }
 
     public static void main(String[] args) throws Exception {
+        WholeLines.install();
         ServiceUtils.setSystemExitProcedure(code -> {
             throw new Ended(code);
         });
