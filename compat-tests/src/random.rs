@@ -370,18 +370,6 @@ struct Line {
     text: String,
 }
 
-/// Returns whether a frame is a missed event of a node that exists. This is a known difference:
-/// 3.9.5 sends it to everybody, while 3.9.6 and Oxkeeper ask the node's ACL. The scripts
-/// `watches: setWatches` and `tests/guards.rs` cover these events.
-fn depends_on_version(request: &Request, frame: &[u8]) -> bool {
-    const NODE_DELETED: [u8; 4] = 2_i32.to_be_bytes();
-    let is_missed =
-        wire::reply_header(frame).is_ok_and(|header| header.xid == -1 && header.zxid == -1);
-    matches!(request.op, op::SET_WATCHES | op::SET_WATCHES2)
-        && is_missed
-        && frame.get(16..20) != Some(&NODE_DELETED)
-}
-
 /// A server with its connections.
 struct Side {
     address: SocketAddr,
@@ -445,9 +433,7 @@ impl Side {
                 .map_err(|_| format!("short frame {}", wire::hex(&frame)))?;
             let is_event = header.xid == -1;
             let text = render_reply(request.op, &frame, &self.names);
-            if !depends_on_version(request, &frame) {
-                self.streams[at].push(Line { zxid: header.zxid, is_event, text });
-            }
+            self.streams[at].push(Line { zxid: header.zxid, is_event, text });
             if !is_event {
                 return Ok(frame);
             }
@@ -718,13 +704,11 @@ fn run_connection(
         let header = wire::reply_header(&payload)
             .map_err(|_| format!("short frame {}", wire::hex(&payload)))?;
         let is_event = header.xid == -1;
-        if !depends_on_version(request, &payload) {
-            lines.push(Line {
-                zxid: header.zxid,
-                is_event,
-                text: render_reply(request.op, &payload, names),
-            });
-        }
+        lines.push(Line {
+            zxid: header.zxid,
+            is_event,
+            text: render_reply(request.op, &payload, names),
+        });
         if !is_event {
             frames.push(payload);
             if sent < requests.len() {
