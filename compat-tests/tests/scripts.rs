@@ -124,6 +124,7 @@ const KNOWN: &[(&str, &str)] = &[
         "a wrong password does not close the connection that holds the session",
     ),
     ("frames: a character above U+FFFF", "an ACL returns it as two U+FFFD"),
+    ("edges: the version after -2", "versions skip -1, as in ZooKeeper 3.10"),
 ];
 
 #[test]

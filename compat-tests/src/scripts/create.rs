@@ -222,7 +222,7 @@ fn stats(client: &mut Conversation) {
         }
         client.ask("b", &request::read(op::CHILDREN2, "/stats", false));
     }
-    client.note("versions skip -1: see scripts/edges.rs");
+    client.note("versions at their limits: see scripts/edges.rs");
     for version in 1..4 {
         client.ask("a", &request::set_data("/stats", Some(b"x"), version));
         client.ask("a", &request::set_acl("/stats", &open(), version));

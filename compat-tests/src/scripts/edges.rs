@@ -13,6 +13,7 @@ pub const SCRIPTS: &[Script] = &[
     Script::new("edges: versions of access lists", Setup::NearOverflow, acl_versions),
     Script::new("edges: counter of children", Setup::NearOverflow, children),
     Script::new("edges: counter of children, in a multi", Setup::NearOverflow, children_in_a_multi),
+    Script::new("edges: the version after -2", Setup::NearOverflow, after_minus_two),
 ];
 
 /// Transactions that set the counters close to their limits.
@@ -40,12 +41,15 @@ fn transactions() -> Vec<(i32, Writer)> {
         set_data("/edge/last", i32::MAX - 1),
         set_acl("/edge/last", i32::MAX - 1),
         create("/edge/minus", 2),
-        set_data("/edge/minus", -3),
-        set_acl("/edge/minus", -3),
+        set_data("/edge/minus", -1),
+        set_acl("/edge/minus", -1),
         create("/edge/children", 3),
         create("/edge/children/first", i32::MAX - 3),
         create("/edge/multi", 4),
         create("/edge/multi/first", i32::MAX - 1),
+        create("/edge/skip", 5),
+        set_data("/edge/skip", -2),
+        set_acl("/edge/skip", -2),
     ]
 }
 
@@ -101,6 +105,15 @@ fn acl_versions(client: &mut Conversation) {
             client.ask("a", &request::set_acl(path, &open(), expected));
             client.ask("a", &request::path(op::ACL, path));
         }
+    }
+}
+
+/// ZooKeeper 3.9 goes on to -1. Version 3.10 and Oxkeeper go on to 0.
+fn after_minus_two(client: &mut Conversation) {
+    client.connect("a");
+    for expected in [-2, 0] {
+        client.ask("a", &request::set_data("/edge/skip", Some(b"x"), expected));
+        client.ask("a", &request::set_acl("/edge/skip", &open(), expected));
     }
 }
 

@@ -743,9 +743,25 @@ fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     Ok(parent)
 }
 
+/// Returns the next version if the present one is the expected one. A version that has wrapped
+/// around skips -1, which a client cannot expect because it means "any".
 fn check_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {
         return Err(ErrorCode::BAD_VERSION);
     }
-    Ok(current.wrapping_add(1))
+    Ok(if current == -2 { 0 } else { current.wrapping_add(1) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_wrap_around_and_skip_the_one_that_means_any() {
+        for (current, next) in [(0, 1), (i32::MAX, i32::MIN), (-3, -2), (-2, 0), (-1, 0)] {
+            assert_eq!(check_version(current, current), Ok(next));
+            assert_eq!(check_version(current, -1), Ok(next));
+        }
+        assert_eq!(check_version(-2, 0), Err(ErrorCode::BAD_VERSION));
+    }
 }
