@@ -17,6 +17,7 @@ macro_rules! say {
 }
 
 mod calendar;
+mod certs;
 mod commands;
 mod container;
 mod harness;

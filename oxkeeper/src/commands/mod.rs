@@ -10,7 +10,7 @@ mod arguments;
 
 pub use actions::directories_of;
 
-use crate::{ended, harness, manual, preflight, security};
+use crate::{certs, ended, harness, manual, preflight, security};
 use clap::{ArgMatches, Command};
 use oxkeeper_config::table;
 use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
@@ -102,6 +102,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         about: "Check a configuration and its directories before a start or an upgrade",
         arguments: arguments::preflight,
         run: Run::Parsed(actions::check),
+    },
+    Subcommand {
+        name: "certs",
+        about: "Make an authority, certificates for members and clients, and their settings",
+        arguments: certs::arguments,
+        run: Run::Parsed(certs::run),
     },
     Subcommand {
         name: "digest",

@@ -50,6 +50,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("capi_bindings", &[&JAVA, &BINDINGS], &[CLibrary]),
     ("capi_cases", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
     ("capi_fire", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
+    ("certs", &[&JAVA], &[]),
     ("chaos", &[&JAVA, &NETWORK], &[Sequential]),
     ("cli", &[&JAVA], &[]),
     ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),

@@ -1,0 +1,58 @@
+//! Secures an ensemble of Java's server and ours with nothing but the files of `oxkeeper certs`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, Site};
+use oxkeeper_compat_tests::subject::{
+    Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
+};
+
+fn output(command: &mut Command) -> String {
+    let output = command.output().expect("it runs");
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn certs(directory: &Path, arguments: &[&str]) {
+    output(
+        Command::new(oxkeeper_program()).arg("certs").arg("--dir").arg(directory).args(arguments),
+    );
+}
+
+#[test]
+fn members_and_clients_of_both_kinds_work_with_the_files() {
+    let (directory, site) = (TemporaryDirectory::new(), Site::loopback(2));
+    let mut plan = Plan::new(&[Subject::Java39, Subject::Oxkeeper], &[]);
+    let mut servers = Vec::new();
+    for (index, host) in site.hosts.iter().enumerate() {
+        let port = free_port().to_string();
+        // Java dials other loopback addresses from 127.0.0.1.
+        certs(&directory.path, &["--member", &format!("{host},127.0.0.1"), "--port", &port]);
+        let lines = fs::read_to_string(directory.path.join(format!("member-{host}.cfg")));
+        for line in lines.expect("its lines").lines().filter(|line| !line.starts_with('#')) {
+            let (key, value) = line.split_once('=').expect("a setting");
+            plan = plan.own_line(index, key, value);
+        }
+        plan = plan.own_line(index, "secureClientPortAddress", &host.to_string());
+        servers.push(format!("{host}:{port}"));
+    }
+    certs(&directory.path, &["--client", "app,spiffe://example.org/app"]);
+    let mut ensemble = Ensemble::at("certs", &plan, site);
+    ensemble.start_all();
+
+    let shell = |is_java: bool, server: &str, words: &[&str]| {
+        let mut command = Command::new(if is_java { "java".into() } else { oxkeeper_program() });
+        if is_java {
+            command.arg("-cp").arg(class_path(Subject::Java39));
+        }
+        command.arg(if is_java { "org.apache.zookeeper.ZooKeeperMain" } else { "cli" });
+        command.arg("-client-configuration").arg(directory.path.join("client-app.properties"));
+        output(command.args(["-server", server, "-waitforconnection"]).args(words))
+    };
+    shell(false, &servers[0], &["create", "/mine", "secret", "auth::cdrwa"]);
+    shell(false, &servers[1], &["sync", "/mine"]);
+    let acl = shell(true, &servers[1], &["getAcl", "/mine"]);
+    assert!(acl.contains("'x509,'CN=app\n"), "{acl}");
+}

@@ -1,0 +1,256 @@
+//! `oxkeeper certs`: writes an authority, certificates for members and clients, and the lines that
+//! configure them. [`authority`] makes the certificates.
+
+mod authority;
+
+use authority::{Authority, Holder, Role, SECONDS_PER_DAY};
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use jiff::Timestamp;
+use oxkeeper_datadir::Failure;
+use oxkeeper_java_text::properties::escape_value;
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+const AUTHORITY_FILE: &str = "ca.pem";
+const AUTHORITY_KEY_FILE: &str = "ca.key";
+const AUTHORITY_DAYS: i64 = 3650;
+
+/// Modes of new files with and without a private key.
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// The longest name that leaves room for the rest of a file's name.
+const LONGEST_NAME_BYTES: usize = 230;
+
+pub fn arguments(command: Command) -> Command {
+    let option = |name: &'static str, value: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(value).help(help)
+    };
+    let directory = |name, help| {
+        option(name, "DIR", help)
+            .value_parser(value_parser!(PathBuf))
+            .value_hint(ValueHint::DirPath)
+    };
+    command
+        .arg(
+            option(
+                "member",
+                "HOST[,NAME...]",
+                "A server: the host of its server.N line, then its other names and addresses",
+            )
+            .value_parser(|text: &str| holder(Role::Member, text))
+            .action(ArgAction::Append),
+        )
+        .arg(
+            option("client", "NAME[,URI...]", "A client, whose identity is x509:CN=NAME")
+                .value_parser(|text: &str| holder(Role::Client, text))
+                .action(ArgAction::Append),
+        )
+        .arg(directory("dir", "Where the files are written").default_value("certs"))
+        .arg(directory("installed-in", "Where the files will be used, if not in that directory"))
+        .arg(
+            option("days", "N", "Life of the certificates of members and clients")
+                .value_parser(value_parser!(i64).range(1..=AUTHORITY_DAYS))
+                .default_value("365"),
+        )
+        .arg(
+            option("port", "PORT", "The secureClientPort in the members' lines")
+                .value_parser(value_parser!(u16).range(1..))
+                .default_value("2281"),
+        )
+        .after_help(
+            "Repeat --member and --client for each one. Without either, they are localhost and \
+             \"client\". The first run makes the authority, ca.pem with ca.key; later runs in the \
+             same directory use it to add or renew certificates. No server or client needs ca.key: \
+             keep it secret.",
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+    let holders = holders(matches)?;
+    let directory = matches.get_one::<PathBuf>("dir").expect("it has a default");
+    let installed = matches.get_one::<PathBuf>("installed-in").unwrap_or(directory);
+    let installed = std::path::absolute(installed).map_err(|e| Failure::of_file(installed, &e))?;
+    let port = *matches.get_one::<u16>("port").expect("it has a default");
+    let days = *matches.get_one::<i64>("days").expect("it has a default");
+
+    fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
+    let now = Timestamp::now().as_second();
+    let authority = open_authority(directory, now)?;
+    let ends = authority.ends.min(now + days * SECONDS_PER_DAY);
+    for holder in &holders {
+        let (store, settings) = file_names(holder);
+        let pem = authority.issue(holder, now, ends).map_err(|e| Failure::usage(e.to_string()))?;
+        let (store, settings, lines) = (
+            directory.join(&store),
+            directory.join(settings),
+            lines(holder.role, &installed.join(store), &installed.join(AUTHORITY_FILE), port),
+        );
+        replace(&store, &pem, PRIVATE)?;
+        replace(&settings, &lines, PUBLIC)?;
+        say!("{}: key and certificate of {}, until {}", store.display(), holder.name, day(ends));
+        match holder.role {
+            Role::Member => say!("{}: add these lines to its zoo.cfg", settings.display()),
+            Role::Client => say!("{}: use it with -client-configuration", settings.display()),
+        }
+    }
+    say!(
+        "Each member and client needs its own .pem file and {AUTHORITY_FILE} in {}, readable by \
+         its user.",
+        installed.display()
+    );
+    Ok(0)
+}
+
+/// Reads the value of `--member` or `--client`.
+fn holder(role: Role, text: &str) -> Result<Holder, String> {
+    let mut names = text.split(',').map(|name| {
+        let name = name.trim();
+        name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name).to_owned()
+    });
+    let name = names.next().unwrap_or_default();
+    let other_names: Vec<String> = names.collect();
+    let is_plain = |name: &str, signs: &str| {
+        (1..=LONGEST_NAME_BYTES).contains(&name.len())
+            && name.chars().all(|sign| sign.is_ascii_alphanumeric() || signs.contains(sign))
+    };
+    let is_host = |name: &str| {
+        name.parse::<IpAddr>().is_ok() || is_plain(name.strip_prefix("*.").unwrap_or(name), ".-_")
+    };
+    let is_uri = |name: &str| name.contains("://") && name.bytes().all(|b| b.is_ascii_graphic());
+    let no_host = |name| format!("{name:?} is no host name or address; give it without a port");
+    match role {
+        Role::Member if !is_host(&name) => return Err(no_host(&name)),
+        Role::Client if !is_plain(&name, ".-_@") => {
+            return Err("a client's name consists of ASCII letters, digits and . - _ @".to_owned());
+        }
+        Role::Member | Role::Client => {}
+    }
+    for other in other_names.iter().filter(|other| !is_uri(other)) {
+        match role {
+            Role::Member if is_host(other) => {}
+            Role::Member => return Err(no_host(other)),
+            Role::Client => {
+                return Err(format!("{other:?} is no URI; repeat --client for each one"));
+            }
+        }
+    }
+    Ok(Holder { role, name, other_names })
+}
+
+fn holders(matches: &ArgMatches) -> Result<Vec<Holder>, Failure> {
+    let given = |name| matches.get_many::<Holder>(name).into_iter().flatten().cloned();
+    let mut holders: Vec<Holder> = given("member").chain(given("client")).collect();
+    if holders.is_empty() {
+        let usual = [(Role::Member, "localhost,127.0.0.1,::1"), (Role::Client, "client")];
+        holders.extend(usual.map(|(role, text)| holder(role, text).expect("valid names")));
+    }
+    let mut files = BTreeSet::new();
+    match holders.iter().find(|holder| !files.insert(file_names(holder))) {
+        Some(twice) => Err(Failure::usage(format!("{} is given twice", twice.name))),
+        None => Ok(holders),
+    }
+}
+
+/// Returns the names of a holder's key store and of the file with its settings.
+fn file_names(holder: &Holder) -> (String, String) {
+    let name = holder.name.replace([':', '*'], "_");
+    match holder.role {
+        Role::Member => (format!("member-{name}.pem"), format!("member-{name}.cfg")),
+        Role::Client => (format!("client-{name}.pem"), format!("client-{name}.properties")),
+    }
+}
+
+/// Reads the authority of a directory, or makes one if there is none.
+fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
+    let (file, key_file) = (directory.join(AUTHORITY_FILE), directory.join(AUTHORITY_KEY_FILE));
+    let read = |path: &Path| match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::of_file(path, &error)),
+    };
+    let refusal = |cause: &dyn std::fmt::Display| {
+        Failure::usage(format!(
+            "{} and {} cannot issue certificates: {cause}. Restore both files, or choose an empty \
+             directory with --dir for a new authority",
+            file.display(),
+            key_file.display()
+        ))
+    };
+    let authority = match (read(&file)?, read(&key_file)?) {
+        (Some(pem), Some(key)) => Authority::read(pem, &key).map_err(|error| refusal(&error))?,
+        (None, None) => {
+            let authority = Authority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
+                .map_err(|error| Failure::unexpected(error.to_string()))?;
+            replace(&key_file, &authority.key_pem(), PRIVATE)?;
+            replace(&file, &authority.pem, PUBLIC)?;
+            say!("{}: a new authority, until {}", file.display(), day(authority.ends));
+            say!("{}: its key; keep it secret, and off the servers", key_file.display());
+            authority
+        }
+        _ => return Err(refusal(&"one of them is missing")),
+    };
+    if authority.ends <= now {
+        return Err(refusal(&format!("the authority ended on {}", day(authority.ends))));
+    }
+    Ok(authority)
+}
+
+/// Returns the settings of a holder. They work for Apache ZooKeeper too, which needs Netty for TLS.
+fn lines(role: Role, store: &Path, trusted: &Path, port: u16) -> String {
+    let [store, trusted] = [store, trusted].map(|path| escape_value(&path.to_string_lossy()));
+    match role {
+        Role::Member => format!(
+            "# TLS for clients. Remove the plain client port once all of them use this one.\n\
+             secureClientPort={port}\n\
+             serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
+             ssl.keyStore.location={store}\n\
+             ssl.trustStore.location={trusted}\n\
+             # TLS between members. A running ensemble first needs a rolling restart with\n\
+             # portUnification=true in place of sslQuorum=true, and then one with both.\n\
+             sslQuorum=true\n\
+             ssl.quorum.keyStore.location={store}\n\
+             ssl.quorum.trustStore.location={trusted}\n\
+             # This keeps the certificates of clients off the links between members.\n\
+             ssl.quorum.hostnameVerification=true\n"
+        ),
+        Role::Client => format!(
+            "zookeeper.client.secure=true\n\
+             zookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty\n\
+             zookeeper.ssl.keyStore.location={store}\n\
+             zookeeper.ssl.trustStore.location={trusted}\n"
+        ),
+    }
+}
+
+/// Writes a file with this mode, or replaces it and keeps its owner and mode.
+///
+/// A running server reads a renewed key store by itself. So the new file must appear in one step,
+/// or the server could see a key without its certificate, and it must stay readable for the
+/// server's user when root renews it.
+fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
+    let write = || {
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+        if let Ok(old) = fs::metadata(path) {
+            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+            file.set_permissions(old.permissions())?;
+        }
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    };
+    write().map_err(|error| {
+        let _ = fs::remove_file(&temporary);
+        Failure::of_file(path, &error)
+    })
+}
+
+fn day(epoch_seconds: i64) -> String {
+    Timestamp::from_second(epoch_seconds).unwrap_or(Timestamp::MAX).strftime("%F").to_string()
+}

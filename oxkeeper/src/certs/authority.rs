@@ -1,0 +1,156 @@
+//! Makes an authority and its certificates, as PEM text. All keys are on the curve P-256, which
+//! every TLS library of ZooKeeper's clients has.
+
+use rcgen::string::Ia5String;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, SanType,
+};
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+pub const SECONDS_PER_DAY: i64 = 86_400;
+
+/// A certificate begins this much before it is made, for machines whose clocks are behind.
+const BACKDATED_SECONDS: i64 = 3600;
+
+/// Why no certificate was made.
+#[derive(Debug)]
+pub enum Error {
+    /// The key or the certificate of an authority is not one that was made here.
+    Foreign,
+    /// A name cannot stand in a certificate.
+    Name(String),
+    Library(rcgen::Error),
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Foreign => f.write_str("they are not a pair that `oxkeeper certs` has made"),
+            Self::Name(name) => write!(f, "{name:?} cannot stand in a certificate"),
+            Self::Library(error) => write!(f, "no certificate can be made: {error}"),
+        }
+    }
+}
+
+impl From<rcgen::Error> for Error {
+    fn from(error: rcgen::Error) -> Self {
+        Self::Library(error)
+    }
+}
+
+/// Whom a certificate is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A server, which also dials other members.
+    Member,
+    Client,
+}
+
+/// The holder of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    pub role: Role,
+    /// The common name: a member's host, or a client's name.
+    pub name: String,
+    /// Further hosts and addresses of a member, or URIs.
+    pub other_names: Vec<String>,
+}
+
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its certificate.
+    pub pem: String,
+    /// When its certificate ends, in seconds since 1970.
+    pub ends: i64,
+}
+
+impl Authority {
+    /// Makes an authority with a new key. Times are in seconds since 1970.
+    pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
+        let key = KeyPair::generate()?;
+        let params = with_life(own_params(&key), now, ends);
+        let pem = params.self_signed(&key)?.pem();
+        Ok(Self { issuer: Issuer::new(params, key), pem, ends })
+    }
+
+    /// Takes up an authority that [`Self::new`] has made.
+    pub fn read(pem: String, key_pem: &str) -> Result<Self, Error> {
+        let key = KeyPair::from_pem(key_pem).map_err(|_| Error::Foreign)?;
+        let store = oxkeeper_keystore::read(pem.as_bytes(), "", None);
+        let store = store.map_err(|_| Error::Foreign)?;
+        let subject = format!("CN={}", name_of(&key));
+        let own = store.trusted.iter().find(|certificate| certificate.subject() == subject);
+        let ends = own.ok_or(Error::Foreign)?.not_after();
+        Ok(Self { issuer: Issuer::new(own_params(&key), key), pem, ends })
+    }
+
+    pub fn key_pem(&self) -> String {
+        self.issuer.key().serialize_pem()
+    }
+
+    /// Returns a new key followed by its certificate, which is the form of ZooKeeper's PEM stores.
+    pub fn issue(&self, holder: &Holder, now: i64, ends: i64) -> Result<String, Error> {
+        let mut params = with_life(named(&holder.name), now, ends);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        let first_name = match holder.role {
+            Role::Member => {
+                params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+                holder.name.as_str()
+            }
+            // Members trust this authority for their links, too, and tell a member from a client by
+            // its host name. Without an alternative DNS name the common name would count as one, so
+            // a client that is called like its machine could join the ensemble.
+            Role::Client => "client.invalid",
+        };
+        let names =
+            std::iter::once(first_name).chain(holder.other_names.iter().map(String::as_str));
+        params.subject_alt_names = names.map(alternative_name).collect::<Result<_, _>>()?;
+        let key = KeyPair::generate()?;
+        Ok(key.serialize_pem() + &params.signed_by(&key, &self.issuer)?.pem())
+    }
+}
+
+/// Returns the name of the authority with this key. Since it follows from the key, authorities of
+/// different ensembles can share a trust store, and a later run needs only the key to issue more.
+fn name_of(key: &KeyPair) -> String {
+    let identifier = CertificateParams::default().key_identifier(key);
+    let digits: Vec<String> = identifier.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    format!("Oxkeeper authority {}", digits.concat())
+}
+
+fn own_params(key: &KeyPair) -> CertificateParams {
+    let mut params = named(&name_of(key));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn named(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params
+}
+
+fn with_life(mut params: CertificateParams, now: i64, ends: i64) -> CertificateParams {
+    let time = |seconds: i64| {
+        rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.try_into().unwrap_or(0))
+    };
+    (params.not_before, params.not_after) = (time(now - BACKDATED_SECONDS), time(ends));
+    params
+}
+
+fn alternative_name(name: &str) -> Result<SanType, Error> {
+    let text = || Ia5String::try_from(name).map_err(|_| Error::Name(name.to_owned()));
+    Ok(match name.parse::<IpAddr>() {
+        Ok(address) => SanType::IpAddress(address),
+        Err(_) if name.contains("://") => SanType::URI(text()?),
+        Err(_) => SanType::DnsName(text()?),
+    })
+}
