@@ -38,8 +38,11 @@ pub const WORDS: &[(&str, Shape)] = &[
     ("telnet close", Shape::Exact),
 ];
 
-/// Keys of `mntr` that Java has not.
-const OWN_PREFIX: &str = "zk_oxkeeper_";
+/// Returns whether the reference lacks a metric, which is named without `zk_`: it is one of our
+/// own, or one that ZooKeeper 3.10 adds.
+pub fn is_added_metric(name: &str) -> bool {
+    ["oxkeeper_", "op_count_", "ttl_node_"].iter().any(|prefix| name.starts_with(prefix))
+}
 
 /// The bytes to send for a word.
 pub fn bytes(word: &str) -> Vec<u8> {
@@ -55,7 +58,7 @@ pub fn normalized(shape: Shape, text: &str) -> Vec<String> {
             lines.iter_mut().for_each(|line| *line = without_numbers(line))
         }
         Shape::Keys | Shape::KeysSorted => {
-            lines.retain(|line| !line.starts_with(OWN_PREFIX));
+            lines.retain(|line| !line.strip_prefix("zk_").is_some_and(is_added_metric));
             lines.iter_mut().for_each(|line| *line = key(line));
         }
     }

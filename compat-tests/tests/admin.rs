@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::http::{self, Answer};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
 use oxkeeper_compat_tests::wire::{op, request};
@@ -215,7 +216,7 @@ const REQUESTS: &[Request] = &[
 /// Drops the keys that only our servers have.
 fn without_own(mut body: Value) -> Value {
     if let Some(members) = body.as_object_mut() {
-        members.retain(|key, _| !key.starts_with("oxkeeper_"));
+        members.retain(|key, _| !is_added_metric(key));
     }
     body
 }

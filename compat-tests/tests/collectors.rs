@@ -4,6 +4,7 @@
 //! text; the receiver skips it. `cargo xtask soak` builds and asks the programs' own packages.
 
 use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, four_letter, free_port, target_directory, workspace,
 };
@@ -95,7 +96,7 @@ fn collectors_read_ours_as_they_read_javas() {
         }
     }
     let more: BTreeSet<&String> = ours.keys().filter(|name| !theirs.contains_key(*name)).collect();
-    assert!(more.iter().all(|name| name.starts_with("oxkeeper_")), "{more:?}");
+    assert!(more.iter().all(|name| is_added_metric(name)), "{more:?}");
     assert!(OF_RECEIVER.iter().all(|name| ours.contains_key(*name)), "{ours:?}");
 }
 
@@ -112,7 +113,8 @@ fn collectors_read_on_beside_the_prometheus_provider() {
     let (plain, beside) =
         (under_use(Subject::Oxkeeper, &Options::usual()), under_use(Subject::Oxkeeper, &options));
     let (plain, beside) = (fields(&plain), fields(&beside));
-    assert_eq!(beside.keys().collect::<Vec<_>>(), plain.keys().collect::<Vec<_>>());
+    assert!(plain.keys().all(|key| beside.contains_key(key)), "{beside:?}");
+    assert!(beside.contains_key("fsynctime_count") && !plain.contains_key("fsynctime_count"));
     assert_eq!(beside["znode_count"], Kind::Integer);
 }
 

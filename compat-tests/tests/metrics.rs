@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::load::{Load, ReadSession};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::wire::{self, op, request};
 use oxkeeper_testkit::{ChildGuard, SetOnDrop};
 
 const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
@@ -147,7 +148,7 @@ fn names_types_and_labels_are_those_of_java() {
     }
     for name in mine.keys() {
         assert!(
-            reference.contains_key(name) || name.starts_with("oxkeeper_"),
+            reference.contains_key(name) || is_added_metric(name),
             "{name} is not a Java metric and lacks our prefix"
         );
     }
@@ -234,18 +235,22 @@ fn promtool_reads_it() {
 fn keys_of_mntr(server: &Server) -> BTreeSet<String> {
     let mntr = four_letter(server.address(), b"mntr").expect("an answer");
     let keys = mntr.lines().map(|line| line.split('\t').next().unwrap_or_default().to_owned());
-    keys.filter(|key| is_known(key)).collect()
+    let keys: Vec<String> = keys.filter(|key| is_known(key)).collect();
+    let distinct: BTreeSet<String> = keys.iter().cloned().collect();
+    assert_eq!(distinct.len(), keys.len(), "a key is printed twice:\n{mntr}");
+    distinct
 }
 
 fn is_known(key: &str) -> bool {
     let key = key.trim_start_matches("zk_");
-    !key.starts_with("oxkeeper_") && !JVM.iter().any(|beginning| key.starts_with(beginning))
+    !is_added_metric(key) && !JVM.iter().any(|beginning| key.starts_with(beginning))
 }
 
-/// With this provider the AdminServer's `monitor` uses its names of metrics. `mntr` stays what it
-/// is without it, which collectors parse; Java changes it, too.
+/// With this provider the AdminServer's `monitor` uses its names of metrics. `mntr` has the keys
+/// that Java prints without it, which collectors parse, and those of the provider without braces.
 #[test]
-fn monitor_spells_as_the_provider_does_and_mntr_stays_plain() {
+fn monitor_spells_as_the_provider_does_and_mntr_has_both_spellings() {
+    let mut expected = BTreeSet::new();
     let monitors: Vec<BTreeSet<String>> = [Subject::Java39, Subject::Oxkeeper]
         .into_iter()
         .map(|subject| {
@@ -254,7 +259,11 @@ fn monitor_spells_as_the_provider_does_and_mntr_stays_plain() {
             if subject == Subject::Oxkeeper {
                 let reference = Server::start(Subject::Java39, &Options::usual());
                 history(&mut Conversation::begin(reference.address()));
-                assert_eq!(keys_of_mntr(&started.server), keys_of_mntr(&reference));
+                expected.extend(keys_of_mntr(&reference));
+                assert_eq!(keys_of_mntr(&started.server), expected);
+            } else {
+                expected = keys_of_mntr(&started.server);
+                expected.retain(|key| !key.contains('{'));
             }
             let monitor: serde_json::Value = serde_json::from_slice(
                 &http::get(started.admin, "/commands/monitor").expect("an answer").body,
@@ -350,6 +359,42 @@ fn the_http_server_behaves_as_in_java() {
             mntr.lines().map(|line| line.split('\t').next().unwrap_or_default()).collect();
         assert_eq!(keys, ["zk_version", "zk_server_state"], "{subject}");
     }
+}
+
+#[test]
+fn operations_and_ttl_nodes_are_counted() {
+    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let server = Server::start(Subject::Oxkeeper, &options);
+    let mut client = Conversation::begin(server.address());
+    history(&mut client);
+    for path in ["/stays", "/goes"] {
+        client.ask("a", &request::create_ttl(path, &wire::open(), 5, 3_600_000));
+    }
+    client.ask("a", &request::delete("/goes", -1));
+    client.ask("a", &request::delete("/words", -1));
+    let counters = || -> BTreeMap<String, u64> {
+        let mntr = four_letter(server.address(), b"mntr").expect("an answer");
+        let lines = mntr.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
+        lines.filter_map(|(key, value)| Some((key.to_owned(), value.parse().ok()?))).collect()
+    };
+    // A reactor records its requests after it has sent their replies.
+    oxkeeper_testkit::wait_until("the deletions are counted", || {
+        counters()["op_count_delete"] == 2
+    });
+    let counters = counters();
+    for (key, count) in [
+        ("op_count_create_session", 1),
+        ("op_count_create", 5),
+        ("op_count_set_data", 100),
+        ("op_count_get_data", 20),
+        ("op_count_multi", 0),
+        ("ttl_node_created_count", 2),
+        ("ttl_node_deleted_count", 1),
+    ] {
+        assert_eq!(counters[key], count, "{key}");
+    }
+    let all = counters.iter().filter(|(key, _)| key.starts_with("op_count_"));
+    assert_eq!(all.map(|(_, count)| count).sum::<u64>(), 2 * counters["op_count_total"]);
 }
 
 /// Our additional histograms count all requests.

@@ -417,6 +417,8 @@ fn keys(text: &str) -> BTreeSet<(String, &'static str)> {
     let keys: Vec<_> = text
         .lines()
         .map(|line| line.split_once('\t').unwrap_or_else(|| panic!("no tab in {line}")))
+        // ZooKeeper 3.10 adds these.
+        .filter(|(key, _)| !key.starts_with("zk_op_count_") && !key.starts_with("zk_ttl_node_"))
         .map(|(key, value)| (key.to_owned(), shape(value)))
         .collect();
     let set: BTreeSet<_> = keys.iter().cloned().collect();

@@ -185,6 +185,7 @@ pub fn apply(
     meter: &mut dyn Meter,
 ) -> Effects {
     let mut effects = Effects::default();
+    let ttl_before = tree.ttl_changes();
     let watched = fronts.iter().enumerate().filter(|(_, front)| front.is_watched());
     let watches = watched.map(|(index, front)| (index, front.change_watches())).collect();
     let mut fronts = Fronts {
@@ -240,6 +241,10 @@ pub fn apply(
         if let Some(connection) = commit.close {
             fronts.push(connection.front, Item::Close { connection });
         }
+    }
+    let ttl = tree.ttl_changes();
+    if ttl != ttl_before {
+        fronts.meter.ttl_nodes(ttl.created - ttl_before.created, ttl.deleted - ttl_before.deleted);
     }
     effects.fronts = fronts.touched;
     effects

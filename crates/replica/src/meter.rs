@@ -23,6 +23,9 @@ pub trait Meter {
     /// An ephemeral node was deleted with its session.
     fn ephemeral_gone(&mut self, _session: SessionId, _path: &str) {}
 
+    /// The batch has created and deleted so many nodes with a time to live.
+    fn ttl_nodes(&mut self, _created: u64, _deleted: u64) {}
+
     /// A change has notified `watchers` of this kind of event.
     fn notified(&mut self, _kind: EventType, _watchers: usize) {}
 }

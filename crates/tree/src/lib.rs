@@ -32,7 +32,7 @@ pub use apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult,
 pub use blocks::Ahead;
 pub use digest::NodeDigest;
 pub use near::Near;
-pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, ttl_owner};
+pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
 pub use plan::{ChildKey, Known, NodeId, Plan, compare_plans};
 pub use quota::{QuotaStatus, StatsTrack};
 pub use tree::{Node, Tree, TreeOptions};

@@ -73,6 +73,15 @@ pub(crate) struct Owner {
     pub nodes: IdSet,
 }
 
+/// How many nodes with a time to live have come and gone. Those of a snapshot count as created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TtlChanges {
+    /// Number of created nodes.
+    pub created: u64,
+    /// Number of deleted nodes.
+    pub deleted: u64,
+}
+
 /// All owners of nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Owners {
@@ -80,12 +89,19 @@ pub(crate) struct Owners {
     free: Vec<u32>,
     by_raw: BTreeMap<i64, u32>,
     ephemerals: usize,
+    pub ttl_changes: TtlChanges,
 }
 
 impl Default for Owners {
     fn default() -> Self {
         let nobody = Owner { raw: 0, kind: OwnerKind::Void, nodes: IdSet::default() };
-        Self { slots: vec![nobody], free: Vec::new(), by_raw: BTreeMap::new(), ephemerals: 0 }
+        Self {
+            slots: vec![nobody],
+            free: Vec::new(),
+            by_raw: BTreeMap::new(),
+            ephemerals: 0,
+            ttl_changes: TtlChanges::default(),
+        }
     }
 }
 
@@ -115,6 +131,7 @@ impl Owners {
         });
         self.slots[owner as usize].nodes.insert(node);
         self.ephemerals += usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
+        self.ttl_changes.created += u64::from(matches!(kind, OwnerKind::Ttl(_)));
         owner
     }
 
@@ -126,6 +143,7 @@ impl Owners {
         let Owner { raw, kind, nodes } = &mut self.slots[owner as usize];
         nodes.remove(node);
         self.ephemerals -= usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
+        self.ttl_changes.deleted += u64::from(matches!(kind, OwnerKind::Ttl(_)));
         if nodes.is_empty() {
             self.by_raw.remove(raw);
             self.free.push(owner);

@@ -245,6 +245,11 @@ impl Tree {
         self.owners.ephemeral_count()
     }
 
+    /// Returns how many nodes with a time to live this tree has gained and lost.
+    pub fn ttl_changes(&self) -> crate::TtlChanges {
+        self.owners.ttl_changes
+    }
+
     /// Returns the sessions by id, with their timeouts in milliseconds.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.sessions.iter().map(|(id, timeout_ms)| (SessionId(*id), *timeout_ms))

@@ -305,6 +305,11 @@ impl Meter for ApplyMeter<'_> {
         }
     }
 
+    fn ttl_nodes(&mut self, created: u64, deleted: u64) {
+        self.recorder.add(Counter::TtlNodeCreatedCount, created);
+        self.recorder.add(Counter::TtlNodeDeletedCount, deleted);
+    }
+
     fn notified(&mut self, kind: EventType, watchers: usize) {
         let summary = match kind {
             EventType::NodeCreated => Summary::NodeCreatedWatchCount,

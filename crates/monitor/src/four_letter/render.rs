@@ -11,7 +11,7 @@ use oxkeeper_proto::SessionId;
 use super::Command;
 use super::view::*;
 use crate::logging::Field;
-use crate::metrics::{JavaDouble, PathRate, Value, report, report_own};
+use crate::metrics::{JavaDouble, PathRate, Value, report, report_own, report_provider};
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
@@ -269,9 +269,10 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     if metrics.families.is_some_and(<[_]>::is_empty) {
         return Ok(());
     }
-    // Collectors parse this text, also beside the Prometheus provider, whose spelling Java then
-    // uses here.
+    // Beside the Prometheus provider Java prints only that provider's keys. Collectors need the
+    // plain ones, so both are printed.
     report(metrics.reading, metrics.gauges, &mut line)?;
+    report_provider(metrics.families.unwrap_or_default(), &mut line)?;
     let Some(health) = &view.health else { return Ok(()) };
     report_own(health, view.elections.as_ref(), |key, value| line(key, Value::Integer(value)))
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table` | every metric with its name, kind and meaning |
 //! | `registry` | records values in each thread, and merges them |
+//! | `operations` | which counter counts an operation |
 //! | `histogram` | the distributions behind percentiles |
 //! | `report` | keys and values for `mntr` and the AdminServer |
 //! | `prometheus` | the names and the text format of ZooKeeper's Prometheus provider |
@@ -15,6 +16,7 @@
 
 pub mod histogram;
 pub mod number;
+mod operations;
 pub mod paths;
 pub mod prometheus;
 pub mod registry;
@@ -29,5 +31,5 @@ pub use registry::{
     Batch, Distributions, Lasting, Metrics, Reading, Recorder, RequestKind, ResponseSizes, Stage,
     SummaryReading,
 };
-pub use report::{GaugeValues, Value, report, report_own};
+pub use report::{GaugeValues, Value, report, report_own, report_provider};
 pub use table::{Counter, CounterSet, Detail, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::number::JavaDouble;
+use super::prometheus::Family;
 use super::registry::{Lasting, Reading, SummaryReading};
 use super::table::{Counter, CounterSet, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};
 use crate::health::{Health, Kind, Serving, Severity};
@@ -157,6 +158,22 @@ pub fn report<E>(
     for set in SummarySet::ALL {
         for (key, summary) in reading.summary_set(*set) {
             report_summary(&format!("{key}_{}", set.name()), summary, &mut each)?;
+        }
+    }
+    Ok(())
+}
+
+/// Calls `each` with the keys that `mntr` gains beside the Prometheus provider: the `_count` and
+/// `_sum` of summaries, and the metrics of the process. Keys with labels are left out, because
+/// collectors such as telegraf give up at the first brace.
+pub fn report_provider<E>(
+    families: &[Family],
+    mut each: impl FnMut(&str, Value<'_>) -> Result<(), E>,
+) -> Result<(), E> {
+    let is_new = |family: &&Family| family.kind == "summary" || family.name.starts_with("process_");
+    for family in families.iter().filter(is_new) {
+        for sample in family.samples.iter().filter(|sample| sample.labels.is_empty()) {
+            each(&format!("{}{}", family.name, sample.suffix), Value::Decimal(sample.value))?;
         }
     }
     Ok(())

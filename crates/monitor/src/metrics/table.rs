@@ -1,9 +1,9 @@
 //! The table of metrics: name, kind and meaning of each.
 //!
-//! Names and kinds are those of ZooKeeper 3.9.6. Metrics whose meaning begins with `neutral:` never
-//! change here, and exist since dashboards and alerts need their names; `docs/operations.md` lists
-//! them. Those with `quorum:` change only in an ensemble, as in ZooKeeper. `/metrics` shows the
-//! meanings as help texts.
+//! Names and kinds are those of ZooKeeper 3.9.6, with `op_count_*` and `ttl_node_*` of 3.10.
+//! Metrics whose meaning begins with `neutral:` never change here, and exist since dashboards and
+//! alerts need their names; `docs/operations.md` lists them. Those with `quorum:` change only in an
+//! ensemble, as in ZooKeeper. `/metrics` shows the meanings as help texts.
 
 /// The values of a summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +83,30 @@ rows! {
         LearnerCommitReceivedCount "learner_commit_received_count" (), "quorum: COMMITs that this learner received";
         LearnerProposalReceivedCount "learner_proposal_received_count" (), "quorum: PROPOSALs that this learner received";
         LookingCount "looking_count" (), "quorum: times that this member began to look for a leader";
+        OpCountAddWatch "op_count_add_watch" (), "answered requests for addWatch";
+        OpCountCheck "op_count_check" (), "answered requests for check, outside a multi";
+        OpCountCheckWatches "op_count_check_watches" (), "answered requests for checkWatches";
+        OpCountCloseSession "op_count_close_session" (), "answered requests for closeSession";
+        OpCountCreate "op_count_create" (), "answered requests for create, in all its forms";
+        OpCountCreateSession "op_count_create_session" (), "answered requests for a new session";
+        OpCountDelete "op_count_delete" (), "answered requests for delete";
+        OpCountExists "op_count_exists" (), "answered requests for exists";
+        OpCountGetAcl "op_count_get_acl" (), "answered requests for getACL";
+        OpCountGetAllChildrenNumber "op_count_get_all_children_number" (), "answered requests for getAllChildrenNumber";
+        OpCountGetChildren "op_count_get_children" (), "answered requests for getChildren, with or without Stat";
+        OpCountGetData "op_count_get_data" (), "answered requests for getData";
+        OpCountGetEphemerals "op_count_get_ephemerals" (), "answered requests for getEphemerals";
+        OpCountMulti "op_count_multi" (), "answered requests for multi";
+        OpCountMultiRead "op_count_multi_read" (), "answered requests for multiRead";
+        OpCountPing "op_count_ping" (), "answered requests for ping";
+        OpCountReconfig "op_count_reconfig" (), "answered requests for reconfig";
+        OpCountRemoveWatches "op_count_remove_watches" (), "answered requests for removeWatches";
+        OpCountSetAcl "op_count_set_acl" (), "answered requests for setACL";
+        OpCountSetData "op_count_set_data" (), "answered requests for setData";
+        OpCountSetWatches "op_count_set_watches" (), "answered requests for setWatches, in both forms";
+        OpCountSync "op_count_sync" (), "answered requests for sync";
+        OpCountTotal "op_count_total" (), "answered requests for any operation";
+        OpCountWhoAmI "op_count_who_am_i" (), "answered requests for whoAmI";
         OutstandingChangesQueued "outstanding_changes_queued" (), "changes of znodes prepared and not yet applied, ever";
         OutstandingChangesRemoved "outstanding_changes_removed" (), "changes of znodes applied after preparation, ever; counted with a later batch";
         PrepProcessorRequestQueued "prep_processor_request_queued" (), "writes and new sessions handed to the core for preparation (ZooKeeper queues reads as well)";
@@ -111,6 +135,8 @@ rows! {
         SyncProcessorRequestQueued "sync_processor_request_queued" (), "transactions handed to the log";
         ThrottledOps "throttled_ops" (), "neutral: there is no queue for admission: a connection is not read instead";
         TlsHandshakeExceeded "tls_handshake_exceeded" (), "connections refused because too many TLS handshakes were under way";
+        TtlNodeCreatedCount "ttl_node_created_count" (), "znodes with a time to live that were created";
+        TtlNodeDeletedCount "ttl_node_deleted_count" (), "znodes with a time to live that were deleted";
         UnrecoverableErrorCount "unrecoverable_error_count" (), "neutral: the first such error ends the process before anybody can ask";
         UnsuccessfulHandshake "unsuccessful_handshake" (), "TLS handshakes of clients that failed";
         WatchBytes "watch_bytes" (), "bytes of watch notifications, each without its length field of 4";

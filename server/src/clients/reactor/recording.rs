@@ -49,6 +49,7 @@ impl Reactor {
         for AnsweredRun { op, latency_ms, count } in stats.answered.drain(..) {
             let kind = if op.is_read() { RequestKind::Read } else { RequestKind::Update };
             recorder.requests_done(kind, latency_ms as i64, count);
+            recorder.count_operations(op, count);
         }
         self.services.note_paths(now, &mut stats.reads.paths);
         stats.reads.paths.note_one_of(self.services.busy_paths.one_of());

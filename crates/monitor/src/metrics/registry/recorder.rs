@@ -128,6 +128,16 @@ impl Recorder {
         }
     }
 
+    /// Counts answered requests of one operation.
+    #[inline]
+    pub fn count_operations(&self, op: oxkeeper_proto::OpCode, count: u64) {
+        if let Some(counter) = crate::metrics::operations::counter_of(op) {
+            let batch = self.batch();
+            batch.add(counter, count);
+            batch.add(Counter::OpCountTotal, count);
+        }
+    }
+
     /// Returns the thread's part, cleared if there was a reset since the last record.
     #[inline]
     pub(super) fn shard(&self) -> &Shard {

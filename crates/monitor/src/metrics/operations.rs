@@ -1,0 +1,48 @@
+//! Which of the counters `op_count_*` counts an operation.
+
+use super::table::Counter;
+use oxkeeper_proto::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
+
+/// Returns the counter of an operation. Logins have none, as in ZooKeeper.
+#[inline]
+pub(super) fn counter_of(op: OpCode) -> Option<Counter> {
+    Some(match op.kind()? {
+        OpKind::Read(kind) => match kind {
+            ReadKind::Exists => Counter::OpCountExists,
+            ReadKind::GetData => Counter::OpCountGetData,
+            ReadKind::GetAcl => Counter::OpCountGetAcl,
+            ReadKind::GetChildren | ReadKind::GetChildren2 => Counter::OpCountGetChildren,
+            ReadKind::Ping => Counter::OpCountPing,
+            ReadKind::CheckWatches => Counter::OpCountCheckWatches,
+            ReadKind::RemoveWatches => Counter::OpCountRemoveWatches,
+            ReadKind::MultiRead => Counter::OpCountMultiRead,
+            ReadKind::SetWatches | ReadKind::SetWatches2 => Counter::OpCountSetWatches,
+            ReadKind::GetEphemerals => Counter::OpCountGetEphemerals,
+            ReadKind::GetAllChildrenNumber => Counter::OpCountGetAllChildrenNumber,
+            ReadKind::AddWatch => Counter::OpCountAddWatch,
+            ReadKind::WhoAmI => Counter::OpCountWhoAmI,
+        },
+        OpKind::Write(kind) => match kind {
+            WriteKind::Create
+            | WriteKind::Create2
+            | WriteKind::CreateContainer
+            | WriteKind::CreateTtl => Counter::OpCountCreate,
+            WriteKind::Delete => Counter::OpCountDelete,
+            WriteKind::SetData => Counter::OpCountSetData,
+            WriteKind::SetAcl => Counter::OpCountSetAcl,
+            WriteKind::Multi => Counter::OpCountMulti,
+            WriteKind::Reconfig => Counter::OpCountReconfig,
+        },
+        OpKind::Control(kind) => match kind {
+            ControlKind::Sync => Counter::OpCountSync,
+            ControlKind::CloseSession => Counter::OpCountCloseSession,
+            ControlKind::Auth | ControlKind::Sasl => return None,
+        },
+        OpKind::Internal(kind) => match kind {
+            InternalKind::Check => Counter::OpCountCheck,
+            InternalKind::DeleteContainer => Counter::OpCountDelete,
+            InternalKind::CreateSession => Counter::OpCountCreateSession,
+            InternalKind::Notification | InternalKind::Error => return None,
+        },
+    })
+}
