@@ -285,7 +285,9 @@ impl Ledger {
                 Err(e)
                     if matches!(
                         e.kind(),
-                        io::ErrorKind::StorageFull | io::ErrorKind::InvalidData
+                        io::ErrorKind::StorageFull
+                            | io::ErrorKind::QuotaExceeded
+                            | io::ErrorKind::InvalidData
                     ) =>
                 {
                     self.reopen_log()?;

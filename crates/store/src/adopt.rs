@@ -15,6 +15,7 @@ use crate::atomic_file::write_atomically;
 use crate::disk::DiskRef;
 use crate::epochs::begin_as_new_member;
 use crate::log_bytes::LogFile;
+use crate::log_directory::{LogDirectory, Logs};
 use crate::log_format::scan_bytes;
 use crate::names::{self, Compression};
 use crate::store::{Directories, Store};
@@ -68,6 +69,8 @@ impl Store {
             .map(|entry| (entry.name, entry.size))
             .collect();
         self.last = Some(last);
+        let newest = self.logs()?.pop().map(|(first, _)| first);
+        self.log_directory().advance(Logs::closed(newest, last));
         Ok(())
     }
 
@@ -307,6 +310,10 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
         );
         discard_staged(&files)?;
     } else {
+        // The record must not name a log that is set aside, or a start would miss it. It changes
+        // only now that the plan is durable: it may be the evidence of a member's gap, which the
+        // old history still has.
+        LogDirectory::new(disk, directories).retract(Logs::None)?;
         if let Some(snapshot) = files.snapshot.take() {
             put_in_place(&files, snapshot, &plan, directories)?;
         }

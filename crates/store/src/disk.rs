@@ -4,6 +4,7 @@
 //! decides what they mean.
 
 use crate::names;
+use rustix::io::Errno;
 use std::fs;
 use std::io;
 use std::num::NonZeroU64;
@@ -42,7 +43,28 @@ pub enum OpenMode {
 }
 
 /// Keeps a directory locked until it is dropped.
-pub type Lock = Box<dyn Send + Sync>;
+pub struct Lock {
+    _held: Box<dyn Send + Sync>,
+    /// Set if the directory cannot be locked at all, for the operator.
+    pub warning: Option<String>,
+}
+
+impl Lock {
+    /// Returns a lock that lasts as long as `held`.
+    pub fn new(held: impl Send + Sync + 'static) -> Self {
+        Self { _held: Box::new(held), warning: None }
+    }
+
+    /// ZooKeeper takes no lock, so a volume on which it runs must do without one.
+    fn unavailable(path: &Path, error: &io::Error) -> Self {
+        let warning = format!(
+            "{} cannot be locked ({error}): nothing prevents a second server, or a restore, from \
+             using it at the same time",
+            path.parent().unwrap_or(path).display()
+        );
+        Self { warning: Some(warning), ..Self::new(()) }
+    }
+}
 
 /// A file system. Paths are absolute, and no operation implies another, so the callers show every
 /// durable step.
@@ -62,6 +84,7 @@ pub trait Disk: Send + Sync {
     /// Makes the entries of a directory durable.
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
     /// Locks the file at `path`, which is created if needed; `None` if another process holds it.
+    /// Where locks do not work, the result has a [`Lock::warning`] and excludes nobody.
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>>;
 
     /// Reads a whole small file, such as an epoch file.
@@ -141,7 +164,8 @@ pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
 }
 
 /// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with
-/// a hole of 64 MiB, which need not be read.
+/// a hole of 64 MiB, which need not be read. For simulated disks: a real log may be longer than the
+/// memory, and is read through [`crate::log_bytes`].
 pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u64)> {
     let size = file.size()?;
     let mut bytes = Vec::new();
@@ -219,7 +243,7 @@ impl Disk for RealDisk {
             OpenMode::ReadWrite => options.read(true).write(true),
             OpenMode::Create => options.read(true).write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(Arc::new(RealFile(options.open(path)?, mode)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -244,42 +268,62 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        check_directory_fsync(directory, fs::File::open(directory)?.sync_all())
+        match fs::File::open(directory) {
+            // A directory may be searched and written without the permission to read it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                warn_of_directory(directory, &error);
+                Ok(())
+            }
+            opened => check_directory_fsync(directory, opened?.sync_all()),
+        }
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        let file = fs::OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)?;
+        let file =
+            fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
+        let file = match file {
+            Err(error) if is_no_space(&error) => return Ok(Some(Lock::unavailable(path, &error))),
+            file => file?,
+        };
         match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(Box::new(file))),
-            Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-            Err(error) => Err(error.into()),
+            Ok(()) => Ok(Some(Lock::new(file))),
+            Err(Errno::WOULDBLOCK) => Ok(None),
+            // NFS without its lock service, for instance.
+            Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
         }
     }
 }
 
-/// Judges the result of a directory's fsync. Linux returns EINVAL where a file system does not
-/// support it (shared folders of virtual machines, some FUSE file systems). There a name is as
-/// durable as that system makes it, also for Java.
+/// Returns whether a file system or a sandbox does not offer a call at all. Each has its own way to
+/// say so. An error of the device is not among them.
+fn is_unsupported(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM | Errno::BADF)
+    )
+}
+
+/// Judges the result of a directory's fsync, which some file systems lack (shared folders of
+/// virtual machines, FUSE). There a name is as durable as that system makes it, also for Java.
 fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
-    static TOLD: Once = Once::new();
     match outcome {
-        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::INVAL.raw_os_error()) => {
-            TOLD.call_once(|| {
-                log::warn!(
-                    "The file system of {} cannot sync directories: after a power cut the newest \
-                     files may be missing there",
-                    directory.display()
-                );
-            });
+        Err(error) if is_unsupported(&error) => {
+            warn_of_directory(directory, &error);
             Ok(())
         }
         outcome => outcome,
     }
+}
+
+fn warn_of_directory(directory: &Path, error: &io::Error) {
+    static TOLD: Once = Once::new();
+    TOLD.call_once(|| {
+        log::warn!(
+            "The file system of {} cannot sync directories ({error}): after a power cut the newest \
+             files may be missing there",
+            directory.display()
+        );
+    });
 }
 
 fn is_history(entry: &fs::DirEntry) -> bool {
@@ -319,7 +363,7 @@ fn release_in_steps(file: &fs::File) {
     }
 }
 
-struct RealFile(fs::File);
+struct RealFile(fs::File, OpenMode);
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
@@ -335,20 +379,38 @@ impl DiskFile for RealFile {
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {
-        self.0.set_len(size)
+        match self.0.set_len(size) {
+            // Java extends a log by writing its last byte.
+            Err(error) if is_unsupported(&error) && size > self.size()? => {
+                self.0.write_all_at(&[0], size - 1)
+            }
+            outcome => outcome,
+        }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        static TOLD: Once = Once::new();
+        match self.0.sync_data() {
+            // Some file systems sync only what is open for writing. Java syncs nothing else.
+            Err(error) if self.1 == OpenMode::Read && is_unsupported(&error) => {
+                TOLD.call_once(|| {
+                    log::warn!(
+                        "The file system cannot sync files that are open for reading ({error}): a \
+                         power cut soon after the start may lose what the last server had not synced"
+                    );
+                });
+                Ok(())
+            }
+            outcome => outcome,
+        }
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
         match rustix::fs::seek(&self.0, rustix::fs::SeekFrom::Data(offset)) {
             Ok(data) => Ok(Some(data)),
-            Err(rustix::io::Errno::NXIO) => Ok(None),
-            // The file system does not support holes.
-            Err(rustix::io::Errno::INVAL | rustix::io::Errno::OPNOTSUPP) => Ok(Some(offset)),
-            Err(error) => Err(error.into()),
+            Err(Errno::NXIO) => Ok(None),
+            // The file system does not tell where holes are, so everything is read.
+            Err(_) => Ok(Some(offset)),
         }
     }
 
@@ -359,7 +421,9 @@ impl DiskFile for RealFile {
     fn evict_before(&self, end: u64) -> io::Result<()> {
         // No length means the whole file.
         let Some(length) = NonZeroU64::new(end) else { return Ok(()) };
-        Ok(rustix::fs::fadvise(&self.0, 0, Some(length), rustix::fs::Advice::DontNeed)?)
+        // Advice that is refused costs only speed.
+        let _ = rustix::fs::fadvise(&self.0, 0, Some(length), rustix::fs::Advice::DontNeed);
+        Ok(())
     }
 }
 
@@ -380,7 +444,9 @@ mod tests {
     fn only_a_directory_that_cannot_be_fsynced_at_all_is_overlooked() {
         let says =
             |errno: rustix::io::Errno| check_directory_fsync(Path::new("/data"), Err(errno.into()));
-        assert!(says(rustix::io::Errno::INVAL).is_ok());
+        for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::PERM, Errno::BADF] {
+            assert!(says(errno).is_ok(), "{errno}");
+        }
         for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::ACCESS] {
             assert_eq!(says(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));
         }

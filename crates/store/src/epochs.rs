@@ -10,6 +10,7 @@
 
 use crate::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
+use crate::log_directory::LogDirectory;
 use crate::names;
 use crate::recovery::Damaged;
 use crate::standing::{EpochNumbers, Judgement, Record, StartFindings, judge};
@@ -37,7 +38,7 @@ pub struct Epochs {
     pub standing: Standing,
     /// The reason if `standing` is not [`Standing::Whole`], for the log; empty if there is none.
     pub reason: String,
-    /// A log in the middle of the history is missing.
+    /// Logs are missing that only a snapshot can make up for.
     pub has_hole: bool,
     /// The last transaction that is known to be committed.
     pub last_committed: Option<Milestone>,
@@ -73,6 +74,8 @@ pub struct EpochFiles {
     directory: PathBuf,
     /// The operator's file `initialize`, if a start has found one.
     initialize: Option<PathBuf>,
+    /// The record of the logs, which a start renews together with its judgement.
+    log_directory: Option<LogDirectory>,
     changing: Arc<Mutex<()>>,
 }
 
@@ -82,8 +85,14 @@ impl EpochFiles {
             disk: disk.clone(),
             directory: directory.to_owned(),
             initialize,
+            log_directory: None,
             changing: Arc::default(),
         }
+    }
+
+    /// Lets a start renew this record, too.
+    pub(crate) fn with(self, log_directory: LogDirectory) -> Self {
+        Self { log_directory: Some(log_directory), ..self }
     }
 
     /// Decides what a starting member may claim, and writes that decision to the epoch files and
@@ -153,7 +162,7 @@ impl EpochFiles {
         // With a gap nothing is written. The old record is the evidence, and each start must find
         // the gap again until a leader has filled it (`gap-has-no-vote`).
         if standing != Standing::Gap {
-            self.write_judgement(files, &new)
+            self.write_judgement(files, &new, logged)
                 .map_err(|error| self.write_failed("The epochs", &error))?;
         }
         Ok(Epochs {
@@ -161,15 +170,23 @@ impl EpochFiles {
             current,
             standing,
             reason,
-            has_hole: found.missing.is_some(),
+            // The first log of a DIFF would replace the evidence of missing logs, and after a crash
+            // in the middle the member would count as whole. A snapshot arrives as a whole.
+            has_hole: found.missing.is_some()
+                || (standing == Standing::Gap && found.missing_log.is_some()),
             last_committed,
             begins: new.begins,
         })
     }
 
     /// Makes the record and the epoch files agree with `new`. `files` is what the start found in
-    /// the epoch files. Each of the five writes is durable before the next begins.
-    fn write_judgement(&self, files: EpochNumbers, new: &Record) -> io::Result<()> {
+    /// the epoch files. Each of the writes is durable before the next begins.
+    fn write_judgement(
+        &self,
+        files: EpochNumbers,
+        new: &Record,
+        logged: &Logged,
+    ) -> io::Result<()> {
         // 1. Lower a `currentEpoch` that a new member must not claim. If the record came first, a
         // crash would leave the record of a new member beside a higher `currentEpoch`. The next
         // start would conclude that the member has caught up with a leader since, and give it a
@@ -198,8 +215,12 @@ impl EpochFiles {
             self.write_current(new.current)?;
         }
 
-        // 5. Remove `initialize` last. If it went first, a crash would lose the operator's
-        // confirmation while the old record still showed a gap.
+        // 5. Record the logs. Missing ones may be the reason why the member is new, so that
+        // evidence must stay until step 2 is durable.
+        self.record_logs(logged)?;
+
+        // 6. Remove `initialize` last. If it went first, a crash would lose the operator's
+        // confirmation while the old records still showed a gap.
         self.remove_initialize()
     }
 
@@ -214,6 +235,9 @@ impl EpochFiles {
 
         // No leader can supply what a standalone server has lost. So it refuses to start on any
         // sign of loss, unless the operator has accepted the loss with the file `initialize`.
+        if let Some(mismatch) = logged.mismatch.as_ref().filter(|_| !found.is_initialized) {
+            return Err(mismatch.for_start());
+        }
         if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
             return Err(Damaged {
                 reason: format!(
@@ -223,14 +247,6 @@ impl EpochFiles {
                 ),
                 remedy: "Restore the snapshot from a backup, or move it away to go on from the \
                          older one."
-                    .to_owned(),
-            });
-        }
-        if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
-            return Err(Damaged {
-                reason: format!("The log with {zxid} is gone, and later ones are there."),
-                remedy: "Restore it from a backup. Only to go on without it: create the file \
-                         `initialize` in dataLogDir (dataDir without one) and start again."
                     .to_owned(),
             });
         }
@@ -253,6 +269,14 @@ impl EpochFiles {
                     .to_owned(),
             });
         }
+        if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
+            return Err(Damaged {
+                reason: format!("The log with {zxid} is gone, and later ones are there."),
+                remedy: "Restore it from a backup. Only to go on without it: create the file \
+                         `initialize` in dataLogDir (dataDir without one) and start again."
+                    .to_owned(),
+            });
+        }
 
         let last_committed = if had_more { None } else { record.last_committed };
         let is_update_optional =
@@ -264,16 +288,34 @@ impl EpochFiles {
             begins: record.begins.joined(logged.behind, logged.begins.clone()),
             ..record
         };
-        // The record comes before the removal of `initialize`. In the other order a crash would
+        // The records come before the removal of `initialize`. In the other order a crash would
         // lose the operator's confirmation, and the next start would refuse again.
         match self.update_record(&new) {
             Ok(()) => {}
             // A server must start on a full disk, to serve reads. The old record will do: it only
             // lists fewer epochs.
-            Err(error) if is_no_space(&error) && is_update_optional => return Ok(()),
+            Err(error) if is_no_space(&error) && is_update_optional => {}
             Err(error) => return Err(self.write_failed(names::EPOCHS, &error)),
         }
+        self.record_logs(logged)
+            .map_err(|error| self.write_failed(names::LOG_DIRECTORY, &error))?;
         self.remove_initialize().map_err(|error| self.write_failed(names::EPOCHS, &error))
+    }
+
+    fn record_logs(&self, logged: &Logged) -> io::Result<()> {
+        let Some(log_directory) = &self.log_directory else { return Ok(()) };
+        log_directory.settle(&log_directory.logs()?, logged.last.zxid)
+    }
+
+    /// Returns the zxid of the last transaction that the record knows to be committed.
+    pub(crate) fn last_committed(&self) -> Option<Zxid> {
+        Some(self.read_record()?.last_committed?.zxid)
+    }
+
+    /// Returns whether a Java member has promised an epoch here since the record was written.
+    pub(crate) fn has_java_promised(&self) -> bool {
+        let accepted = self.read(ACCEPTED).ok().flatten().unwrap_or(0);
+        self.read_record().is_some_and(|record| accepted > record.accepted)
     }
 
     /// Removes the operator's file `initialize`, if the start has found one.

@@ -17,6 +17,7 @@ mod copy_ahead;
 pub mod disk;
 pub mod epochs;
 pub mod log_bytes;
+pub mod log_directory;
 pub mod log_format;
 mod log_index;
 pub mod names;

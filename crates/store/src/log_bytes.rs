@@ -120,14 +120,7 @@ impl LogFile {
 
     /// Returns its bytes.
     pub fn bytes(&self) -> LogWindow {
-        LogWindow {
-            file: self.file.clone(),
-            length: self.length,
-            begin: self.begin,
-            start: 0,
-            window: Vec::new(),
-            aside: Vec::new(),
-        }
+        LogWindow::new(self.file.clone(), self.length, self.begin)
     }
 }
 
@@ -154,6 +147,16 @@ fn fill(file: &FileRef, buffer: &mut Vec<u8>, range: Range<usize>) -> io::Result
 }
 
 impl LogWindow {
+    /// Reads a whole log, whatever its name, without the hole at its end.
+    pub fn of(file: FileRef) -> io::Result<Self> {
+        let length = end_of_data(&*file)? as usize;
+        Ok(Self::new(file, length, FILE_HEADER.len()))
+    }
+
+    fn new(file: FileRef, length: usize, begin: usize) -> Self {
+        Self { file, length, begin, start: 0, window: Vec::new(), aside: Vec::new() }
+    }
+
     fn buffered(&self) -> Range<usize> {
         self.start..self.start + self.window.len()
     }

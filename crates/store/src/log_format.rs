@@ -108,6 +108,13 @@ pub fn zxid_of(payload: &[u8]) -> Option<Zxid> {
         .then(|| Zxid(i64::from_be_bytes(payload[12..20].try_into().expect("eight bytes"))))
 }
 
+/// Returns the time of a payload, in milliseconds since 1970; `None` if it is shorter than a
+/// header.
+pub fn time_of(payload: &[u8]) -> Option<i64> {
+    (payload.len() >= TXN_HEADER_BYTES)
+        .then(|| i64::from_be_bytes(payload[20..28].try_into().expect("eight bytes")))
+}
+
 /// Returns the transaction type of a payload; `None` if it is shorter than a header.
 pub fn type_of(payload: &[u8]) -> Option<i32> {
     (payload.len() >= TXN_HEADER_BYTES)

@@ -17,12 +17,16 @@ pub const RESERVE: &str = "oxkeeper.reserve";
 pub const CLEAN: &str = "oxkeeper.clean";
 /// The record of a member ([`crate::standing`]).
 pub const EPOCHS: &str = "oxkeeper.epochs";
+/// The record of the log directory that belongs here ([`crate::log_directory`]).
+pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 /// The torn tail that the last start has cut off.
 pub const TORN: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.
 pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 /// The file that is prepared for the log.
 pub const NEXT_LOG: &str = "oxkeeper.tmp.next-log";
+/// The file by which the log tries whether a full disk has room again.
+pub const TRIAL: &str = "oxkeeper.tmp.trial";
 /// The prefix of a staged history, which is to replace the old one.
 pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
 /// The mark that the staged history is complete and replaces the old one.

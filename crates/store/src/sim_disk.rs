@@ -614,7 +614,7 @@ impl Disk for SimDisk {
         if !state.locks.insert(path.to_owned()) {
             return Ok(None);
         }
-        Ok(Some(Box::new(SimLock { disk: self.clone(), path: path.to_owned(), life: state.life })))
+        Ok(Some(Lock::new(SimLock { disk: self.clone(), path: path.to_owned(), life: state.life })))
     }
 }
 

@@ -106,7 +106,7 @@ impl Record {
     }
 }
 
-fn checksum(text: &str) -> String {
+pub(crate) fn checksum(text: &str) -> String {
     format!("{:08x}", simd_adler32::adler32(&text.as_bytes()))
 }
 
@@ -133,6 +133,9 @@ pub struct StartFindings {
     pub unfinished: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.
     pub missing: Option<Zxid>,
+    /// The first zxid of a log that the log directory must have, and lacks
+    /// ([`crate::log_directory`]).
+    pub missing_log: Option<Zxid>,
     /// The id of the server that is starting.
     pub server: Option<i64>,
     /// The mark that the log has at the zxid of [`Record::last_committed`].
@@ -296,6 +299,9 @@ fn why_incomplete(
             Zxid(found.last.0.max(0)),
             committed.zxid
         ));
+    }
+    if let Some(zxid) = found.missing_log {
+        return Some(format!("The transaction logs are missing, from that with {zxid} on."));
     }
     if let Some(zxid) = found.missing {
         return Some(format!("The log with {zxid} is gone."));

@@ -6,6 +6,7 @@ use crate::copy_ahead::CopyAhead;
 use crate::disk::{DiskRef, Entry, Lock, OpenMode};
 use crate::epochs::EpochFiles;
 use crate::log_bytes::LogFile;
+use crate::log_directory::{LogDirectory, Mismatch};
 use crate::log_format::scan_bytes;
 use crate::log_index::LogIndex;
 use crate::names::{self, Compression, VERSION_DIRECTORY};
@@ -24,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 /// The file beside `version-2` by which an operator confirms that an empty or new database is meant
 /// to be used.
-const INITIALIZE: &str = "initialize";
+pub const INITIALIZE: &str = "initialize";
 
 /// The data directories of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +85,8 @@ pub struct Logged {
     pub begins: Begins,
     /// The last transaction of the history.
     pub last: Milestone,
+    /// Why these are not the logs that belong to the data directory.
+    pub(crate) mismatch: Option<Mismatch>,
     /// First and last zxid of each epoch in the log behind the snapshot.
     epochs: Vec<(Zxid, Zxid)>,
     /// The zxids in the names of all logs.
@@ -192,15 +195,27 @@ impl Store {
             remove_temporaries(disk, directory)
                 .map_err(|error| OpenError::Io(directory.clone(), error))?;
         }
+        // `EpochFiles::load` removes this file, once the records have made its effect durable.
+        let initialize = directories.log.join(INITIALIZE);
+        let is_initialized =
+            disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
+        let log_directory = LogDirectory::new(disk, directories);
+        let mismatch = log_directory.check().map_err(|error| OpenError::Io(logs.clone(), error))?;
+        let missing_log = match &mismatch {
+            // A member must not go on either: with the old logs it would win the election, and undo
+            // the restore on the others.
+            Some(old @ Mismatch::Old { .. }) if !is_initialized => {
+                return Err(old.for_start().into());
+            }
+            Some(Mismatch::Missing { log, .. }) => Some(*log),
+            _ => None,
+        };
         let place = Place { disk, snapshots: &snapshots, logs: &logs };
         let ahead = CopyAhead::begin(disk, &logs);
         let mut recovered = recovery::recover_in(&place, options, foreign, load)?;
         repair(disk, &logs, &mut recovered, ahead)
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
-        // `EpochFiles::load` removes this file, once the record has made its effect durable.
-        let initialize = directories.log.join(INITIALIZE);
-        let is_initialized =
-            disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
+        recovered.history.notes.extend(locks.iter().filter_map(|lock| lock.warning.clone()));
         if is_initialized {
             recovered.history.notes.push(
                 "Initialize file found, an empty database will not block voting participation"
@@ -239,17 +254,20 @@ impl Store {
                 is_empty,
                 is_initialized,
                 unfinished,
+                missing_log,
                 ..StartFindings::default()
             },
             logged: Logged {
                 behind: base,
                 begins,
                 last: Milestone { zxid: last, mark: last_mark },
+                mismatch,
                 epochs,
                 logs: Vec::new(),
             },
             index: LogIndex::default(),
-            epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize)),
+            epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
+                .with(log_directory),
             _locks: locks,
         };
         places.into_iter().for_each(|place| store.index.note(place));
@@ -288,7 +306,12 @@ impl Store {
             .filter(|entry| names::log_zxid(&entry.name).is_some())
             .map(|entry| entry.size)
             .sum();
-        Ok(TxnLog::new(&self.disk, &logs, options, self.last, earlier).indexed(self.index.clone()))
+        let log = TxnLog::new(&self.disk, &logs, options, self.last, earlier);
+        Ok(log.indexed(self.index.clone()).recorded_in(self.log_directory()))
+    }
+
+    pub(crate) fn log_directory(&self) -> LogDirectory {
+        LogDirectory::new(&self.disk, &self.directories)
     }
 
     /// Begins a new snapshot.

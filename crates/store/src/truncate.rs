@@ -3,6 +3,7 @@
 use crate::adopt::cut_name;
 use crate::disk::OpenMode;
 use crate::log_bytes::LogFile;
+use crate::log_directory::Logs;
 use crate::log_format::scan_bytes;
 use crate::recovery::{Damaged, OpenError};
 use crate::store::Store;
@@ -42,6 +43,11 @@ impl Store {
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
         let log_error = |error| OpenError::Io(logs.clone(), error);
+
+        // The record must not name a log that is removed below, or a start would miss it.
+        let kept = self.logs().map_err(log_error)?.into_iter().map(|(first, _)| first);
+        let newest = kept.filter(|first| *first <= to.zxid).max();
+        self.log_directory().retract(Logs::closed(newest, to.zxid)).map_err(snapshot_error)?;
 
         // 1. Set the later snapshots aside, durably, before any log changes. A start loads the
         // newest snapshot. One that survived a crash would bring the removed transactions back,

@@ -12,6 +12,7 @@ pub use zero_ahead::ZeroAhead;
 
 use crate::atomic_file::write_atomically;
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_no_space};
+use crate::log_directory::{LogDirectory, Logs};
 use crate::log_format::{
     FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
 };
@@ -161,6 +162,10 @@ pub struct TxnLog {
     /// Moving average of the bytes of a batch behind its first record. They have queued up during
     /// the fsync before.
     backlog_bytes: u64,
+    /// The record in the data directory, if that is another one.
+    log_directory: Option<LogDirectory>,
+    /// The first zxid of the file that this log has put into that record.
+    recorded: Option<Zxid>,
 }
 
 struct Current {
@@ -184,6 +189,8 @@ struct Current {
     evicted_until: u64,
     /// Whether the directory entry of the file is durable.
     is_named: bool,
+    /// Whether the next [`TxnLog::sync`] is to put the file into the data directory's record.
+    is_to_be_recorded: bool,
 }
 
 fn unpoisoned<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -216,12 +223,19 @@ impl TxnLog {
             prefix: "",
             next: Arc::default(),
             backlog_bytes: 0,
+            log_directory: None,
+            recorded: None,
         }
     }
 
     /// Notes the offsets of some records in this index.
     pub(crate) fn indexed(self, index: LogIndex) -> Self {
         Self { index, ..self }
+    }
+
+    /// Keeps this record up to date.
+    pub(crate) fn recorded_in(self, log_directory: LogDirectory) -> Self {
+        Self { log_directory: log_directory.is_separate().then_some(log_directory), ..self }
     }
 
     /// Makes this the log of a staged history.
@@ -342,6 +356,7 @@ impl TxnLog {
                     prepared_until: 0,
                     evicted_until: 0,
                     is_named: false,
+                    is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
                 });
                 Ok(())
             }
@@ -447,7 +462,9 @@ impl TxnLog {
         let Some(current) = &mut self.current else {
             return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
-        if self.options.force_sync && current.durable_position < current.position {
+        // A file that the record names must survive a power cut, also without `forceSync`.
+        let must_sync = self.options.force_sync || current.is_to_be_recorded;
+        if must_sync && current.durable_position < current.position {
             // The fsync of a file does not make its name durable. Without the fsync of the
             // directory a power cut could lose a new log with all its acknowledged records. A
             // failure of either is final: see `SyncError`.
@@ -464,6 +481,15 @@ impl TxnLog {
                 });
             }
             current.is_named = true;
+            // The record comes before the first acknowledgement, so that a start after any crash
+            // knows that there are logs. Later files are not recorded: that would make each roll
+            // wait for the disk of the snapshots.
+            if std::mem::take(&mut current.is_to_be_recorded)
+                && let Some(log_directory) = &self.log_directory
+                && log_directory.advance(Logs::Open(current.first))
+            {
+                self.recorded = Some(current.first);
+            }
         }
         debug_assert!(
             current.is_named || !self.options.force_sync,
@@ -493,6 +519,31 @@ impl TxnLog {
         }
     }
 
+    /// Tries whether so many further bytes can be written, after [`AppendError::NoSpace`].
+    ///
+    /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
+    /// systems report none. Any other error counts as room, so that the next append reports it.
+    pub fn has_room(&mut self, bytes: u64) -> bool {
+        let outcome = match &self.current {
+            // An open file needs no new inode. Zeros behind its records are padding.
+            Some(current) => {
+                let written = write_zeros(&*current.file, current.position, bytes);
+                if current.position + bytes > current.size {
+                    let _ = current.file.set_size(current.size);
+                }
+                written
+            }
+            None => {
+                let path = self.directory.join(names::TRIAL);
+                let file = self.disk.open(&path, OpenMode::Create);
+                let written = file.and_then(|file| write_zeros(&*file, 0, bytes));
+                let _ = self.disk.remove(&path);
+                written
+            }
+        };
+        !outcome.is_err_and(|error| is_no_space(&error))
+    }
+
     /// Makes the reserve file if there is none. To be called at the start and when there is space
     /// again. `Ok(false)`: there is not enough space.
     pub fn hold_reserve(&mut self) -> io::Result<bool> {
@@ -509,18 +560,8 @@ impl TxnLog {
             self.has_reserve = true;
             return Ok(true);
         }
-        let fill = || -> io::Result<()> {
-            let file = self.disk.open(&path, OpenMode::Create)?;
-            let zeros = vec![0; 1 << 20];
-            let mut offset = 0;
-            while offset < self.options.reserve_bytes {
-                let n = (self.options.reserve_bytes - offset).min(zeros.len() as u64);
-                file.write_all_at(&zeros[..n as usize], offset)?;
-                offset += n;
-            }
-            Ok(())
-        };
-        match fill() {
+        let file = self.disk.open(&path, OpenMode::Create);
+        match file.and_then(|file| write_zeros(&*file, 0, self.options.reserve_bytes)) {
             Ok(()) => self.has_reserve = true,
             Err(error) => {
                 let _ = self.disk.remove(&path);
@@ -551,6 +592,11 @@ impl TxnLog {
         if matches!(*unpoisoned(&self.next), Next::Ready { .. }) {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
+        }
+        if let (Some(log_directory), Some(newest), Some(end)) =
+            (&self.log_directory, self.recorded, self.last)
+        {
+            log_directory.advance(Logs::Closed { newest, end });
         }
         if let (Some(current), Some(last), true) =
             (&self.current, self.last_durable, self.options.force_sync)
@@ -597,6 +643,13 @@ impl TxnLog {
         self.failed = Some(reason.clone());
         AppendError::Fatal(reason)
     }
+}
+
+fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
+    let zeros = vec![0; PIECE_BYTES];
+    (0..bytes).step_by(PIECE_BYTES).try_for_each(|done| {
+        file.write_all_at(&zeros[..PIECE_BYTES.min((bytes - done) as usize)], offset + done)
+    })
 }
 
 /// Writes a batch in pieces of whole records, with an fsync between them.

@@ -262,6 +262,27 @@ fn a_full_disk_refuses_a_batch_whole_and_takes_it_later() {
 }
 
 #[test]
+fn a_trial_tells_whether_there_is_room_and_changes_no_history() {
+    for logged in [0, 3] {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        (1..=logged).for_each(|zxid| log.append(&[payload(zxid, b"x")]).unwrap());
+        log.sync().unwrap();
+        let large = [payload(logged + 1, &[7; 100_000])];
+        disk.set_capacity(Some(disk.used_bytes() + 50_000));
+        assert_eq!(log.append(&large), Err(AppendError::NoSpace));
+        assert!(!log.has_room(200_000));
+        disk.set_capacity(Some(disk.used_bytes() + 300_000));
+        assert!(log.has_room(200_000));
+        assert_eq!(history(&open(&disk.fork()).unwrap()).len(), logged as usize);
+        log.append(&large).unwrap();
+        log.sync().unwrap();
+        disk.power_cut(1);
+        assert_eq!(history(&open(&disk).unwrap()).len(), logged as usize + 1);
+    }
+}
+
+#[test]
 fn the_reserve_gives_space_back() {
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });

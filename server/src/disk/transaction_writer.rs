@@ -24,12 +24,10 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-/// Interval at which a full disk is checked for free space.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Free space, and additional free space, at which a full disk is written to again. With less it
-/// would soon be full again.
-const LEAST_FREE_BYTES: u64 = 1 << 20;
-const LEAST_GAIN_BYTES: u64 = 64 << 10;
+/// Interval at which a write to a full disk is tried.
+const TRIAL_INTERVAL: Duration = Duration::from_millis(250);
+/// The room that a full disk must have before writes go on. With less it would soon be full again.
+const LEAST_ROOM_BYTES: u64 = 1 << 20;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
@@ -249,7 +247,8 @@ impl TransactionWriter {
                          there is room again"
                     );
                     self.tell_health(Space::None);
-                    if self.wait_for_space(self.free_bytes()) == Space::None {
+                    let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
+                    if self.wait_for_space(bytes as u64 + LEAST_ROOM_BYTES) == Space::None {
                         return Appended::No;
                     }
                     self.tell_health(Space::Free);
@@ -258,10 +257,9 @@ impl TransactionWriter {
                 Err(AppendError::NoSpace) => {
                     // A standalone server refuses writes from here on, and continues to serve
                     // reads.
-                    let free_bytes = self.free_bytes();
                     self.tell_health(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
-                    if self.wait_for_space(free_bytes) == Space::Free {
+                    if self.wait_for_space(LEAST_ROOM_BYTES) == Space::Free {
                         self.dispatcher
                             .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
                         self.tell_health(Space::Free);
@@ -395,11 +393,11 @@ impl TransactionWriter {
         pace.skipped_txns = 0;
     }
 
-    /// Blocks until the disk has more free space than when it was full, or the server stops.
-    fn wait_for_space(&self, free_when_full: u64) -> Space {
+    /// Blocks until the log can write so many bytes, or the server stops.
+    fn wait_for_space(&mut self, bytes: u64) -> Space {
         while !self.dispatcher.services.is_stopping() {
-            std::thread::sleep(SPACE_CHECK_INTERVAL);
-            if self.free_bytes() >= (free_when_full + LEAST_GAIN_BYTES).max(LEAST_FREE_BYTES) {
+            std::thread::sleep(TRIAL_INTERVAL);
+            if self.ledger.log().has_room(bytes) {
                 return Space::Free;
             }
         }
@@ -409,12 +407,6 @@ impl TransactionWriter {
     fn tell_health(&self, space: Space) {
         let services = &self.dispatcher.services;
         services.health.disk_is_full(space != Space::Free, services.now().mono_ms);
-    }
-
-    /// Returns the free space for the log; 0 if the file system does not tell.
-    fn free_bytes(&self) -> u64 {
-        rustix::fs::statvfs(self.dispatcher.services.config.log_dir())
-            .map_or(0, |s| s.f_bavail * s.f_frsize)
     }
 }
 

@@ -1,0 +1,432 @@
+//! The record of the log directory that belongs to a data directory: `oxkeeper.logdir`.
+//!
+//! Nothing in ZooKeeper's files ties `dataDir` to `dataLogDir`. Snapshots without their logs look
+//! like a server that had nothing more to write, and a restored snapshot beside the old logs looks
+//! like one that is behind them. The record tells these apart, and a start, a backup, a restore and
+//! `preflight` all judge by [`LogDirectory::check`].
+//!
+//! The log directory is recognised by a log that must be in it, and not by its path. So both
+//! directories can be moved, copied or mounted elsewhere, and the logs can be moved by hand. The
+//! paths in the record are for advice. A server with one directory needs no record, and has none.
+//!
+//! The record is one file that is replaced atomically, and it never claims more than is durable: it
+//! names a log after that log's fsync, and stops naming it before the log is removed.
+
+use crate::atomic_file::write_atomically;
+use crate::disk::{DiskRef, Entry};
+use crate::epochs::EpochFiles;
+use crate::log_bytes::LogFile;
+use crate::log_format::{scan_bytes, time_of};
+use crate::names;
+use crate::recovery::Damaged;
+use crate::standing::checksum;
+use crate::store::Directories;
+use oxkeeper_proto::zxid::Zxid;
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+
+const TITLE: &str = "oxkeeper.logdir 1";
+
+/// The content of `oxkeeper.logdir`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The absolute paths that its writer had for the directories.
+    pub directories: Directories,
+    /// What the log directory held.
+    pub logs: Logs,
+}
+
+/// What a log directory held when the record was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Logs {
+    /// No log that is known to stay.
+    None,
+    /// The log with this first zxid, and a server was writing. It may have got arbitrarily far.
+    Open(Zxid),
+    /// The log `newest`, and the history ended with `end`.
+    Closed {
+        /// The zxid in the name of the log.
+        newest: Zxid,
+        /// The last transaction.
+        end: Zxid,
+    },
+    /// No log: a restore has made a snapshot the whole history, and no server has started since.
+    Restored {
+        /// The zxid of the snapshot.
+        snapshot: Zxid,
+        /// The time of the restore, in milliseconds since 1970.
+        time_ms: i64,
+    },
+}
+
+impl Logs {
+    /// Describes a history that is not being written.
+    pub(crate) fn closed(newest: Option<Zxid>, end: Zxid) -> Self {
+        newest.map_or(Self::None, |newest| Self::Closed { newest, end })
+    }
+
+    fn newest(self) -> Option<Zxid> {
+        match self {
+            Self::Open(newest) | Self::Closed { newest, .. } => Some(newest),
+            Self::None | Self::Restored { .. } => None,
+        }
+    }
+}
+
+impl Record {
+    /// Reads a record; `None` if it is damaged.
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (body, sum) = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.rsplit_once('\n')?;
+        let mut lines = body.split('\n');
+        if sum != checksum(body) || lines.next() != Some(TITLE) {
+            return None;
+        }
+        let zxid = |text: &str| i64::from_str_radix(text, 16).ok().map(Zxid);
+        let (mut data, mut log, mut logs) = (None, None, Logs::None);
+        for line in lines {
+            match line.split_once(' ')? {
+                ("dataDir", path) => data = Some(path.into()),
+                ("dataLogDir", path) => log = Some(path.into()),
+                ("open", newest) => logs = Logs::Open(zxid(newest)?),
+                ("closed", value) => {
+                    let (newest, end) = value.split_once(' ')?;
+                    logs = Logs::Closed { newest: zxid(newest)?, end: zxid(end)? };
+                }
+                ("restored", value) => {
+                    let (snapshot, time) = value.split_once(' ')?;
+                    logs =
+                        Logs::Restored { snapshot: zxid(snapshot)?, time_ms: time.parse().ok()? };
+                }
+                // Written by a later version.
+                _ => {}
+            }
+        }
+        Some(Self { directories: Directories { data: data?, log: log? }, logs })
+    }
+
+    fn to_text(&self) -> String {
+        let line = |path: &Path| path.to_string_lossy().replace('\n', "\u{fffd}");
+        let Directories { data, log } = &self.directories;
+        let logs = match self.logs {
+            Logs::None => String::new(),
+            Logs::Open(newest) => format!("\nopen {newest:x}"),
+            Logs::Closed { newest, end } => format!("\nclosed {newest:x} {end:x}"),
+            Logs::Restored { snapshot, time_ms } => format!("\nrestored {snapshot:x} {time_ms}"),
+        };
+        let body = format!("{TITLE}\ndataDir {}\ndataLogDir {}{logs}", line(data), line(log));
+        format!("{body}\n{}\n", checksum(&body))
+    }
+}
+
+/// Why a log directory is not the one that belongs to a data directory. Its text is the cause; the
+/// remedy depends on who asks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// A log that the server has written is not there.
+    Missing {
+        /// The directory in which it was sought.
+        directory: PathBuf,
+        /// The zxid in its name.
+        log: Zxid,
+        /// The `dataLogDir` to which it was written.
+        written_to: PathBuf,
+    },
+    /// There is no log at all, and `oxkeeper.epochs` knows a transaction behind the snapshots. This
+    /// is all the evidence in a directory of an earlier release.
+    Empty {
+        /// The directory in which logs were sought.
+        directory: PathBuf,
+        /// That transaction.
+        reached: Zxid,
+    },
+    /// A log from before a restore continues the restored snapshot.
+    Old {
+        /// The log.
+        log: PathBuf,
+        /// The zxid of the snapshot.
+        restored: Zxid,
+    },
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing { directory, log, written_to } => write!(
+                f,
+                "The transaction logs are missing: {} lacks {}, which the server has written with \
+                 dataLogDir={}.",
+                directory.display(),
+                names::log_name(*log),
+                written_to.display()
+            ),
+            Self::Empty { directory, reached } => write!(
+                f,
+                "The transaction logs are missing: {} has none, and the history had reached \
+                 {reached}.",
+                directory.display()
+            ),
+            Self::Old { log, restored } => write!(
+                f,
+                "The state of zxid {restored} was restored without this dataLogDir: {} is from \
+                 before the restore, and would undo it.",
+                log.display()
+            ),
+        }
+    }
+}
+
+impl Mismatch {
+    /// Adds the remedy for somebody who wants to start a server.
+    pub fn for_start(&self) -> Damaged {
+        let remedy = match self {
+            Self::Missing { .. } | Self::Empty { .. } => {
+                "Is the disk of dataLogDir mounted, and its line in the configuration? If \
+                 dataLogDir was changed, move the files `log.*` to its version-2. Only if the logs \
+                 are gone for good: create the file `initialize` in dataLogDir (dataDir without \
+                 one) and start again."
+            }
+            Self::Old { .. } => {
+                "Restore again with --config or --log-dir and with --move-aside, or move the \
+                 version-2 in dataLogDir aside. Only if these logs are to be replayed on the \
+                 restored state: create the file `initialize` in dataLogDir and start again."
+            }
+        };
+        Damaged { reason: self.to_string(), remedy: remedy.to_owned() }
+    }
+}
+
+/// The record of a data directory, and the log directory that was named with it.
+#[derive(Clone)]
+pub struct LogDirectory {
+    disk: DiskRef,
+    directories: Directories,
+}
+
+impl LogDirectory {
+    /// Touches no file.
+    pub fn new(disk: &DiskRef, directories: &Directories) -> Self {
+        Self { disk: disk.clone(), directories: directories.clone() }
+    }
+
+    /// Reads the record; `None` if it is missing or damaged.
+    pub fn record(&self) -> Option<Record> {
+        Record::parse(&self.disk.read(&self.path()).ok()?)
+    }
+
+    /// Compares the log directory with the record. Changes nothing, and a server may be running.
+    ///
+    /// # Errors
+    /// When a directory or log cannot be read. A directory that does not exist counts as empty.
+    pub fn check(&self) -> io::Result<Option<Mismatch>> {
+        // A running server changes the record before it removes the log that it names, and writes a
+        // snapshot before it purges. So the logs are listed before the snapshots, and the result
+        // counts only if the record is the same afterwards.
+        let record = self.record();
+        let logs = self.logs()?;
+        let entries = self.list(&self.directories.snapshots())?;
+        let snapshot = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).max();
+        let is_changing =
+            entries.iter().any(|entry| entry.name == names::ADOPTING) || record != self.record();
+        // A missing disk takes no snapshots with it. Without any, the history was removed on
+        // purpose, and the rules for empty directories apply.
+        let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
+
+        let directory = self.directories.logs();
+        let epochs = EpochFiles::new(&self.disk, &self.directories.snapshots(), None);
+        let Some(record) = record else {
+            let reached =
+                epochs.last_committed().filter(|zxid| logs.is_empty() && *zxid > snapshot);
+            return Ok(reached.map(|reached| Mismatch::Empty { directory, reached }));
+        };
+        // Java does not keep the record up to date, and its leader may have truncated the logs.
+        if !logs.is_empty() && epochs.has_java_promised() {
+            return Ok(None);
+        }
+        Ok(match record.logs {
+            Logs::Restored { snapshot: restored, time_ms }
+                if restored == snapshot && self.is_separate() =>
+            {
+                let log = self.old_log(&logs, restored, time_ms)?;
+                log.map(|log| Mismatch::Old { log, restored })
+            }
+            recorded => missing_log(recorded, &logs, snapshot).map(|log| Mismatch::Missing {
+                directory,
+                log,
+                written_to: record.directories.log,
+            }),
+        })
+    }
+
+    /// Returns the recorded `dataLogDir` if none was named and `dataDir` has no log.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn unnamed(&self) -> io::Result<Option<Record>> {
+        let record =
+            self.record().filter(|record| record.directories.data != record.directories.log);
+        if record.is_none() || self.is_separate() || !self.logs()?.is_empty() {
+            return Ok(None);
+        }
+        Ok(record)
+    }
+
+    /// Returns the zxids in the names of the logs, in order.
+    ///
+    /// # Errors
+    /// When the directory cannot be read. One that does not exist has no logs.
+    pub fn logs(&self) -> io::Result<Vec<Zxid>> {
+        let entries = self.list(&self.directories.logs())?;
+        let plain = entries.iter().filter(|entry| names::is_plain_log(&entry.name));
+        let mut logs: Vec<Zxid> = plain.filter_map(|entry| names::log_zxid(&entry.name)).collect();
+        logs.sort_unstable();
+        Ok(logs)
+    }
+
+    /// Records that a restore has made this snapshot the whole history. The caller holds the locks.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn note_restored(&self, snapshot: Zxid, time_ms: i64) -> io::Result<()> {
+        // Also with one directory: the restore may not have been told of the other.
+        self.write(Logs::Restored { snapshot, time_ms })
+    }
+
+    /// Whether the logs have a directory of their own.
+    pub(crate) fn is_separate(&self) -> bool {
+        self.directories.snapshots() != self.directories.logs()
+    }
+
+    /// Records logs that include all that the record names so far. A failure only warns: the old
+    /// record claims less, and a full `dataDir` must not stop a log on another disk.
+    pub(crate) fn advance(&self, logs: Logs) -> bool {
+        let outcome = self.store(logs);
+        if let Err(error) = &outcome {
+            log::warn!(
+                "{} cannot be written ({error}): a start may not notice if dataLogDir is missing",
+                self.path().display()
+            );
+        }
+        outcome.is_ok()
+    }
+
+    /// Records logs that may lack what the record names so far. On a full disk the record is
+    /// removed, since the old one would stop the next start.
+    pub(crate) fn retract(&self, logs: Logs) -> io::Result<()> {
+        match self.store(logs) {
+            Err(error) if crate::disk::is_no_space(&error) => self.remove(),
+            outcome => outcome,
+        }
+    }
+
+    /// Records the logs with which a start goes on, and the last zxid of its history.
+    pub(crate) fn settle(&self, logs: &[Zxid], end: Zxid) -> io::Result<()> {
+        let new = Logs::closed(logs.iter().max().copied(), end);
+        let is_outdated = self.record().is_some_and(|record| match record.logs {
+            Logs::Restored { .. } => true,
+            recorded => recorded.newest().is_some_and(|newest| !logs.contains(&newest)),
+        });
+        if is_outdated {
+            return self.retract(new);
+        }
+        self.advance(new);
+        Ok(())
+    }
+
+    /// Returns the log with the first transaction behind a restored snapshot, if it is from before
+    /// the restore. Otherwise Java or an earlier release has continued the restored state.
+    fn old_log(&self, logs: &[Zxid], restored: Zxid, time_ms: i64) -> io::Result<Option<PathBuf>> {
+        let directory = self.directories.logs();
+        let first = logs.iter().rposition(|log| *log <= restored).unwrap_or(0);
+        for log in &logs[first..] {
+            let name = names::log_name(*log);
+            let mut next_ms = None;
+            scan_bytes(&mut LogFile::open(&self.disk, &directory, &name)?.bytes(), |record| {
+                if next_ms.is_none() && record.zxid > restored {
+                    next_ms = time_of(record.payload);
+                }
+            })?;
+            // Every server begins a new log when it starts. So a log that spans the snapshot is
+            // old whatever the clocks say.
+            if let Some(next_ms) = next_ms {
+                return Ok((*log <= restored || next_ms < time_ms).then(|| directory.join(name)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn store(&self, logs: Logs) -> io::Result<()> {
+        if self.is_separate() { self.write(logs) } else { self.remove() }
+    }
+
+    fn write(&self, logs: Logs) -> io::Result<()> {
+        let Directories { data, log } = &self.directories;
+        let directories =
+            Directories { data: std::path::absolute(data)?, log: std::path::absolute(log)? };
+        let text = Record { directories, logs }.to_text();
+        if self.disk.read(&self.path()).is_ok_and(|bytes| bytes == text.as_bytes()) {
+            return Ok(());
+        }
+        let directory = self.directories.snapshots();
+        write_atomically(&self.disk, &directory, names::LOG_DIRECTORY, text.as_bytes())
+    }
+
+    fn remove(&self) -> io::Result<()> {
+        if !self.disk.exists(&self.path())? {
+            return Ok(());
+        }
+        self.disk.remove(&self.path())?;
+        self.disk.sync_directory(&self.directories.snapshots())
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        if self.disk.exists(directory)? { self.disk.list(directory) } else { Ok(Vec::new()) }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.directories.snapshots().join(names::LOG_DIRECTORY)
+    }
+}
+
+/// Returns the recorded log if it is not among `logs` and nothing explains that. `snapshot` is the
+/// zxid of the newest snapshot.
+fn missing_log(recorded: Logs, logs: &[Zxid], snapshot: Zxid) -> Option<Zxid> {
+    let newest = recorded.newest().filter(|newest| !logs.contains(newest))?;
+    // A purge removes a log only if a snapshot covers it, and leaves later ones.
+    let is_purged = newest <= snapshot && logs.last().is_some_and(|last| *last > newest);
+    // The snapshot has every transaction, so an operator may have left the logs behind.
+    let is_needless = matches!(recorded, Logs::Closed { end, .. } if end <= snapshot);
+    (!is_purged && !is_needless).then_some(newest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_read_as_it_was_written_or_not_at_all() {
+        let directories = Directories { data: "/var/my data".into(), log: "/\u{65e5}\r".into() };
+        for logs in [
+            Logs::None,
+            Logs::Open(Zxid::new(3, 1)),
+            Logs::Closed { newest: Zxid(1), end: Zxid(0x2a) },
+            Logs::Restored { snapshot: Zxid::ZERO, time_ms: -5 },
+        ] {
+            let record = Record { directories: directories.clone(), logs };
+            let text = record.to_text().into_bytes();
+            assert_eq!(Record::parse(&text), Some(record));
+            for at in 0..text.len() {
+                let mut changed = text.clone();
+                changed[at] ^= 1;
+                assert_eq!((Record::parse(&changed), Record::parse(&text[..at])), (None, None));
+            }
+        }
+    }
+
+    #[test]
+    fn keys_of_later_versions_are_ignored() {
+        let body = "oxkeeper.logdir 1\ndataDir /d\nvolume 7\ndataLogDir /l\nopen 2b";
+        let record = Record::parse(format!("{body}\n{}\n", checksum(body)).as_bytes()).unwrap();
+        assert_eq!((record.directories.log, record.logs), ("/l".into(), Logs::Open(Zxid(0x2b))));
+    }
+}
