@@ -12,8 +12,12 @@
 use crate::purge::purge;
 use crate::{Calendar, Failure, earlier};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::disk::{FileRef, OpenMode, read_full, read_without_trailing_hole};
-use oxkeeper_store::log_format::{FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, scan};
+use oxkeeper_store::disk::{FileRef, OpenMode, read_full};
+use oxkeeper_store::log_bytes::{LogBytes as _, LogWindow};
+use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
+use oxkeeper_store::log_format::{
+    FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, scan, scan_bytes, write_record,
+};
 use oxkeeper_store::recovery::follows;
 use oxkeeper_store::{Directories, DiskRef, RealDisk, names, snapshot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +28,7 @@ use std::time::{Duration, SystemTime};
 
 /// Bytes of a log to read at once, at first and at most. A larger record is read as a whole.
 const FIRST_WINDOW_BYTES: usize = 64 << 10;
-const LARGEST_WINDOW_BYTES: usize = 16 << 20;
+const LARGEST_WINDOW_BYTES: usize = 2 << 20;
 
 /// Time without a change after which a file counts as finished.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
@@ -43,7 +47,9 @@ pub struct Backup {
     snapshots: BTreeMap<String, (u64, SystemTime)>,
     /// Damaged snapshots of the source, which were reported.
     bad: BTreeMap<String, (u64, SystemTime)>,
-    _lock: oxkeeper_store::disk::Lock,
+    /// Whether the operator was told that the source has no log.
+    has_warned_of_logs: bool,
+    lock: oxkeeper_store::disk::Lock,
 }
 
 /// A log in the target.
@@ -81,6 +87,8 @@ impl Backup {
     /// The source is no data directory, or has its logs elsewhere. The target is the source, in
     /// use, or cannot be written.
     pub fn open(source: Directories, target: &Path) -> Result<Self, Failure> {
+        let disk = RealDisk::shared();
+        check_log_directory(&disk, &source)?;
         for directory in [source.snapshots(), source.logs()] {
             if !directory.is_dir() {
                 return Err(Failure::unexpected(format!(
@@ -90,7 +98,9 @@ impl Backup {
                 )));
             }
         }
-        check_for_logs(&source)?;
+        if source.data == source.log && snapshots_without_logs(&disk, &source)? >= 2 {
+            return Err(Failure::usage(has_no_logs(&source)));
+        }
         let backup = target.to_owned();
         let target = backup.join(names::VERSION_DIRECTORY);
         let made = |error: io::Error| Failure::of_file(&target, &error);
@@ -100,7 +110,6 @@ impl Backup {
         if same(source.snapshots()) || same(source.logs()) {
             return Err(Failure::usage("the target of a backup cannot be its source"));
         }
-        let disk = RealDisk::shared();
         let Some(lock) = disk.lock(&target.join(names::LOCK)).map_err(made)? else {
             return Err(Failure::unexpected(format!(
                 "{} is in use by another backup or server",
@@ -117,9 +126,11 @@ impl Backup {
                 && let Some(zxid) = names::log_zxid(&entry.name)
             {
                 let file = disk.open(&path, OpenMode::ReadWrite).map_err(made)?;
-                let (bytes, size) = read_without_trailing_hole(&*file).map_err(made)?;
+                let size = file.size().map_err(made)?;
+                let mut bytes = LogWindow::of(file.clone()).map_err(made)?;
                 let mut last_record = 0;
-                let scanned = scan(&bytes, |record| last_record = record.offset as u64);
+                let scanned = scan_bytes(&mut bytes, |record| last_record = record.offset as u64)
+                    .map_err(made)?;
                 let end = scanned.good_end as u64;
                 if size > end {
                     // A write was interrupted. The record is copied again.
@@ -146,7 +157,8 @@ impl Backup {
             logs,
             snapshots: BTreeMap::new(),
             bad: BTreeMap::new(),
-            _lock: lock,
+            has_warned_of_logs: false,
+            lock,
         })
     }
 
@@ -154,9 +166,12 @@ impl Backup {
     /// are left out, since the source may keep them for ever.
     ///
     /// # Errors
-    /// A file cannot be read or written. The backup stays usable.
+    /// A file cannot be read or written, or the source has its logs elsewhere. The backup stays
+    /// usable.
     pub fn pass(&mut self, retain: Option<usize>) -> Result<Pass, Failure> {
         let mut pass = Pass::default();
+        pass.notes.extend(self.lock.warning.take());
+        self.check_source(&mut pass)?;
         loop {
             let damaged = self.bad.len();
             // Logs come first, since a snapshot is useful only with the log behind it.
@@ -185,6 +200,29 @@ impl Backup {
         let is_there = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
         self.logs.retain(|zxid, _| is_there(&names::log_name(*zxid)));
         self.snapshots.retain(|name, _| is_there(name));
+        Ok(())
+    }
+
+    /// Checks that the logs are still where they were named. A new server has none to go by, and a
+    /// disk can go away or a configuration change while the backup runs.
+    fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
+        check_log_directory(&self.disk, &self.source)?;
+        // ZooKeeper keeps no record. A member without logs may have two snapshots: its first one,
+        // and its leader's.
+        let snapshots = snapshots_without_logs(&self.disk, &self.source)?;
+        if snapshots >= 3 && self.source.data == self.source.log {
+            return Err(Failure::usage(has_no_logs(&self.source)));
+        }
+        if snapshots > 0
+            && self.logs.is_empty()
+            && !std::mem::replace(&mut self.has_warned_of_logs, true)
+        {
+            pass.notes.push(format!(
+                "{} has no transaction log yet. If the server has its dataLogDir elsewhere, name \
+                 its zoo.cfg with --config, or that directory with --log-dir",
+                self.source.logs().display()
+            ));
+        }
         Ok(())
     }
 
@@ -256,7 +294,7 @@ impl Backup {
         let target_path = self.target.join(&name);
         let written = |error: io::Error| Failure::of_file(&target_path, &error);
         let begin = self.logs.get(&zxid).map_or(0, |shipped| shipped.end);
-        let mut tail = Tail { file: &*source, at: begin, window: FIRST_WINDOW_BYTES };
+        let mut tail = Tail { file: &source, at: begin, window: FIRST_WINDOW_BYTES };
         if begin == 0 {
             let mut header = [0; FILE_HEADER.len()];
             let n = read_full(&*source, &mut header, 0).map_err(read)?;
@@ -375,18 +413,28 @@ impl Backup {
             shipped.is_compared = true;
             return Ok(Common::Through(shipped.last_zxid));
         }
-        let (theirs, _) = read_without_trailing_hole(&*source).map_err(read)?;
-        let (ours, _) =
-            read_without_trailing_hole(&*target).map_err(|error| self.failed(&name, &error))?;
+        let mut theirs = LogWindow::of(source).map_err(read)?;
+        let mut ours = LogWindow::of(target).map_err(|error| self.failed(&name, &error))?;
         let mut last = None;
-        let mut is_common = true;
-        scan(&ours, |record| {
-            is_common &=
-                theirs.get(record.offset..record.end()) == Some(&ours[record.offset..record.end()]);
-            if is_common {
+        let mut is_common = Ok(true);
+        let mut encoded = Vec::new();
+        let scanned = scan_bytes(&mut ours, |record| {
+            if !matches!(is_common, Ok(true)) {
+                return;
+            }
+            encoded.clear();
+            write_record(&mut encoded, record.payload);
+            is_common = if record.end() <= theirs.length() {
+                theirs.get(record.offset..record.end()).map(|bytes| bytes == encoded)
+            } else {
+                Ok(false)
+            };
+            if matches!(is_common, Ok(true)) {
                 last = Some(record.zxid);
             }
         });
+        scanned.map_err(|error| self.failed(&name, &error))?;
+        is_common.map_err(read)?;
         Ok(Common::Through(last))
     }
 
@@ -539,29 +587,59 @@ fn copy_snapshot(from: &Path, to: &Path, changed: SystemTime) -> Result<bool, Fa
         }
         target.write_all(&piece[..n]).map_err(written)?;
     }
-    target.set_modified(changed).and_then(|()| target.sync_all()).map_err(written)?;
+    // Where the time cannot be set, the next run copies the snapshot again.
+    let _ = target.set_modified(changed);
+    target.sync_all().map_err(written)?;
     Ok(true)
 }
 
-/// Refuses a dataDir with several snapshots but without a log: its logs are in a dataLogDir.
-fn check_for_logs(source: &Directories) -> Result<(), Failure> {
-    if source.data != source.log {
-        return Ok(());
+/// Refuses a source whose dataDir has recorded other logs than those that were named.
+fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
+    let log_directory = LogDirectory::new(disk, source);
+    let unread = |error: io::Error| Failure::of_file(&source.logs(), &error);
+    if let Some(record) = log_directory.unnamed().map_err(unread)? {
+        return Err(Failure::usage(format!(
+            "{} has no transaction log: the server has dataLogDir={}. Name its zoo.cfg with \
+             --config, or that directory with --log-dir",
+            source.snapshots().display(),
+            record.directories.log.display()
+        )));
     }
-    let directory = source.snapshots();
-    let entries = RealDisk::shared()
-        .list(&directory)
-        .map_err(|error| Failure::of_file(&directory, &error))?;
-    let snapshots: BTreeSet<Zxid> =
-        entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).collect();
-    if snapshots.len() < 2 || entries.iter().any(|entry| names::log_zxid(&entry.name).is_some()) {
-        return Ok(());
+    match log_directory.check().map_err(unread)? {
+        None => Ok(()),
+        Some(old @ Mismatch::Old { .. }) => Err(Failure::unexpected(old.for_start().to_string())),
+        Some(missing) => Err(Failure::usage(format!(
+            "{missing} Is the disk of dataLogDir mounted? Name the server's zoo.cfg with --config, \
+             or its dataLogDir with --log-dir"
+        ))),
     }
-    Err(Failure::usage(format!(
+}
+
+/// Returns the number of snapshots of a source without any log; 0 if it has one, or if
+/// [`check_log_directory`] has a record to go by.
+fn snapshots_without_logs(disk: &DiskRef, source: &Directories) -> Result<usize, Failure> {
+    let list = |directory: PathBuf| {
+        disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))
+    };
+    if list(source.logs())?.iter().any(|entry| names::log_zxid(&entry.name).is_some()) {
+        return Ok(0);
+    }
+    let entries = list(source.snapshots())?;
+    let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+    // While a history is replaced, its logs go before its snapshots.
+    if has(names::ADOPTING) || (source.data != source.log && has(names::LOG_DIRECTORY)) {
+        return Ok(0);
+    }
+    let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
+    Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
+}
+
+fn has_no_logs(source: &Directories) -> String {
+    format!(
         "{} has snapshots and no transaction log: the server has a dataLogDir. Name its zoo.cfg \
          with --config, or that directory with --log-dir",
-        directory.display()
-    )))
+        source.snapshots().display()
+    )
 }
 
 /// New records of a log.
@@ -578,7 +656,7 @@ struct Next {
 
 /// Reads the records that are appended to a log.
 struct Tail<'a> {
-    file: &'a dyn oxkeeper_store::DiskFile,
+    file: &'a FileRef,
     at: u64,
     window: usize,
 }
@@ -589,7 +667,7 @@ impl Tail<'_> {
             // The scanner expects a header before the records.
             let mut bytes = FILE_HEADER.to_vec();
             bytes.resize(FILE_HEADER.len() + self.window, 0);
-            let n = read_full(self.file, &mut bytes[FILE_HEADER.len()..], self.at)?;
+            let n = read_full(&**self.file, &mut bytes[FILE_HEADER.len()..], self.at)?;
             bytes.truncate(FILE_HEADER.len() + n);
             let (mut last, mut count) = (None, 0);
             let scanned = scan(&bytes, |record| {
@@ -601,7 +679,10 @@ impl Tail<'_> {
                 let head = &bytes[FILE_HEADER.len()..];
                 let length = i32::from_be_bytes(head[8..12].try_into().expect("four bytes"));
                 let wanted = usize::try_from(length).unwrap_or(0) + RECORD_OVERHEAD_BYTES;
-                if wanted > self.window && self.at + wanted as u64 <= self.file.size()? {
+                if wanted > self.window
+                    && self.at + wanted as u64 <= self.file.size()?
+                    && (wanted <= LARGEST_WINDOW_BYTES || self.is_whole(head, wanted)?)
+                {
                     self.window = wanted;
                     continue;
                 }
@@ -613,6 +694,15 @@ impl Tail<'_> {
             }
             return Ok((bytes, Next { length, count, last, end: scanned.end }));
         }
+    }
+
+    /// Verifies the checksum of the next record, which begins with `head`, without holding it. A
+    /// damaged length could otherwise ask for as much memory as the log is long.
+    fn is_whole(&self, head: &[u8], bytes: usize) -> io::Result<bool> {
+        let stored = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
+        let (at, mut log) = (self.at as usize, LogWindow::of(self.file.clone())?);
+        let payload = at + RECORD_OVERHEAD_BYTES - 1..at + bytes - 1;
+        Ok(payload.end <= log.length() && u64::from(log.sum(payload)?) == stored)
     }
 }
 
@@ -642,7 +732,7 @@ fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_store::log_format::{TXN_HEADER_BYTES, write_record};
+    use oxkeeper_store::log_format::TXN_HEADER_BYTES;
     use oxkeeper_store::names::Compression;
     use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotWriter};
     use oxkeeper_tree::{Tree, TreeOptions};

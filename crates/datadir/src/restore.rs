@@ -6,8 +6,9 @@ use crate::{Calendar, Failure, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_store::adopt as store_adopt;
-use oxkeeper_store::disk::{OpenMode, read_without_trailing_hole};
-use oxkeeper_store::log_format::{LogEnd, Record, scan};
+use oxkeeper_store::log_bytes::LogFile;
+use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
+use oxkeeper_store::log_format::{self, LogEnd, Record, Scan, scan_bytes};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::follows;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
@@ -16,6 +17,7 @@ use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +65,7 @@ struct Log {
 ///
 /// # Errors
 /// The backup does not contain the state, or is damaged. The last digest does not match, and
-/// `ignore_digests` is not set.
+/// `ignore_digests` is not set. It is a dataDir, and the logs are not those that belong to it.
 pub fn build(
     from: &Directories,
     point: Point,
@@ -78,6 +80,7 @@ pub fn build(
         )));
     }
     let snapshots = list(&disk, &from.snapshots(), names::is_plain_snapshot, names::snapshot_zxid)?;
+    check_source(&disk, from, point, &snapshots)?;
     let logs = list(&disk, &from.logs(), names::is_plain_log, names::log_zxid)?;
     if snapshots.is_empty() {
         return Err(Failure::unexpected(format!(
@@ -157,6 +160,33 @@ pub fn build(
         None => "no snapshot can be used".to_owned(),
     };
     Err(Failure::unexpected(with_notes(&reason, &notes)))
+}
+
+/// Refuses a dataDir without the logs that belong to it, unless a zxid says what is wanted. Its
+/// newest snapshot would pass for the newest state.
+fn check_source(
+    disk: &DiskRef,
+    from: &Directories,
+    point: Point,
+    snapshots: &[Log],
+) -> Result<(), Failure> {
+    let checked = LogDirectory::new(disk, from).check();
+    let mismatch = checked.map_err(|error| Failure::of_file(&from.logs(), &error))?;
+    let (Some(mismatch), Some(newest), Point::End | Point::Time(_)) =
+        (mismatch, snapshots.last(), point)
+    else {
+        return Ok(());
+    };
+    let advice = match mismatch {
+        Mismatch::Old { .. } => "Choose the state with --to-zxid",
+        Mismatch::Missing { .. } | Mismatch::Empty { .. } => {
+            "Is the disk of dataLogDir mounted? Name that directory with --from-log-dir"
+        }
+    };
+    Err(Failure::unexpected(format!(
+        "{mismatch} {advice}; --to-zxid {} takes the newest snapshot without logs",
+        newest.zxid
+    )))
 }
 
 /// Restores a state from one snapshot and the logs behind it.
@@ -260,10 +290,9 @@ fn replay(
         if is_past(log.zxid) {
             break;
         }
-        let bytes = read_log(disk, from, log)?;
         let mut wrong: Option<String> = None;
         let mut is_done = false;
-        let scanned = scan(&bytes, |record| {
+        let scanned = scan(disk, from, log, |record| {
             if wrong.is_some() || is_done || record.zxid <= restored.zxid {
                 return;
             }
@@ -303,7 +332,7 @@ fn replay(
             restored.zxid = record.zxid;
             restored.time_ms = Some(logged.header.time);
             restored.transactions += 1;
-        });
+        })?;
         if let Some(wrong) = wrong {
             let reason =
                 format!("{wrong}. What can be restored from here ends with zxid {}", restored.zxid);
@@ -361,9 +390,7 @@ fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<Earlier>, Fail
         let mut last = None;
         if let Some(log) = list(disk, &places.logs(), names::is_plain_log, names::log_zxid)?.last()
         {
-            scan(&read_log(disk, &places, log)?, |record| {
-                last = Some((record.zxid, time_of(record)))
-            });
+            scan(disk, &places, log, |record| last = Some((record.zxid, time_of(record))))?;
         }
         found.extend(last.map(|(last, time_ms)| Earlier { directory, last, time_ms }));
     }
@@ -396,16 +423,18 @@ fn find_time(
     // Transactions that are followed by one with a time that is too late.
     let mut ends: Vec<(Zxid, i64)> = Vec::new();
     for log in logs {
-        scan(&read_log(disk, from, log)?, |record| {
+        scan(disk, from, log, |record| {
             let time = time_of(record);
             first = first.or(Some((record.zxid, time)));
             if time <= time_ms {
                 last = Some(record.zxid);
-            } else if let Some(before) = end.filter(|end| last == Some(*end)) {
+            } else if let Some(before) = end.filter(|end| last == Some(*end))
+                && ends.len() <= MOST_STEPS_REPORTED
+            {
                 ends.push((before, time));
             }
             end = Some(record.zxid);
-        });
+        })?;
     }
     let Some((first, first_time)) = first else {
         return Ok(AtTime { zxid: None, is_before_log: false, notes: Vec::new() });
@@ -447,16 +476,19 @@ fn find_time(
 }
 
 fn time_of(record: &Record<'_>) -> i64 {
-    i64::from_be_bytes(
-        record.payload[20..28].try_into().expect("records have a transaction header"),
-    )
+    log_format::time_of(record.payload).expect("records have a transaction header")
 }
 
-fn read_log(disk: &DiskRef, from: &Directories, log: &Log) -> Result<Vec<u8>, Failure> {
-    let path = from.logs().join(&log.name);
-    let bytes =
-        disk.open(&path, OpenMode::Read).and_then(|file| read_without_trailing_hole(&*file));
-    Ok(bytes.map_err(|error| Failure::of_file(&path, &error))?.0)
+/// Reads a log to its end, and holds one record at a time.
+fn scan(
+    disk: &DiskRef,
+    from: &Directories,
+    log: &Log,
+    visit: impl FnMut(&Record<'_>),
+) -> Result<Scan, Failure> {
+    LogFile::open(disk, &from.logs(), &log.name)
+        .and_then(|file| scan_bytes(&mut file.bytes(), visit))
+        .map_err(|error| Failure::of_file(&from.logs().join(&log.name), &error))
 }
 
 fn list(
@@ -487,14 +519,15 @@ pub struct Found {
 /// Writes a state into data directories, reads it back, and returns the path of the snapshot.
 ///
 /// # Errors
-/// A directory contains something else, is in use, or cannot be written. Its content is then
-/// unchanged.
+/// A directory contains something else, is in use, or cannot be written, or the server has a
+/// dataLogDir that `to` leaves out. The content is then unchanged.
 pub fn write(
     restored: &mut Restored,
     to: &Directories,
     may_hold: Found,
 ) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
+    check_target(&disk, to)?;
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
         let made = |error: std::io::Error| Failure::of_file(&directory, &error);
@@ -506,6 +539,7 @@ pub fn write(
                     directory.display()
                 )));
             };
+            restored.notes.extend(lock.warning.clone());
             locks.push(lock);
         }
         let entries = disk.list(&directory).map_err(made)?;
@@ -530,6 +564,16 @@ pub fn write(
             )));
         }
     }
+    // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
+    let has = |zxid| list(&disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
+    if to.data == to.log && has(names::snapshot_zxid)? && !has(names::log_zxid)? {
+        restored.notes.push(format!(
+            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore again \
+             with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper would \
+             not start",
+            to.snapshots().display()
+        ));
+    }
     // The snapshot is complete and verified before it replaces anything.
     let directory = to.snapshots();
     let failed = |error: std::io::Error| Failure::of_file(&directory, &error);
@@ -538,10 +582,37 @@ pub fn write(
     let written = write_snapshot(restored, &disk, &unfinished);
     let replaced = written.and_then(|path| {
         store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(failed)?;
+        // The server may have a dataLogDir of which nothing here knows. Its start then finds the
+        // old logs by this record.
+        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
+        LogDirectory::new(&disk, to).note_restored(restored.zxid, now_ms as i64).map_err(failed)?;
         Ok(directory.join(path.file_name().unwrap_or_default()))
     });
     let _ = fs::remove_dir_all(&unfinished);
     replaced
+}
+
+/// Refuses a dataDir whose logs would stay where they are, and undo the restore.
+fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
+    let unnamed = LogDirectory::new(disk, to).unnamed();
+    let Some(record) = unnamed.map_err(|error| Failure::of_file(&to.snapshots(), &error))? else {
+        return Ok(());
+    };
+    // In a copy of a dataDir the record names the logs of the original.
+    let recorded = record.directories;
+    let is_original = fs::canonicalize(&recorded.data)
+        .is_ok_and(|path| fs::canonicalize(&to.data).is_ok_and(|target| target == path));
+    let has_logs = LogDirectory::new(disk, &recorded).logs().is_ok_and(|logs| !logs.is_empty());
+    if !is_original || !has_logs {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "the server of {} has dataLogDir={}, whose logs would undo the restore. Name its zoo.cfg \
+         with --config, or that directory with --log-dir. If it is no longer used, move its \
+         version-2 aside",
+        to.data.display(),
+        recorded.log.display()
+    )))
 }
 
 fn write_snapshot(

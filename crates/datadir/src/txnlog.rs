@@ -5,18 +5,21 @@ use crate::txn_text::line;
 use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::LoggedTxn;
-use oxkeeper_store::disk::{Disk as _, OpenMode, RealDisk, read_without_trailing_hole};
+use oxkeeper_store::disk::{Disk as _, OpenMode, RealDisk};
+use oxkeeper_store::log_bytes::{LogBytes as _, LogWindow};
 use oxkeeper_store::log_format::{self, END_OF_RECORD, FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES};
 use oxkeeper_store::recovery::follows;
 use std::borrow::Cow;
 use std::fs::File;
-use std::io::{BufRead, Seek as _, SeekFrom, Write};
+use std::io::{self, BufRead, BufWriter, Seek as _, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 /// Size to which Java pads a log with zeros (`zookeeper.preAllocSize`).
 const PADDING_BYTES: u64 = 64 << 20;
 /// Number of remaining zeros from which Java adds further ones.
 const PADDING_RESERVE_BYTES: u64 = 4096;
+/// Length from which a record is read only if it has its end mark.
+const LONG_RECORD_BYTES: usize = 4 << 20;
 
 /// Options for the repair of records with a wrong checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,17 +44,21 @@ impl Raw<'_> {
     }
 }
 
-/// A log in memory.
+/// An open log, of which one record at a time is in memory.
 struct LogFile<'p> {
     path: &'p Path,
     /// Content without the zeros at the end.
-    bytes: Vec<u8>,
+    bytes: LogWindow,
     /// Length of the file, including these zeros.
     size: u64,
+    /// The first bytes, with zeros for those that are missing.
+    header: [u8; FILE_HEADER.len()],
+    /// Offset of the next record.
+    offset: usize,
 }
 
 impl<'p> LogFile<'p> {
-    fn read(path: &'p Path) -> Result<Self, Failure> {
+    fn open(path: &'p Path) -> Result<Self, Failure> {
         // Java has one message for missing and for unreadable files.
         let refused = |_| {
             Failure::unexpected(format!("File doesn't exist or not readable: {}", path.display()))
@@ -63,19 +70,24 @@ impl<'p> LogFile<'p> {
             )));
         }
         let file = RealDisk.open(path, OpenMode::Read).map_err(refused)?;
-        let (bytes, size) =
-            read_without_trailing_hole(&*file).map_err(|error| Failure::of_file(path, &error))?;
-        Ok(Self { path, bytes, size })
+        let open = || -> io::Result<Self> {
+            let (size, mut bytes) = (file.size()?, LogWindow::of(file.clone())?);
+            let mut header = [0; FILE_HEADER.len()];
+            let given = bytes.length().min(header.len());
+            header[..given].copy_from_slice(bytes.get(0..given)?);
+            Ok(Self { path, bytes, size, header, offset: header.len() })
+        };
+        open().map_err(|error| Failure::of_file(path, &error))
     }
 
     fn name(&self) -> Cow<'_, str> {
         self.path.file_name().unwrap_or_default().to_string_lossy()
     }
 
-    /// Prints the line of the header, and returns the records behind it.
-    fn records(&self, out: &mut dyn Write) -> Result<Records<'_>, Failure> {
-        let Self { path, bytes, size } = self;
-        if bytes.len() < FILE_HEADER.len() && *size < FILE_HEADER.len() as u64 {
+    /// Checks the header, and prints its line.
+    fn print_header(&self, out: &mut dyn Write) -> Result<(), Failure> {
+        let Self { path, size, header, .. } = self;
+        if *size < FILE_HEADER.len() as u64 {
             return Err(Failure::unexpected(format!(
                 "{} has {size} bytes, which is no whole header of a log",
                 path.display()
@@ -87,59 +99,57 @@ impl<'p> LogFile<'p> {
                 message: format!("Invalid magic number for {}", self.name()),
             });
         }
-        let mut header = [0; FILE_HEADER.len()];
-        let given = bytes.len().min(header.len());
-        header[..given].copy_from_slice(&bytes[..given]);
         let version = i32::from_be_bytes(header[4..8].try_into().expect("four bytes"));
         let database = i64::from_be_bytes(header[8..].try_into().expect("eight bytes"));
         writeln!(
             out,
             "ZooKeeper Transactional Log File with dbid {database} txnlog format version {version}"
         )?;
-        Ok(Records { bytes, offset: FILE_HEADER.len(), size: *size })
+        Ok(())
     }
 
     fn is_log(&self) -> bool {
-        self.bytes.starts_with(&FILE_HEADER[..4])
+        self.header.starts_with(&FILE_HEADER[..4])
     }
-}
 
-/// The records that Java finds in a log: up to the first that is empty or incomplete.
-struct Records<'a> {
-    bytes: &'a [u8],
-    offset: usize,
-    size: u64,
-}
-
-impl<'a> Iterator for Records<'a> {
-    type Item = Result<Raw<'a>, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let head = self.bytes.get(self.offset..self.offset + 12)?;
+    /// Returns the next of the records that Java finds: up to the first that is empty or
+    /// incomplete.
+    fn next_record(&mut self) -> Result<Option<Raw<'_>>, Failure> {
+        let Self { path, bytes, size, offset, .. } = self;
+        let unread = |error: io::Error| Failure::of_file(path, &error);
+        let start = *offset + 12;
+        if start > bytes.length() {
+            return Ok(None);
+        }
+        let head = bytes.get(*offset..start).map_err(unread)?;
         let sum = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
         let length = i32::from_be_bytes(head[8..].try_into().expect("four bytes"));
         if length == 0 {
-            return None;
+            return Ok(None);
         }
         let Ok(length) = usize::try_from(length) else {
-            return Some(Err(Failure::unexpected(format!(
-                "the record at offset {} has the length {length}: the log is damaged from there \
-                 on. `oxkeeper txnlog --verify` tells more.",
-                self.offset
-            ))));
+            return Err(Failure::unexpected(format!(
+                "the record at offset {offset} has the length {length}: the log is damaged from \
+                 there on. `oxkeeper txnlog --verify` tells more."
+            )));
         };
-        let start = self.offset + 12;
         let end = start + length;
-        if end > self.bytes.len() {
+        let has_room_for_mark = (end as u64) < *size;
+        if end > bytes.length() {
             // The record reaches into the zeros at the end. Java reads them, and finds no end mark.
-            if (end as u64) < self.size {
-                return Some(Err(partial()));
-            }
-            return None;
+            return if has_room_for_mark { Err(partial()) } else { Ok(None) };
         }
-        self.offset = end + 1;
-        let mark = self.bytes.get(end).copied().or(((end as u64) < self.size).then_some(0));
-        Some(Ok(Raw { sum, payload: &self.bytes[start..end], mark }))
+        let with_mark = (end + 1).min(bytes.length());
+        // A damaged length could ask for as much memory as the log is long.
+        if length > LONG_RECORD_BYTES
+            && (with_mark == end || bytes.byte(end).map_err(unread)? != END_OF_RECORD)
+        {
+            return Err(partial());
+        }
+        *offset = end + 1;
+        let (payload, mark) = bytes.get(start..with_mark).map_err(unread)?.split_at(length);
+        let mark = mark.first().copied().or(has_room_for_mark.then_some(0));
+        Ok(Some(Raw { sum, payload, mark }))
     }
 }
 
@@ -162,8 +172,9 @@ fn text(payload: &[u8], calendar: &dyn Calendar) -> Result<String, Failure> {
 /// The file cannot be read, is no log (exit code 2), or has a record without end mark.
 pub fn dump(path: &Path, calendar: &dyn Calendar, out: &mut dyn Write) -> Result<(), Failure> {
     let mut count = 0;
-    for raw in LogFile::read(path)?.records(out)? {
-        let raw = raw?;
+    let mut log = LogFile::open(path)?;
+    log.print_header(out)?;
+    while let Some(raw) = log.next_record()? {
         let line = text(raw.payload, calendar)?;
         if raw.sum != raw.actual_sum() {
             write!(out, "CRC ERROR - {line}")?;
@@ -189,7 +200,7 @@ pub fn recover(
     input: &mut dyn BufRead,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let log = LogFile::read(path)?;
+    let mut log = LogFile::open(path)?;
     let target = with_suffix(path, ".fixed");
     let mut file = match File::options().write(true).create_new(true).open(&target) {
         Ok(file) => file,
@@ -203,15 +214,14 @@ pub fn recover(
     let mut words = Words { input, line: Vec::new() };
     let mut fixed = 0;
     let result = (|| -> Result<(), Failure> {
-        let records = log.records(out)?;
+        log.print_header(out)?;
         let written = |error: std::io::Error| Failure::of_file(&target, &error);
-        file.write_all(&log.bytes[..FILE_HEADER.len()]).map_err(written)?;
+        file.write_all(&log.header).map_err(written)?;
         let mut padded = FILE_HEADER.len() as u64;
         let mut position = padded;
         let mut count = 0;
         let mut record = Vec::new();
-        for raw in records {
-            let raw = raw?;
+        while let Some(raw) = log.next_record()? {
             let mut sum = raw.sum;
             if sum != raw.actual_sum() {
                 let line = text(raw.payload, calendar)?;
@@ -323,15 +333,17 @@ pub fn chop(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<bool, Failure> {
-    let log = LogFile::read(path)?;
+    let mut log = LogFile::open(path)?;
     let target = with_suffix(path, &format!(".chopped{}", zxid.0));
-    let mut chopped = Vec::new();
-    let end = copy_through(&log, zxid, &mut chopped, out, err)?;
-    let written = (|| {
-        let mut file = File::create(&target)?;
-        file.write_all(&chopped)?;
-        file.sync_all()
-    })();
+    // The copy, or the first error that it has met.
+    let mut copy = File::create(&target).map(BufWriter::new);
+    let mut write = |bytes: &[u8]| {
+        if let Ok(Err(error)) = copy.as_mut().map(|file| file.write_all(bytes)) {
+            copy = Err(error);
+        }
+    };
+    let end = copy_through(&mut log, zxid, &mut write, out, err)?;
+    let written = copy.and_then(|file| file.into_inner()?.sync_all());
     if let Err(error) = written {
         writeln!(
             out,
@@ -351,9 +363,9 @@ pub fn chop(
 
 /// Copies the records of a log up to this transaction, and prints what Java prints.
 fn copy_through(
-    log: &LogFile<'_>,
+    log: &mut LogFile<'_>,
     zxid: Zxid,
-    chopped: &mut Vec<u8>,
+    chopped: &mut dyn FnMut(&[u8]),
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<ChopEnd, Failure> {
@@ -361,13 +373,15 @@ fn copy_through(
         writeln!(err, "Invalid magic number in txn log file")?;
         return Ok(ChopEnd::Missing);
     }
-    let records = log.records(out)?;
-    chopped.extend_from_slice(&log.bytes[..FILE_HEADER.len()]);
+    log.print_header(out)?;
+    chopped(&log.header);
+    let mut record = Vec::new();
     let mut previous: Option<Zxid> = None;
     let (mut count, mut found) = (0, false);
-    for raw in records {
-        let raw = match raw {
-            Ok(raw) => raw,
+    loop {
+        let raw = match log.next_record() {
+            Ok(Some(raw)) => raw,
+            Ok(None) => break,
             Err(failure) => return Ok(ChopEnd::Damaged(failure.message)),
         };
         if raw.sum != raw.actual_sum() {
@@ -402,7 +416,9 @@ fn copy_through(
             writeln!(out, "Chopping at {zxid:x} new log has {count} records")?;
             return Ok(ChopEnd::Found);
         }
-        log_format::write_record(chopped, raw.payload);
+        record.clear();
+        log_format::write_record(&mut record, raw.payload);
+        chopped(&record);
         count += 1;
     }
     writeln!(out, "EOF reached after {count} txns.")?;
@@ -451,10 +467,9 @@ pub struct Verdict {
 /// # Errors
 /// The file cannot be read.
 pub fn verify(path: &Path) -> Result<Verdict, Failure> {
-    let LogFile { bytes, .. } = LogFile::read(path)?;
+    let LogFile { mut bytes, .. } = LogFile::open(path)?;
     let mut verdict = Verdict { records: 0, zxids: None, problem: None, note: None };
-    let (records, scan) = log_format::decode_log(&bytes);
-    for record in &records {
+    let scanned = log_format::scan_bytes(&mut bytes, |record| {
         let problem = match verdict.zxids {
             Some((_, last)) if record.zxid <= last && record.kind != log_format::ERROR_TYPE => {
                 Some(format!("zxid {} comes after {last} at offset {}", record.zxid, record.offset))
@@ -467,11 +482,12 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                 format!("the record at offset {} cannot be read: {error}", record.offset)
             }),
         };
-        verdict.problem = verdict.problem.or(problem);
+        verdict.problem = verdict.problem.take().or(problem);
         verdict.records += 1;
         let first = verdict.zxids.map_or(record.zxid, |(first, _)| first);
         verdict.zxids = Some((first, record.zxid));
-    }
+    });
+    let scan = scanned.map_err(|error| Failure::of_file(path, &error))?;
     match scan.end {
         LogEnd::Clean if !scan.has_header => {
             verdict.note = Some("it is empty: no record was ever written".to_owned())

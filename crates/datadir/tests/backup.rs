@@ -56,6 +56,7 @@ impl Server {
             tree.apply(&LoggedTxn::read(record.payload).unwrap(), &mut NoopSink);
         }
         tree.set_last_zxid(opened.last_zxid);
+        opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).unwrap();
         let options = LogOptions { pre_alloc_bytes: 0, reserve_bytes: 0, ..LogOptions::default() };
         let mut server = Self {
             log: opened.store.txn_log(options).unwrap(),
@@ -361,6 +362,79 @@ fn a_source_without_its_log_directory_is_refused() {
         "{refused:?}"
     );
     assert_eq!(back_up(&data, &scratch.path().join("backup")).transactions, 5);
+}
+
+fn separate(scratch: &Path) -> Directories {
+    Directories { data: scratch.join("data"), log: scratch.join("logs") }
+}
+
+#[test]
+fn a_backup_notices_the_log_directory_of_a_new_server() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
+    let mut server = Server::start(&data, 0);
+    let refused = Backup::open(Directories::one(&data.data), &backup).err().unwrap().message;
+    assert!(refused.contains(&format!("dataLogDir={}", data.log.display())), "{refused}");
+
+    // ZooKeeper keeps no record, and shows it only by snapshots without logs.
+    server.create(5);
+    fs::remove_file(data.snapshots().join(names::LOG_DIRECTORY)).unwrap();
+    let mut running = Backup::open(Directories::one(&data.data), &backup).unwrap();
+    assert!(running.pass(None).unwrap().notes[0].contains("dataLogDir"));
+    assert_eq!(running.pass(None).unwrap().notes, [""; 0]);
+    for _ in 0..2 {
+        server.create(5);
+        server.snapshot();
+    }
+    assert!(running.pass(None).unwrap_err().message.contains("dataLogDir"));
+}
+
+#[test]
+fn a_log_disk_that_goes_away_ends_a_backup_and_a_restore_from_it() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
+    Server::start(&data, 0).create(5);
+    let mut running = Backup::open(data.clone(), &backup).unwrap();
+    assert_eq!(running.pass(None).unwrap().transactions, 5);
+    fs::remove_dir_all(&data.log).unwrap();
+    assert!(running.pass(None).unwrap_err().message.contains("mounted"));
+    assert_eq!(build(&backup, Point::End).unwrap().zxid, Zxid(5));
+
+    let refused = build(&data.data, Point::End).err().unwrap().message;
+    assert!(refused.contains("--from-log-dir") && refused.contains("--to-zxid 0x0"), "{refused}");
+    assert_eq!(build(&data.data, Point::Zxid(Zxid::ZERO)).unwrap().zxid, Zxid::ZERO);
+    // The lost disk is the reason for a restore.
+    let mut restored = build(&backup, Point::End).unwrap();
+    restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
+    assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
+}
+
+#[test]
+fn a_restore_that_leaves_out_the_log_directory_is_refused_by_the_tool_or_the_start() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (data, backup) = (separate(scratch.path()), scratch.path().join("backup"));
+    Server::start(&data, 0).create(40);
+    back_up(&data, &backup);
+    let mut restored = build(&backup, Point::Zxid(Zxid(5))).unwrap();
+    let (alone, aside) = (Directories::one(&data.data), Found { state: true, epochs: false });
+    let refused = restore::write(&mut restored, &alone, aside).unwrap_err().message;
+    assert!(refused.contains(&format!("dataLogDir={}", data.log.display())), "{refused}");
+    assert_eq!(files(&data.data), ["snapshot.0"]);
+
+    // A dataDir in another place has nothing to do with those logs.
+    let moved = Directories::one(scratch.path().join("moved"));
+    fs::rename(&data.data, &moved.data).unwrap();
+    restore::write(&mut restored, &moved, aside).unwrap();
+    assert!(restored.notes.last().unwrap().contains("If the server has a dataLogDir"));
+    assert_eq!(Server::start(&moved, 0).nodes(), restored.tree.node_count());
+
+    // The record has gone with it, so only the start can tell.
+    restore::write(&mut restored, &alone, Found::default()).unwrap();
+    let read = oxkeeper_store::recovery::read_opaque_body;
+    let opened = Store::open_with(&RealDisk::shared(), &data, &OpenOptions::default(), read);
+    assert!(opened.err().unwrap().to_string().contains("would undo it"));
+    restore::write(&mut restored, &data, aside).unwrap();
+    assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
 }
 
 #[test]
