@@ -1,12 +1,17 @@
 //! `oxkeeper preflight zoo.cfg`: checks whether a server would start with this configuration and
 //! these directories. It changes nothing. [`super::members`] asks the other members of an ensemble.
 
+mod java_only;
+
 use crate::commands::directories_of;
 use crate::{members, security};
 use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
 use oxkeeper_server::preflight::{self as start, Finding};
+use oxkeeper_store::disk::Lock;
+use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
+use oxkeeper_store::store::INITIALIZE;
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use std::fs;
 use std::path::Path;
@@ -95,7 +100,7 @@ pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
 }
 
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
-/// start without options that the scripts set, or if the ensemble, which is asked if
+/// start without options that the scripts set or without its logs, or if the ensemble, which is asked if
 /// `asks_members`, is not ready for an exchange.
 pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
@@ -132,6 +137,9 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
             ));
         }
     }
+    for warning in java_only::warnings(file, definitions) {
+        report.odd(&warning);
+    }
     if let Some(loaded) = &loaded {
         report.good(&format!("{} can be read", file.display()));
         for notice in loaded.notices.iter().filter(|notice| notice.level <= log::Level::Warn) {
@@ -151,15 +159,19 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     if let Some(error) = &refusal {
         report.bad(code_of(error.exit_code), &error.message);
     }
-    let usable =
-        places.filter(|places| refusal.is_none() && check_directories(&mut report, places));
+    let places = places.filter(|_| refusal.is_none());
+    let usable = places.as_ref().filter(|places| check_directories(&mut report, places));
     if let Some(loaded) = &loaded {
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
     }
+    if let Some(places) = &places {
+        let is_member = loaded.as_ref().is_some_and(|loaded| loaded.config.ensemble.is_some());
+        check_log_directory(&mut report, places, is_member);
+    }
     if let Some(places) = usable {
-        check_files(&mut report, &places)?;
+        check_files(&mut report, places)?;
     }
     if let Some(config) = loaded.as_ref().map(|loaded| &loaded.config).filter(|_| asks_members)
         && let Some(ensemble) = &config.ensemble
@@ -214,8 +226,10 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
         match fs::metadata(directory) {
             Err(_) => {
                 are_there = false;
+                let result =
+                    if snapshots.exists() { "" } else { ", and begins with an empty database" };
                 report.odd(&format!(
-                    "{} does not exist: a start makes it, and begins with an empty database",
+                    "{} does not exist: a start makes it{result}",
                     directory.display()
                 ));
                 continue;
@@ -239,13 +253,31 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
                     ),
                 );
             }
-            Ok(_) if lock.exists() && matches!(RealDisk.lock(&lock), Ok(None)) => {
-                report.odd(&format!("{} is in use by a running server", directory.display()));
-            }
-            Ok(_) => report.good(&format!("{} can be read", directory.display())),
+            Ok(_) => match lock.exists().then(|| RealDisk.lock(&lock)) {
+                Some(Ok(None)) => {
+                    report.odd(&format!("{} is in use by a running server", directory.display()));
+                }
+                Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.odd(&warning),
+                _ => report.good(&format!("{} can be read", directory.display())),
+            },
         }
     }
     are_there
+}
+
+/// Checks that the logs are those that belong to the data directory.
+fn check_log_directory(report: &mut Report, places: &Directories, is_member: bool) {
+    // What cannot be read is reported by the other checks.
+    let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), places).check() else { return };
+    if places.log.join(INITIALIZE).exists() {
+        return report.odd(&format!("{mismatch} The file `initialize` lets the next start go on."));
+    }
+    let mut text = mismatch.for_start().to_string();
+    if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
+        text += " While the others serve, this member needs no such file: it starts without a vote, \
+                 and they send it all data.";
+    }
+    report.bad(EXIT_UNEXPECTED_ERROR, &text);
 }
 
 fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure> {

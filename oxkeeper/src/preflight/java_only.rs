@@ -1,0 +1,259 @@
+//! Finds what a ZooKeeper server gets from its JVM, and so loses in an exchange: agents, JMX ports
+//! and the user's own classes. None of it keeps Oxkeeper from starting. Classes that do, such as an
+//! `authProvider`, are refused when the configuration is read.
+
+use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS};
+use oxkeeper_config::table::{self, Status};
+use oxkeeper_config::value::Kind;
+use oxkeeper_java_text::properties;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Variables with flags for the JVM: of ZooKeeper's scripts, of Debian's packages, of the JVM
+/// itself, and of the scripts with which Kafka starts ZooKeeper.
+const FLAG_VARIABLES: &[&str] = &[
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+    "JAVA_OPTS",
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+    "KAFKA_OPTS",
+    "KAFKA_JMX_OPTS",
+    "EXTRA_ARGS",
+];
+/// Variables of those scripts that have a meaning by themselves.
+const OTHER_VARIABLES: &[&str] = &["JMXPORT", "JMX_PORT", "ZOOMAIN"];
+
+const OF_ZOOKEEPER: &str = "org.apache.zookeeper.";
+const NO_AGENT: &str = "there is no JVM to load the agent";
+const NO_EXPORTER: &str = "there is no JVM to load the agent, and nothing will answer on its port. \
+                           Scrape /metrics (docs/operations.md), or let the exporter read the JMX \
+                           bridge (docs/tools.md)";
+const NO_JMX: &str = "nothing will answer on the JMX port. The JMX bridge offers the beans \
+                      (docs/tools.md)";
+const NO_CLASS: &str = "Java classes cannot be loaded, and the server runs without this one";
+const NO_JVM: &str = "there is no JVM";
+
+/// Words that configure a JVM, and where they were found.
+struct Source {
+    origin: String,
+    words: Vec<String>,
+}
+
+/// Returns a warning for each thing that is dropped. `definitions` are the `-D` words of the command
+/// line, without `-D`.
+pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
+    let mut sources = vec![Source {
+        origin: "command line".to_owned(),
+        words: definitions.iter().map(|definition| format!("-D{definition}")).collect(),
+    }];
+    sources.push(of_configuration(zoo_cfg));
+    sources.extend(of_environment(|name| std::env::var(name).ok()));
+    sources.extend(scripts_of(zoo_cfg).iter().filter_map(|file| {
+        let words = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
+        Some(Source { origin: file.display().to_string(), words })
+    }));
+    sources.extend(of_running_servers(Path::new("/proc"), zoo_cfg));
+    judge(&sources)
+}
+
+/// Names each thing once, with the first place that has it.
+fn judge(sources: &[Source]) -> Vec<String> {
+    let (mut seen, mut warnings) = (Vec::new(), Vec::new());
+    for Source { origin, words } in sources {
+        for (what, why) in words.iter().filter_map(|word| dropped(word)) {
+            if !seen.contains(&what) {
+                warnings.push(format!("{origin}: {what} is dropped: {why}"));
+                seen.push(what);
+            }
+        }
+    }
+    warnings
+}
+
+/// Returns what to call a word and the consequence, if the word gives a JVM something that is lost.
+fn dropped(word: &str) -> Option<(String, &'static str)> {
+    // The options of an agent follow the `=`. They are not shown, since they may have a password.
+    let (name, value) = word.split_once('=').unwrap_or((word, ""));
+    let begins = |beginnings: &[&str]| beginnings.iter().any(|begin| name.starts_with(begin));
+    if begins(&["-javaagent:", "-agentlib:", "-agentpath:", "-Xrun"]) {
+        let why = if name.contains("prometheus") { NO_EXPORTER } else { NO_AGENT };
+        return Some((name.to_owned(), why));
+    }
+    if begins(&["-Xbootclasspath", "--patch-module"]) {
+        return Some((name.to_owned(), NO_CLASS));
+    }
+    let why = match name {
+        "-Djava.security.manager" if matches!(value, "allow" | "disallow") => return None,
+        "-Djava.security.manager" | "-XX:StartFlightRecording" => {
+            return Some((name.to_owned(), NO_JVM));
+        }
+        _ if value.is_empty() => return None,
+        "JMXPORT"
+        | "JMX_PORT"
+        | "-Dcom.sun.management.jmxremote.port"
+        | "-Dcom.sun.management.jmxremote.rmi.port"
+        | "-Dcom.sun.management.jmxremote.local.port"
+        | "-Dcom.sun.management.config.file" => NO_JMX,
+        "-Djava.security.properties" => NO_JVM,
+        "-Djava.system.class.loader" | "-Djavax.management.builder.initial" => NO_CLASS,
+        // The scripts put flags before the class, and build the value from its earlier one.
+        "ZOOMAIN" if is_own_class(value) => NO_CLASS,
+        _ if is_own_class(value) && is_ignored_class(name.strip_prefix("-Dzookeeper.")?) => {
+            NO_CLASS
+        }
+        _ => return None,
+    };
+    Some((word.to_owned(), why))
+}
+
+fn is_own_class(value: &str) -> bool {
+    !value.starts_with(['-', '$']) && !value.starts_with(OF_ZOOKEEPER)
+}
+
+/// Returns whether an option names a class, and a start passes over it without a warning.
+fn is_ignored_class(option: &str) -> bool {
+    table::find(option)
+        .is_some_and(|row| matches!((row.kind, row.status), (Kind::Class, Status::Ignored(_))))
+}
+
+/// ZooKeeper makes the property `zookeeper.<key>` of each key that names a class.
+fn of_configuration(zoo_cfg: &Path) -> Source {
+    let entries = fs::read(zoo_cfg).ok().and_then(|bytes| properties::parse(&bytes).ok());
+    let words = entries.iter().flatten().map(|entry| {
+        format!("-Dzookeeper.{}={}", properties::trim(&entry.key), properties::trim(&entry.value))
+    });
+    Source { origin: zoo_cfg.display().to_string(), words: words.collect() }
+}
+
+fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
+    let of_flags = FLAG_VARIABLES.iter().filter_map(|name| {
+        Some(Source { origin: (*name).to_owned(), words: words_of_script(&variable(name)?) })
+    });
+    let others =
+        OTHER_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", variable(name)?)));
+    let others = others.flat_map(|assignment| words_of_script(&assignment)).collect();
+    of_flags.chain([Source { origin: "environment".to_owned(), words: others }]).collect()
+}
+
+/// Returns the files that ZooKeeper's scripts and packages read for a server with this zoo.cfg.
+fn scripts_of(zoo_cfg: &Path) -> Vec<PathBuf> {
+    let names = FILES_OF_SCRIPTS.iter().chain([&FILE_OF_PACKAGES]);
+    let mut files: Vec<PathBuf> = names.map(|name| zoo_cfg.with_file_name(name)).collect();
+    if std::path::absolute(zoo_cfg).is_ok_and(|path| path.starts_with("/etc/zookeeper")) {
+        files.push("/etc/default/zookeeper".into());
+    }
+    files
+}
+
+/// Returns the words of a script that sets variables, without running it. A flag counts by itself,
+/// also directly behind the name of its variable.
+fn words_of_script(text: &str) -> Vec<String> {
+    let text = text.replace("\\\n", " ").replace(['"', '\'', '\u{feff}'], "");
+    let lines = text.lines().filter(|line| !line.contains("CLIENT_JVMFLAGS="));
+    let words =
+        lines.flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with('#')));
+    let flag = |word: &str| match word.split_once("=-") {
+        Some((variable, flag)) if !variable.starts_with('-') => format!("-{flag}"),
+        _ => word.to_owned(),
+    };
+    words.map(flag).collect()
+}
+
+/// Returns the command lines of the JVMs that run with this zoo.cfg. They also show what a unit of
+/// systemd or a script of the user's own has added.
+fn of_running_servers(processes: &Path, zoo_cfg: &Path) -> Vec<Source> {
+    let Ok(zoo_cfg) = fs::canonicalize(zoo_cfg) else { return Vec::new() };
+    let of_process = |process: fs::DirEntry| {
+        let id: u32 = process.file_name().to_str()?.parse().ok()?;
+        let line = fs::read(process.path().join("cmdline")).ok()?;
+        let line = String::from_utf8_lossy(&line);
+        let mut words: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+        let [program, .., main, file] = words.as_slice() else { return None };
+        if !Path::new(program).ends_with("java")
+            || fs::canonicalize(process.path().join("cwd").join(file)).ok()? != zoo_cfg
+        {
+            return None;
+        }
+        words.push(format!("ZOOMAIN={main}"));
+        Some(Source { origin: format!("the running server (process {id})"), words })
+    };
+    fs::read_dir(processes).into_iter().flatten().flatten().filter_map(of_process).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dropped_by(script: &str) -> Vec<String> {
+        let words = words_of_script(script);
+        words.iter().filter_map(|word| dropped(word)).map(|(what, _)| what).collect()
+    }
+
+    #[test]
+    fn what_a_script_gives_the_jvm_is_named_without_secrets() {
+        for (script, expected) in [
+            ("export JVMFLAGS=\"-javaagent:/a.jar=password=x -Xmx1g\"", &["-javaagent:/a.jar"][..]),
+            ("A='$A \\\n -agentlib:jdwp=address=5005'\r\n", &["-agentlib:jdwp"]),
+            (
+                "A=-agentpath:/p.so\nB=-Xbootclasspath/a:/b.jar",
+                &["-agentpath:/p.so", "-Xbootclasspath/a:/b.jar"],
+            ),
+            ("JMXPORT=\"9999\" # -javaagent:/old.jar", &["JMXPORT=9999"]),
+            ("A=-Dcom.sun.management.jmxremote.port=1", &["-Dcom.sun.management.jmxremote.port=1"]),
+            ("A=-Dzookeeper.watchManagerName=a.B", &["-Dzookeeper.watchManagerName=a.B"]),
+            ("ZOOMAIN=com.example.Main", &["ZOOMAIN=com.example.Main"]),
+            // What every installation has, and what is not the server's.
+            ("ZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\nJMXPORT=", &[]),
+            ("ZOOMAIN=\"-Dcom.sun.management.jmxremote $ZOOMAIN\"\nJMXLOCALONLY=false", &[]),
+            (
+                "A=-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+                &[],
+            ),
+            ("A=-Dzookeeper.ssl.keyStore.password=a.B -Djava.security.manager=allow", &[]),
+            ("#A=-javaagent:/a.jar\nexport CLIENT_JVMFLAGS=-javaagent:/b.jar", &[]),
+        ] {
+            assert_eq!(dropped_by(script), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn each_thing_is_named_once_with_its_variable() {
+        let variable = |name: &str| match name {
+            "JVMFLAGS" | "JAVA_TOOL_OPTIONS" => Some("-javaagent:/a.jar".to_owned()),
+            "JMXPORT" => Some("9999".to_owned()),
+            _ => None,
+        };
+        let expected = [
+            format!("JVMFLAGS: -javaagent:/a.jar is dropped: {NO_AGENT}"),
+            format!("environment: JMXPORT=9999 is dropped: {NO_JMX}"),
+        ];
+        assert_eq!(judge(&of_environment(variable)), expected);
+    }
+
+    #[test]
+    fn only_the_jvm_with_this_configuration_counts() {
+        let directory = tempfile::tempdir().unwrap();
+        let (processes, zoo_cfg) =
+            (directory.path().join("proc"), directory.path().join("zoo.cfg"));
+        for name in ["zoo.cfg", "other.cfg"] {
+            fs::write(directory.path().join(name), "").unwrap();
+        }
+        for (id, line) in [
+            ("7", "/usr/bin/java -javaagent:/ours.jar a.Main zoo.cfg "),
+            ("8", "java -javaagent:/theirs.jar a.Other other.cfg "),
+            ("9", "vi -javaagent:/none.jar -R zoo.cfg "),
+        ] {
+            let process = processes.join(id);
+            fs::create_dir_all(&process).unwrap();
+            fs::write(process.join("cmdline"), line.replace(' ', "\0")).unwrap();
+            std::os::unix::fs::symlink(directory.path(), process.join("cwd")).unwrap();
+        }
+        let expected = [
+            format!("the running server (process 7): -javaagent:/ours.jar is dropped: {NO_AGENT}"),
+            format!("the running server (process 7): ZOOMAIN=a.Main is dropped: {NO_CLASS}"),
+        ];
+        assert_eq!(judge(&of_running_servers(&processes, &zoo_cfg)), expected);
+    }
+}
