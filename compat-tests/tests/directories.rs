@@ -1,12 +1,19 @@
 //! Data directories in every state: created by one server, read by two.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::{
     EPOCH_STATES, MAY_START_WHERE_JAVA_REFUSES, STATES, StartOutcome, State, files, read,
 };
-use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory, class_path, copy_directory};
+use oxkeeper_compat_tests::ensemble::tree_of;
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_program,
+};
+use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::wire::request;
 
 /// Lets `maker` create each state and compares what `reference` and `subject` read.
 fn compare<'a>(
@@ -24,7 +31,7 @@ fn compare<'a>(
             directory.path.join("made"),
             ["reference", "subject"].map(|name| directory.path.join(name)),
         );
-        std::fs::create_dir_all(&made).expect("writable");
+        fs::create_dir_all(&made).expect("writable");
         (state.make)(maker, &made);
         // zoo.cfg contains the directory's path, so each reader writes its own.
         copies.iter().for_each(|copy| copy_directory(&made, copy));
@@ -116,6 +123,39 @@ fn java_reads_what_oxkeeper_left() {
 #[ignore = "waits for cargo xtask soak: read by 3.8.0"]
 fn java_38_reads_what_oxkeeper_left() {
     compare(Subject::Oxkeeper, STATES.iter(), Subject::Oxkeeper, Subject::Java38);
+}
+
+/// Java neither minds the record of the log directory nor keeps it up to date.
+#[test]
+fn a_log_directory_may_move_between_swaps_but_not_go_missing() {
+    let directory = TemporaryDirectory::new();
+    let at = &directory.path;
+    let options = |logs: &str| Options::usual().line("dataLogDir", logs).line("forceSync", "no");
+    let runs =
+        [(Subject::Oxkeeper, "first"), (Subject::Java39, "second"), (Subject::Oxkeeper, "third")];
+    let mut before = None;
+    for (subject, logs) in runs {
+        if let Some(before) = before.replace(logs) {
+            fs::rename(at.join(before), at.join(logs)).expect("movable");
+        }
+        let mut server = Server::start_in(subject, &options(logs), at);
+        let mut client = Conversation::begin(server.address());
+        client.connect("a");
+        let reply = client.ask("a", &request::create(&format!("/{logs}"), ""));
+        assert_eq!(reply.map(|reply| reply.header.error), Some(0), "{subject} in {logs}");
+        server.kill();
+    }
+
+    fs::rename(at.join("third"), at.join("away")).expect("movable");
+    let mut preflight = Command::new(oxkeeper_program());
+    preflight.args(["preflight", "zoo.cfg"]);
+    let checked = run(preflight, at, "");
+    assert!(checked.code == Some(1) && checked.output.contains("mounted"), "{checked:?}");
+    let (outcome, log) = read(Subject::Oxkeeper, &options("third"), at);
+    assert!(outcome == StartOutcome::Refused(Some(1)) && log.contains("mounted"), "{log}");
+    let server = Server::start_in(Subject::Oxkeeper, &options("away"), at);
+    let tree = tree_of(server.address());
+    assert!(runs.iter().all(|(_, logs)| tree.contains_key(&format!("/{logs}"))), "{tree:?}");
 }
 
 /// Checks that Java's tools can read every file that `maker` leaves.

@@ -2,7 +2,9 @@
 //! write is lost, even if the server is killed and restarted in this state, and it recovers by
 //! itself when there is space again.
 
+use std::fs::{self, File};
 use std::net::SocketAddr;
+use std::process::Command;
 use std::sync::atomic::Ordering;
 
 use oxkeeper_compat_tests::load::{Load, ReadSession, connect, header, wait_for_replies};
@@ -81,5 +83,30 @@ fn a_full_disk_stops_only_writes() {
     server.kill();
     server.restart();
     load.verify(address);
+    assert_eq!(server.terminate().code(), Some(0));
+}
+
+/// The free bytes are the same before and after the cure.
+#[test]
+fn writes_return_when_inodes_do() {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(directory.path.join("small"));
+    let limit = Command::new("mount").args(["-o", "remount,nr_inodes=64"]).arg(&disk.path).status();
+    assert!(limit.expect("mount runs").success());
+    let options = Options::usual()
+        .line("preAllocSize", "64")
+        .line("dataDir", &disk.path.join("data").display().to_string());
+    let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
+    let address = server.address();
+    let others = disk.path.join("others");
+    fs::create_dir(&others).expect("a directory");
+    let is_made = |number: &u32| File::create(others.join(number.to_string())).is_ok();
+    assert!((0..64).take_while(is_made).count() < 64, "the inodes have no limit");
+
+    // The first transaction needs a new log.
+    assert!(connect(address, None, SESSION_TIMEOUT_MS).is_none(), "a session needs a write");
+    server.wait_for_log(NO_SPACE);
+    fs::remove_dir_all(&others).expect("removable");
+    server.wait_until("the recovery", || connect(address, None, SESSION_TIMEOUT_MS).is_some());
     assert_eq!(server.terminate().code(), Some(0));
 }

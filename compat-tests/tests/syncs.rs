@@ -7,7 +7,7 @@
 //! - a snapshot gets its name only after its sync, and its directory is synced behind it.
 //!
 //! With strace's fault injection, a failed fdatasync must end the process, and nothing may be
-//! acknowledged after it.
+//! acknowledged after it. Calls that Java does not need may fail without harm.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -362,6 +362,31 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
         replies > 1500 && records > 1500 && syncs > 100 && logs > 2 && snapshots > 2,
         "the trace shows too little"
     );
+}
+
+/// NFS without a lock service, FUSE and sandboxes lack some of these.
+#[test]
+fn the_server_does_without_calls_that_java_does_not_need() {
+    let calls = "flock,fsync,fadvise64,ftruncate,lseek,statfs,fstatfs";
+    let (trace, inject) = (format!("trace={calls}"), format!("inject={calls}:error=ENOSYS"));
+    let directory = TemporaryDirectory::new();
+    let mut load = Load::new(3, 8, 27);
+    // The second run reads the files of the first.
+    for _ in 0..2 {
+        let mut traced = Traced::start(&directory.path, &["-e", &trace, "-e", &inject]);
+        traced.wait_until_serving();
+        load.run(traced.server.address(), |progress| {
+            wait_for_replies(progress, 400);
+        });
+        load.verify(traced.server.address());
+        let log = traced.log();
+        assert!(
+            log.contains("cannot be locked") && log.contains("cannot sync directories"),
+            "{log}"
+        );
+        let trace = traced.finish();
+        assert!(trace.contains("ftruncate(") && trace.contains("(INJECTED)"), "{trace}");
+    }
 }
 
 /// Returns whether the log's thread repeats a failed sync.
