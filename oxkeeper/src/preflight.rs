@@ -100,8 +100,8 @@ pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
 }
 
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
-/// start without options that the scripts set or without its logs, or if the ensemble, which is asked if
-/// `asks_members`, is not ready for an exchange.
+/// start without options that the scripts set or without its logs, or if the ensemble, which is
+/// asked if `asks_members`, is not ready for an exchange.
 pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
     let mut request = Request::of_file(file, |name| std::env::var(name).ok());
@@ -274,8 +274,8 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
     }
     let mut text = mismatch.for_start().to_string();
     if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
-        text += " While the others serve, this member needs no such file: it starts without a vote, \
-                 and they send it all data.";
+        text += " While the others serve, this member needs no such file: it starts without a \
+                 vote, and they send it all data.";
     }
     report.bad(EXIT_UNEXPECTED_ERROR, &text);
 }

@@ -568,9 +568,9 @@ pub fn write(
     let has = |zxid| list(&disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
     if to.data == to.log && has(names::snapshot_zxid)? && !has(names::log_zxid)? {
         restored.notes.push(format!(
-            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore again \
-             with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper would \
-             not start",
+            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
+             again with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper \
+             would not start",
             to.snapshots().display()
         ));
     }

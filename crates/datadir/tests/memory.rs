@@ -65,7 +65,7 @@ fn write_history(directory: &Path) {
     let mut log = FILE_HEADER.to_vec();
     let data = vec![b'x'; RECORD_BYTES];
     for zxid in 1..=RECORDS {
-        let (path, data) = (Some("/".into()), Some(data.as_slice().into()));
+        let (path, data) = (Some("/".into()), Some(data.as_slice()));
         let txn = Txn::SetData(SetDataTxn { path, data, version: zxid as i32 });
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: zxid, kind: txn.op().0 };
         write_record(&mut log, &encode(&header, &txn, None));

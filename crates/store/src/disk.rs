@@ -396,7 +396,8 @@ impl DiskFile for RealFile {
                 TOLD.call_once(|| {
                     log::warn!(
                         "The file system cannot sync files that are open for reading ({error}): a \
-                         power cut soon after the start may lose what the last server had not synced"
+                         power cut soon after the start may lose what the last server had not \
+                         synced"
                     );
                 });
                 Ok(())

@@ -250,15 +250,16 @@ impl LogDirectory {
                 let log = self.old_log(&logs, restored, time_ms)?;
                 log.map(|log| Mismatch::Old { log, restored })
             }
-            recorded => missing_log(recorded, &logs, snapshot).map(|log| Mismatch::Missing {
-                directory,
-                log,
-                written_to: record.directories.log,
-            }),
+            recorded => match missing_log(recorded, &logs, snapshot) {
+                Some(log) if !self.is_set_aside(log)? => {
+                    Some(Mismatch::Missing { directory, log, written_to: record.directories.log })
+                }
+                _ => None,
+            },
         })
     }
 
-    /// Returns the recorded `dataLogDir` if none was named and `dataDir` has no log.
+    /// Returns the record if it has a `dataLogDir`, none was named, and `dataDir` has no log.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -353,6 +354,14 @@ impl LogDirectory {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether a log was set aside with a replaced history. An earlier release does that
+    /// without changing the record.
+    fn is_set_aside(&self, log: Zxid) -> io::Result<bool> {
+        let prefix = format!("{}{}.", names::ASIDE_PREFIX, names::log_name(log));
+        let entries = self.list(&self.directories.logs())?;
+        Ok(entries.iter().any(|entry| entry.name.starts_with(&prefix)))
     }
 
     fn store(&self, logs: Logs) -> io::Result<()> {

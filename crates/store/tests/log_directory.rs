@@ -194,6 +194,16 @@ fn another_program_may_go_on_and_purge() {
 }
 
 #[test]
+fn an_earlier_release_may_replace_the_history() {
+    let disk = killed();
+    let record = Path::new(DATA).join(names::LOG_DIRECTORY);
+    let before = disk.read(&record).unwrap();
+    adopt(&mut open(&disk, &usual()).unwrap(), Zxid(5)).unwrap();
+    disk.put(&record, &before);
+    assert_eq!(last(&disk, &usual()), Ok(5));
+}
+
+#[test]
 fn a_directory_without_the_record_opens_and_gets_one() {
     let disk = killed();
     let epochs = open(&disk, &usual()).unwrap().epochs();

@@ -41,8 +41,8 @@ struct Source {
     words: Vec<String>,
 }
 
-/// Returns a warning for each thing that is dropped. `definitions` are the `-D` words of the command
-/// line, without `-D`.
+/// Returns a warning for each thing that is dropped. `definitions` are the `-D` words of the
+/// command line, without `-D`.
 pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
     let mut sources = vec![Source {
         origin: "command line".to_owned(),
@@ -98,7 +98,6 @@ fn dropped(word: &str) -> Option<(String, &'static str)> {
         | "-Dcom.sun.management.config.file" => NO_JMX,
         "-Djava.security.properties" => NO_JVM,
         "-Djava.system.class.loader" | "-Djavax.management.builder.initial" => NO_CLASS,
-        // The scripts put flags before the class, and build the value from its earlier one.
         "ZOOMAIN" if is_own_class(value) => NO_CLASS,
         _ if is_own_class(value) && is_ignored_class(name.strip_prefix("-Dzookeeper.")?) => {
             NO_CLASS
@@ -108,6 +107,7 @@ fn dropped(word: &str) -> Option<(String, &'static str)> {
     Some((word.to_owned(), why))
 }
 
+/// Scripts also put flags before the main class, and build a value from its earlier one.
 fn is_own_class(value: &str) -> bool {
     !value.starts_with(['-', '$']) && !value.starts_with(OF_ZOOKEEPER)
 }
@@ -208,7 +208,8 @@ mod tests {
             ("ZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\nJMXPORT=", &[]),
             ("ZOOMAIN=\"-Dcom.sun.management.jmxremote $ZOOMAIN\"\nJMXLOCALONLY=false", &[]),
             (
-                "A=-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+                "A=-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.\
+                 NettyServerCnxnFactory",
                 &[],
             ),
             ("A=-Dzookeeper.ssl.keyStore.password=a.B -Djava.security.manager=allow", &[]),
