@@ -215,7 +215,9 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         let is_member = matches.get_flag("member")
             || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
         let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };
+        restored.notes.clear();
         let written = restore::write(&mut restored, &to, may_hold)?;
+        restored.notes.iter().for_each(|note| eprintln!("{note}"));
         say!("written and read back: {}", written.display());
     }
     Ok(0)
