@@ -1,12 +1,16 @@
 //! Text as Java and its common libraries write and read it: dates with time zones, `.properties`
-//! files, JSON strings, command lines, and the messages of system errors.
+//! files, regular expressions, system properties, JSON strings, command lines, and the messages of
+//! system errors.
 
 #![forbid(unsafe_code)]
 
 pub mod commons_cli;
 pub mod date;
 pub mod json;
+pub mod pattern;
 pub mod properties;
+pub mod saved;
+pub mod system;
 pub mod zone;
 
 pub use date::{Civil, JavaDate, JavaDateTime};

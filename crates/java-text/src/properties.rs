@@ -52,6 +52,24 @@ pub fn parse(text: &[u8]) -> Result<Vec<Entry>, PropertiesError> {
     Ok(entries)
 }
 
+/// Parses text that is decoded already, as `Properties.load(Reader)` does.
+///
+/// # Errors
+/// A `\u` escape without four hexadecimal digits.
+pub fn parse_text(text: &str) -> Result<Vec<Entry>, PropertiesError> {
+    let (mut bytes, mut after_backslash) = (Vec::with_capacity(text.len()), false);
+    for unit in text.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) => bytes.push(byte),
+            // A backslash before this character means nothing, so it can begin the escape.
+            Err(_) if after_backslash => bytes.extend(format!("u{unit:04x}").bytes()),
+            Err(_) => bytes.extend(format!("\\u{unit:04x}").bytes()),
+        }
+        after_backslash = unit == u16::from(b'\\') && !after_backslash;
+    }
+    parse(&bytes)
+}
+
 /// The UTF-8 byte order mark as ISO-8859-1. In a file with this mark it belongs to the first key.
 pub const BYTE_ORDER_MARK: &str = "\u{ef}\u{bb}\u{bf}";
 
@@ -262,6 +280,12 @@ mod tests {
         assert_eq!(escape_value(value), r"a\\b =:#\u000a\u00e4\ud83d\ude00");
         let entries = parse(format!("key={}", escape_value(value)).as_bytes()).unwrap();
         assert_eq!(entries[0].value, value);
+    }
+
+    #[test]
+    fn decoded_text_keeps_its_characters() {
+        let entries = parse_text("k=\u{e4}\u{20ac}\\\u{20ac}\\\\\u{1f600}").unwrap();
+        assert_eq!(entries[0].value, "\u{e4}\u{20ac}\u{20ac}\\\u{1f600}");
     }
 
     #[test]

@@ -1,0 +1,168 @@
+//! Regular expressions in the dialect of `java.util.regex`.
+//!
+//! The engine is `fancy-regex`, which spells many things differently or gives the same spelling
+//! another meaning. `translation` rewrites an expression for it; this file searches and replaces as
+//! Java's `Matcher` does.
+
+mod classes;
+mod translation;
+
+use fancy_regex::{Captures, Regex, RegexBuilder};
+use std::fmt;
+
+/// Bounds the time of a match, since clients choose the texts. It allows some milliseconds.
+const MOST_BACKTRACKS: usize = 100_000;
+
+/// A compiled expression.
+#[derive(Clone)]
+pub struct Pattern {
+    source: String,
+    anywhere: Regex,
+    whole: Regex,
+    /// The name of each group from 1; empty if it has none.
+    names: Vec<String>,
+}
+
+/// Why an expression cannot be compiled.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PatternError {
+    /// Java refuses it, too.
+    Malformed {
+        /// The part that is in the way.
+        part: String,
+        /// What is wrong with it.
+        cause: &'static str,
+    },
+    /// Java may take this part, and there is no equivalent here.
+    Unsupported(String),
+}
+
+impl fmt::Display for PatternError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed { part, cause } => write!(f, "`{part}` {cause}; correct it"),
+            Self::Unsupported(part) => {
+                write!(f, "`{part}` is not supported; write the expression without it")
+            }
+        }
+    }
+}
+
+impl std::error::Error for PatternError {}
+
+/// Why a search or a replacement has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MatchError {
+    /// The search has reached the limit on backtracking.
+    TooCostly,
+    /// The replacement ends with `\` or `$`, or names a group that the expression does not have.
+    Replacement,
+}
+
+impl Pattern {
+    /// Compiles an expression, as `Pattern.compile` does.
+    pub fn new(source: &str) -> Result<Self, PatternError> {
+        let (translated, names) = translation::translate(source)?;
+        let compile = |text: &str| {
+            let built = RegexBuilder::new(text).backtrack_limit(MOST_BACKTRACKS).build();
+            built.map_err(|_| PatternError::Unsupported(source.to_owned()))
+        };
+        Ok(Self {
+            source: source.to_owned(),
+            anywhere: compile(&translated)?,
+            whole: compile(&format!(r"\A(?:{translated})\z"))?,
+            names,
+        })
+    }
+
+    /// Returns the number of capturing groups.
+    #[must_use]
+    pub fn groups(&self) -> usize {
+        self.names.len()
+    }
+
+    /// Returns whether the whole text matches.
+    pub fn matches(&self, text: &str) -> Result<bool, MatchError> {
+        self.whole.is_match(text).map_err(|_| MatchError::TooCostly)
+    }
+
+    /// Returns a group of the first match; 0 is the match itself. `None` if nothing matches, or the
+    /// group takes no part.
+    pub fn find<'t>(&self, text: &'t str, group: usize) -> Result<Option<&'t str>, MatchError> {
+        Ok(self.search(text, 0)?.and_then(|groups| groups.get(group)).map(|found| found.as_str()))
+    }
+
+    /// Replaces the first match, or each one.
+    pub fn replace(&self, text: &str, to: &str, is_repeated: bool) -> Result<String, MatchError> {
+        let (mut changed, mut copied, mut from) = (String::new(), 0, Some(0));
+        while let Some(start) = from
+            && let Some(groups) = self.search(text, start)?
+            && let Some(found) = groups.get(0)
+        {
+            changed.push_str(&text[copied..found.start()]);
+            self.substitute(to, &groups, &mut changed).ok_or(MatchError::Replacement)?;
+            copied = found.end();
+            // Unlike Rust's iterators, Java finds an empty match right behind another match.
+            from = match text[copied..].chars().next() {
+                _ if !is_repeated => None,
+                _ if found.start() < found.end() => Some(copied),
+                next => next.map(|next| copied + next.len_utf8()),
+            };
+        }
+        Ok(changed + &text[copied..])
+    }
+
+    fn search<'t>(
+        &self,
+        text: &'t str,
+        from: usize,
+    ) -> Result<Option<Captures<'t, str>>, MatchError> {
+        self.anywhere.captures_from_pos(text, from).map_err(|_| MatchError::TooCostly)
+    }
+
+    /// Appends a replacement. In it `${name}` and `$1` are groups, where further digits count while
+    /// there is such a group, and a backslash takes the next character as it is.
+    fn substitute(&self, to: &str, groups: &Captures<'_, str>, changed: &mut String) -> Option<()> {
+        let digit = |text: &str| Some(text.chars().next()?.to_digit(10)? as usize);
+        let mut to = to.chars();
+        while let Some(c) = to.next() {
+            match c {
+                '\\' => changed.push(to.next()?),
+                '$' => {
+                    let mut group;
+                    if let Some(named) = to.as_str().strip_prefix('{') {
+                        let (name, rest) = named.split_once('}').filter(|cut| !cut.0.is_empty())?;
+                        group = 1 + self.names.iter().position(|known| known == name)?;
+                        to = rest.chars();
+                    } else {
+                        group = digit(to.as_str()).filter(|&group| group <= self.groups())?;
+                        to.next();
+                        while let Some(longer) = digit(to.as_str()).map(|last| group * 10 + last)
+                            && longer <= self.groups()
+                        {
+                            group = longer;
+                            to.next();
+                        }
+                    }
+                    changed.push_str(groups.get(group).map_or("", |found| found.as_str()));
+                }
+                _ => changed.push(c),
+            }
+        }
+        Some(())
+    }
+}
+
+impl fmt::Debug for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Pattern").field(&self.source).finish()
+    }
+}
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.source == other.source
+    }
+}
+
+impl Eq for Pattern {}

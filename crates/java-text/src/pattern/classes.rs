@@ -1,0 +1,78 @@
+//! Java's named sets of characters, such as `\w` and `\p{Alpha}`, as the engine spells them inside
+//! brackets. Most of Java's are ASCII, where the engine's are Unicode.
+
+/// Line terminators, which `.` does not match.
+pub(super) const LINE_ENDS: &str = r"\n\r\x{85}\x{2028}\x{2029}";
+/// `\v`.
+pub(super) const VERTICAL: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
+
+/// The names of POSIX: in ASCII, and with the flag `U` or the prefix `Is`.
+const POSIX: [(&str, &str, &str); 13] = [
+    ("Lower", "a-z", r"\p{Lowercase}"),
+    ("Upper", "A-Z", r"\p{Uppercase}"),
+    ("ASCII", r"\x00-\x7f", r"\x00-\x7f"),
+    ("Alpha", "a-zA-Z", r"\p{Alphabetic}"),
+    ("Digit", "0-9", r"\p{Nd}"),
+    ("Alnum", "a-zA-Z0-9", r"\p{Alphabetic}\p{Nd}"),
+    ("Punct", r"\x21-\x2f\x3a-\x40\x5b-\x60\x7b-\x7e", r"\p{P}"),
+    ("Graph", r"\x21-\x7e", r"[^\p{Z}\p{Cc}\p{Cn}]"),
+    ("Print", r"\x20-\x7e", r"[^\p{Zl}\p{Zp}\p{Cc}\p{Cn}]"),
+    ("Blank", r"\x20\t", r"\p{Zs}\t"),
+    ("Cntrl", r"\x00-\x1f\x7f", r"\p{Cc}"),
+    ("XDigit", "0-9a-fA-F", r"\p{Nd}\p{Hex_Digit}"),
+    ("Space", r"\x20\t-\r", r"\p{White_Space}"),
+];
+
+/// The tests of `java.lang.Character`.
+const OF_CHARACTER: [(&str, &str); 9] = [
+    ("javaLowerCase", r"\p{Lowercase}"),
+    ("javaUpperCase", r"\p{Uppercase}"),
+    ("javaAlphabetic", r"\p{Alphabetic}"),
+    ("javaLetter", r"\p{L}"),
+    ("javaDigit", r"\p{Nd}"),
+    ("javaLetterOrDigit", r"\p{L}\p{Nd}"),
+    ("javaSpaceChar", r"\p{Z}"),
+    ("javaWhitespace", r"\t-\r\x1c-\x1f[\p{Z}&&[^\x{a0}\x{2007}\x{202f}]]"),
+    ("javaISOControl", r"\p{Cc}"),
+];
+
+/// Returns the members of `\d`, `\w`, `\s`, `\h` or `\v`.
+pub(super) fn of_letter(letter: char, is_unicode: bool) -> Option<&'static str> {
+    Some(match (letter, is_unicode) {
+        ('d', false) => "0-9",
+        ('w', false) => "a-zA-Z0-9_",
+        ('s', false) => r"\x20\t-\r",
+        ('d', true) => r"\d",
+        ('w', true) => r"\w",
+        ('s', true) => r"\s",
+        ('h', _) => r"\x20\t\x{a0}\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}",
+        ('v', _) => VERTICAL,
+        _ => return None,
+    })
+}
+
+/// Returns the members of `\p{name}`. Unicode blocks are among those that the engine lacks.
+pub(super) fn of_name(name: &str, is_unicode: bool, ignores_case: bool) -> Option<String> {
+    let unprefixed = name.strip_prefix("Is");
+    let posix = POSIX.iter().find(|(known, ..)| match unprefixed {
+        Some(name) => known.eq_ignore_ascii_case(name),
+        None => *known == name,
+    });
+    let members = if let Some((_, ascii, unicode)) = posix {
+        (if is_unicode || unprefixed.is_some() { *unicode } else { *ascii }).to_owned()
+    } else if let Some((_, members)) = OF_CHARACTER.iter().find(|(known, _)| *known == name) {
+        (*members).to_owned()
+    } else {
+        let is_category = name.len() <= 2 && name.starts_with(|c: char| c.is_ascii_uppercase());
+        let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_=".contains(c));
+        let members = format!(r"\p{{{}}}", unprefixed.unwrap_or(name));
+        let is_javas = is_plain && (is_category || unprefixed.is_some() || name.contains('='));
+        (is_javas && fancy_regex::Regex::new(&members).is_ok()).then_some(members)?
+    };
+    Some(match members.as_str() {
+        "a-z" | "A-Z" if ignores_case => "a-zA-Z".to_owned(),
+        r"\p{Ll}" | r"\p{Lu}" | r"\p{Lt}" if ignores_case => r"\p{LC}".to_owned(),
+        r"\p{Lowercase}" | r"\p{Uppercase}" if ignores_case => r"\p{Cased}".to_owned(),
+        _ => members,
+    })
+}

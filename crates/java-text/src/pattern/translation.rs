@@ -1,0 +1,425 @@
+//! Rewrites one of Java's expressions for the engine.
+//!
+//! No flag and no literal is passed on as it is written. Flags are applied here, and literals
+//! become `\x{..}`, so nothing can take on a meaning that it has only in the engine's dialect.
+
+use super::PatternError;
+use super::classes::{self, LINE_ENDS, VERTICAL};
+
+/// Groups and classes may be this deep inside each other, which bounds the recursion.
+const DEEPEST: u8 = 24;
+
+/// The most repetitions that may be demanded. The limit on backtracking does not count them.
+const MOST_REPETITIONS: u32 = 1000;
+
+type Translated<T = String> = Result<T, PatternError>;
+
+/// Returns the engine's expression, and the name of each capturing group.
+pub(super) fn translate(source: &str) -> Translated<(String, Vec<String>)> {
+    let text = unquoted(source);
+    let mut parser = Parser { text: &text, at: 0, flags: 0, depth: 0, names: Vec::new() };
+    let translated = parser.alternatives()?;
+    if parser.at < text.len() {
+        return Err(PatternError::Malformed { part: ")".to_owned(), cause: "closes no group" });
+    }
+    Ok((translated, parser.names))
+}
+
+/// Replaces `\Q...\E` by escapes of single characters. Java does this first, too.
+fn unquoted(source: &str) -> String {
+    let (mut text, mut rest) = (String::new(), source.chars());
+    while let Some(c) = rest.next() {
+        if c == '\\'
+            && let Some(quoted) = rest.as_str().strip_prefix('Q')
+        {
+            let (quoted, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
+            text.extend(quoted.chars().map(code));
+            rest = after.chars();
+        } else {
+            text.push(c);
+            if c == '\\' {
+                text.extend(rest.next());
+            }
+        }
+    }
+    text
+}
+
+fn code(c: char) -> String {
+    format!(r"\x{{{:x}}}", u32::from(c))
+}
+
+/// Java's flags. Each is the bit of its position here.
+const FLAGS: &str = "idmsuxU";
+
+/// What a backslash and the text behind it stand for, inside brackets or outside.
+enum Escape {
+    Character(char),
+    /// A class with its brackets.
+    Class(String),
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    at: usize,
+    flags: u8,
+    depth: u8,
+    names: Vec<String>,
+}
+
+impl Parser<'_> {
+    fn has(&self, flag: char) -> bool {
+        FLAGS.find(flag).is_some_and(|bit| self.flags >> bit & 1 == 1)
+    }
+
+    fn rest(&self) -> &str {
+        &self.text[self.at..]
+    }
+
+    /// Returns the next character, behind the blanks and comments that the flag `x` allows.
+    fn peek(&mut self) -> Option<char> {
+        while self.has('x') {
+            match self.rest().chars().next()? {
+                ' ' | '\t'..='\r' => self.at += 1,
+                '#' => self.at += self.rest().find(['\n', '\r']).unwrap_or(self.rest().len()),
+                _ => break,
+            }
+        }
+        self.rest().chars().next()
+    }
+
+    fn take(&mut self) -> Option<char> {
+        let c = self.rest().chars().next()?;
+        self.at += c.len_utf8();
+        Some(c)
+    }
+
+    fn skip(&mut self, expected: &str) -> bool {
+        let is_there = self.rest().starts_with(expected);
+        self.at += if is_there { expected.len() } else { 0 };
+        is_there
+    }
+
+    /// Takes the text up to `end`, and `end`.
+    fn until(&mut self, end: char) -> Option<String> {
+        let taken = self.rest().split_once(end)?.0.to_owned();
+        self.at += taken.len() + 1;
+        Some(taken)
+    }
+
+    /// Takes from `least` to `most` digits.
+    fn digits(&mut self, radix: u32, least: usize, most: usize) -> Option<u32> {
+        let count = self.rest().chars().take(most).take_while(|c| c.is_digit(radix)).count();
+        let value = u32::from_str_radix(&self.rest()[..count], radix).ok();
+        self.at += count;
+        value.filter(|_| count >= least)
+    }
+
+    fn malformed(&self, from: usize, cause: &'static str) -> PatternError {
+        PatternError::Malformed { part: self.text[from..self.at].to_owned(), cause }
+    }
+
+    fn unsupported(&self, from: usize) -> PatternError {
+        PatternError::Unsupported(self.text[from..self.at].to_owned())
+    }
+
+    /// Reads what is inside a group or a class that began at `from`.
+    fn nested(&mut self, from: usize, read: impl FnOnce(&mut Self) -> Translated) -> Translated {
+        if self.depth == DEEPEST {
+            return Err(self.unsupported(from));
+        }
+        self.depth += 1;
+        let inner = read(self);
+        self.depth -= 1;
+        inner
+    }
+
+    /// Reads up to the end of the group or of the expression.
+    fn alternatives(&mut self) -> Translated {
+        let mut translated = String::new();
+        while let Some(c) = self.peek().filter(|&c| c != ')') {
+            let from = self.at;
+            if c == '{' {
+                // Java repeats the empty text here, as in `a{2}{3}`.
+                self.quantifier()?;
+                continue;
+            }
+            self.take();
+            if let Some(anchor) = self.anchor(c) {
+                // The engine repeats nothing that has no width.
+                if self.quantifier()?.is_none_or(|(least, _)| least > 0) {
+                    translated += &anchor;
+                }
+                continue;
+            }
+            let atom = match c {
+                '|' => {
+                    translated.push('|');
+                    continue;
+                }
+                '*' | '+' | '?' => return Err(self.malformed(from, "has nothing to repeat")),
+                '(' => match self.group(from)? {
+                    Some(group) => group,
+                    None => continue,
+                },
+                '[' => {
+                    let class = self.class(from)?;
+                    self.folded(class)
+                }
+                '.' if self.has('s') => "(?s:.)".to_owned(),
+                '.' => format!("[^{}]", self.line_ends()),
+                '\\' => self.escaped_atom(from)?,
+                _ => self.literal(c),
+            };
+            translated += &atom;
+            translated.extend(self.quantifier()?.map(|(_, written)| written));
+        }
+        Ok(translated)
+    }
+
+    fn line_ends(&self) -> &'static str {
+        if self.has('d') { r"\n" } else { LINE_ENDS }
+    }
+
+    /// Translates what matches a position, if `c` begins such a thing.
+    fn anchor(&mut self, c: char) -> Option<String> {
+        let ends = self.line_ends();
+        // CR LF is one line end, with no position inside.
+        let (pair, not_inside) =
+            if self.has('d') { ("", "") } else { (r"\r\n|", r"(?!(?<=\r)\n)") };
+        let last = format!(r"(?=(?:{pair}[{ends}])?\z){not_inside}");
+        Some(match c {
+            '^' if self.has('m') => format!(r"(?<![^{ends}])(?!\z){not_inside}"),
+            '^' => r"\A".to_owned(),
+            '$' if self.has('m') => format!("(?![^{ends}]){not_inside}"),
+            '$' => last,
+            '\\' if self.rest().starts_with("b{g}") => return None,
+            '\\' if self.skip("Z") => last,
+            '\\' => format!(r"\{}", ["A", "z", "b", "B"].into_iter().find(|c| self.skip(c))?),
+            _ => return None,
+        })
+    }
+
+    /// Takes a quantifier if there is one. Returns the least number of repetitions, and its text.
+    fn quantifier(&mut self) -> Translated<Option<(u32, String)>> {
+        let Some(c @ ('*' | '+' | '?' | '{')) = self.peek() else { return Ok(None) };
+        let from = self.at;
+        self.take();
+        let (least, mut written) = if c == '{' {
+            let counts = self.until('}').and_then(|counts| {
+                let number = |text: &str| text.parse::<u32>().ok().filter(|_| !text.contains('+'));
+                let (least, most) = counts.split_once(',').unwrap_or((&counts, &counts));
+                let least = number(least)?;
+                (most.is_empty() || number(most)? >= least)
+                    .then(|| (least, format!("{{{counts}}}")))
+            });
+            counts.ok_or_else(|| self.malformed(from, "is no number of repetitions"))?
+        } else {
+            (u32::from(c == '+'), c.to_string())
+        };
+        if least > MOST_REPETITIONS {
+            return Err(self.unsupported(from));
+        }
+        if matches!(self.peek(), Some('?' | '+')) {
+            written.extend(self.take());
+        }
+        Ok(Some((least, written)))
+    }
+
+    /// Reads a group behind its `(`. Returns `None` if it only sets flags, which then hold up to
+    /// the end of the group around it.
+    fn group(&mut self, from: usize) -> Translated<Option<String>> {
+        let outer_flags = self.flags;
+        let kinds = ["?:", "?=", "?!", "?>", "?<=", "?<!"];
+        let kind = if let Some(kind) = kinds.into_iter().find(|kind| self.skip(kind)) {
+            kind
+        } else if self.skip("?<") || self.skip("?P<") {
+            let name = self.until('>').filter(|name| {
+                name.starts_with(|c: char| c.is_ascii_alphabetic())
+                    && name.chars().all(|c| c.is_ascii_alphanumeric())
+                    && !self.names.contains(name)
+            });
+            self.names.push(name.ok_or_else(|| self.malformed(from, "is no new name of a group"))?);
+            ""
+        } else if self.skip("?") {
+            if self.inline_flags(from)? == ')' {
+                return Ok(None);
+            }
+            "?:"
+        } else {
+            self.names.push(String::new());
+            ""
+        };
+        let inner = self.nested(from, Self::alternatives)?;
+        if !self.skip(")") {
+            return Err(self.malformed(from, "is not closed"));
+        }
+        self.flags = outer_flags;
+        Ok(Some(format!("({kind}{inner})")))
+    }
+
+    /// Applies flags such as `i-s`. Returns what ends them: `)` or `:`.
+    fn inline_flags(&mut self, from: usize) -> Translated<char> {
+        let mut is_on = true;
+        loop {
+            let c = self.take();
+            match (c, c.and_then(|c| FLAGS.find(c))) {
+                (Some(end @ (')' | ':')), _) => return Ok(end),
+                (Some('-'), _) if is_on => is_on = false,
+                (Some('c'), _) => return Err(self.unsupported(from)),
+                (_, Some(bit)) if is_on => self.flags |= 1 << bit,
+                (_, Some(bit)) => self.flags &= !(1 << bit),
+                _ => return Err(self.malformed(from, "is no kind of group")),
+            }
+        }
+    }
+
+    /// Lets the engine ignore case if all of Unicode is meant. [`Self::range`] does it for ASCII.
+    fn folded(&self, atom: String) -> String {
+        let is_folded = self.has('i') && (self.has('u') || self.has('U'));
+        if is_folded { format!("(?i:{atom})") } else { atom }
+    }
+
+    fn literal(&self, c: char) -> String {
+        if self.has('i') { self.folded(format!("[{}]", self.range(c, c))) } else { code(c) }
+    }
+
+    /// Returns members of a class. With the flag `i`, letters of ASCII bring their other case.
+    fn range(&self, first: char, last: char) -> String {
+        let mut members = format!("{}-{}", code(first), code(last));
+        if self.has('i') {
+            let letters = (first..=last.min('z')).filter(char::is_ascii_alphabetic);
+            members.extend(letters.map(|letter| char::from(letter as u8 ^ 0x20)));
+        }
+        members
+    }
+
+    /// Reads a class behind its `[`.
+    fn class(&mut self, from: usize) -> Translated {
+        let negation = if self.skip("^") { "^" } else { "" };
+        // The sides of `&&`.
+        let (mut sides, mut side) = (Vec::new(), String::new());
+        loop {
+            self.peek();
+            let start = self.at;
+            let first = match self.take().ok_or_else(|| self.malformed(from, "is not closed"))? {
+                ']' if !(side.is_empty() && sides.is_empty()) => break,
+                '[' => Escape::Class(self.nested(start, |parser| parser.class(start))?),
+                '&' if self.skip("&") => {
+                    sides.push(std::mem::take(&mut side));
+                    continue;
+                }
+                '\\' => self.escape(start)?,
+                c => Escape::Character(c),
+            };
+            side += &match first {
+                Escape::Class(class) => class,
+                Escape::Character(first) => {
+                    let last = self.end_of_range(first, start)?;
+                    self.range(first, last)
+                }
+            };
+        }
+        sides.push(side);
+        sides.retain(|side| !side.is_empty());
+        if sides.is_empty() {
+            return Err(self.malformed(from, "is an empty class"));
+        }
+        Ok(format!("[{negation}{}]", sides.join("&&")))
+    }
+
+    fn end_of_range(&mut self, first: char, from: usize) -> Translated<char> {
+        if self.peek() != Some('-') || self.rest()[1..].starts_with(['[', ']']) {
+            return Ok(first);
+        }
+        self.take();
+        self.peek();
+        let last = match self.take() {
+            Some('\\') => Some(self.escape(from)?),
+            other => other.map(Escape::Character),
+        };
+        match last {
+            Some(Escape::Character(last)) if first <= last => Ok(last),
+            _ => Err(self.malformed(from, "is no range of characters")),
+        }
+    }
+
+    /// Reads what follows a backslash outside of brackets.
+    fn escaped_atom(&mut self, from: usize) -> Translated {
+        let group = if self.skip("R") {
+            return Ok(format!(r"(?:\r\n|[{VERTICAL}])"));
+        } else if ["G", "X", "b{g}"].into_iter().any(|name| self.skip(name)) {
+            return Err(self.unsupported(from));
+        } else if self.skip("k<") {
+            let name = self.until('>').filter(|name| !name.is_empty());
+            let index = self.names.iter().position(|known| Some(known) == name.as_ref());
+            1 + index.ok_or_else(|| self.malformed(from, "names no group"))?
+        } else if self.rest().starts_with(|c| matches!(c, '1'..='9')) {
+            // Further digits count while there is such a group.
+            let mut group = 0;
+            while let Some(last) = self.rest().chars().next().and_then(|c| c.to_digit(10))
+                && (group == 0 || group * 10 + last as usize <= self.names.len())
+            {
+                group = group * 10 + last as usize;
+                self.take();
+            }
+            group
+        } else {
+            return Ok(match self.escape(from)? {
+                Escape::Character(c) => self.literal(c),
+                Escape::Class(class) => class,
+            });
+        };
+        if group > self.names.len() {
+            return Err(self.unsupported(from));
+        }
+        Ok(format!(r"(?{}:\{group})", if self.has('i') { "i" } else { "" }))
+    }
+
+    /// Reads an escape that stands for a character or a class.
+    fn escape(&mut self, from: usize) -> Translated<Escape> {
+        let letter = self.take().ok_or_else(|| self.malformed(from, "escapes nothing"))?;
+        let class = |members: &str| {
+            let negation = if letter.is_ascii_uppercase() { "^" } else { "" };
+            Ok(Escape::Class(format!("[{negation}{members}]")))
+        };
+        if let Some(members) = classes::of_letter(letter.to_ascii_lowercase(), self.has('U')) {
+            return class(members);
+        }
+        let value = match letter {
+            'p' | 'P' => {
+                let name =
+                    if self.skip("{") { self.until('}') } else { self.take().map(Into::into) };
+                let name = name.ok_or_else(|| self.malformed(from, "is not closed"))?;
+                let members = classes::of_name(&name, self.has('U'), self.has('i'));
+                return class(&members.ok_or_else(|| self.unsupported(from))?);
+            }
+            'N' if self.skip("{") && self.until('}').is_some() => {
+                return Err(self.unsupported(from));
+            }
+            'a' => Some(7),
+            't' => Some(9),
+            'n' => Some(10),
+            'f' => Some(12),
+            'r' => Some(13),
+            'e' => Some(27),
+            'c' => self.take().map(|c| u32::from(c) ^ 64),
+            '0' => {
+                let most = if self.rest().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
+                self.digits(8, 1, most)
+            }
+            'x' if self.skip("{") => self.digits(16, 1, 8).filter(|_| self.skip("}")),
+            'x' => self.digits(16, 2, 2),
+            'u' => match self.digits(16, 4, 4) {
+                Some(high @ 0xd800..0xdc00) if self.skip(r"\u") => {
+                    let low = self.digits(16, 4, 4).filter(|low| (0xdc00..0xe000).contains(low));
+                    low.map(|low| 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00))
+                }
+                unit => unit,
+            },
+            _ => (!letter.is_ascii_alphanumeric()).then(|| letter.into()),
+        };
+        let value = value.ok_or_else(|| self.malformed(from, "is no escape"))?;
+        char::from_u32(value).map(Escape::Character).ok_or_else(|| self.unsupported(from))
+    }
+}

@@ -1,0 +1,31 @@
+//! The system properties that a JVM sets by itself, which files may name as `${user.home}`.
+
+use std::os::unix::fs::MetadataExt;
+
+/// Returns the value that a JVM would give a property on this machine.
+#[must_use]
+pub fn property(name: &str) -> Option<String> {
+    let variable = |name| std::env::var(name).ok();
+    let fixed = match name {
+        // Java asks the user database, and a service often has neither variable.
+        "user.name" => return account(0).or_else(|| variable("USER")),
+        "user.home" => return account(5).or_else(|| variable("HOME")),
+        "user.dir" => return Some(std::env::current_dir().ok()?.display().to_string()),
+        "java.home" => return variable("JAVA_HOME"),
+        "java.io.tmpdir" => "/tmp",
+        "file.separator" => "/",
+        "path.separator" => ":",
+        "line.separator" => "\n",
+        "os.name" => "Linux",
+        _ => return None,
+    };
+    Some(fixed.to_owned())
+}
+
+/// Returns a field of this user's line in `/etc/passwd`.
+fn account(field: usize) -> Option<String> {
+    let user = std::fs::metadata("/proc/self").ok()?.uid().to_string();
+    let accounts = std::fs::read_to_string("/etc/passwd").ok()?;
+    let line = accounts.lines().find(|line| line.split(':').nth(2) == Some(&user))?;
+    line.split(':').nth(field).map(str::to_owned)
+}
