@@ -7,9 +7,11 @@ use crate::usage::Usage;
 use std::borrow::Cow;
 use std::fmt;
 
+const SUBJECT_KEY_ID: &str = "2.5.29.14";
 const KEY_USAGE: &str = "2.5.29.15";
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";
 const BASIC_CONSTRAINTS: &str = "2.5.29.19";
+const AUTHORITY_KEY_ID: &str = "2.5.29.35";
 const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 /// The tag of a certificate's extensions.
 const CONTEXT_3: u8 = 0xa3;
@@ -28,6 +30,11 @@ pub struct Certificate {
     not_before: i64,
     not_after: i64,
     hosts: Hosts,
+    /// The value of `subjectAltName`.
+    pub(crate) alternative_names: Option<Vec<u8>>,
+    /// The identifiers of its own key and of its issuer's.
+    key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
     usage: Usage,
     /// Whether `basicConstraints` has `CA:TRUE`.
     has_authority_flag: bool,
@@ -83,7 +90,14 @@ impl Certificate {
             signature_algorithm: signature_algorithm.to_vec(),
             not_before,
             not_after,
-            hosts: Hosts::read(extension(ALTERNATIVE_NAMES), common_name)?,
+            // As in Java, malformed names do not spoil the store. They name no host.
+            hosts: Hosts::read(extension(ALTERNATIVE_NAMES), common_name).unwrap_or_default(),
+            alternative_names: extension(ALTERNATIVE_NAMES).map(<[u8]>::to_vec),
+            key_id: extension(SUBJECT_KEY_ID)
+                .and_then(|value| Some(Reader::new(value).octets().ok()?.into_owned())),
+            issuer_key_id: extension(AUTHORITY_KEY_ID).and_then(|value| {
+                Some(Reader::new(value).inside(der::SEQUENCE).ok()?.expect(0x80).ok()?.to_vec())
+            }),
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
             has_authority_flag: extension(BASIC_CONSTRAINTS)
                 .is_some_and(|value| authority_flag(value) == Ok(true)),
@@ -149,7 +163,29 @@ impl Certificate {
 
     /// Whether the other one's subject is this one's issuer.
     pub fn is_issued_by(&self, other: &Self) -> bool {
-        self.issuer == other.subject
+        name::is_same(&self.issuer, &other.subject)
+    }
+
+    /// Returns this certificate and its issuers among the others, as Java links those of a PKCS12
+    /// file. An authority keeps its name when it gets a new key, so key identifiers decide between
+    /// equal names.
+    pub(crate) fn chain(&self, others: &[Self]) -> Vec<Self> {
+        let mut chain: Vec<Self> = Vec::new();
+        let mut next = Some(self);
+        while let Some(last) = next.filter(|next| !chain.contains(next)) {
+            chain.push(last.clone());
+            let has_key =
+                |one: &Self| last.issuer_key_id.is_none() || last.issuer_key_id == one.key_id;
+            if last.is_issued_by(last) && has_key(last) {
+                break;
+            }
+            let mut named = others.iter().filter(|other| last.is_issued_by(other));
+            next = named
+                .clone()
+                .find(|one| has_key(one))
+                .or_else(|| named.rfind(|one| one.key_id.is_none()));
+        }
+        chain
     }
 }
 
@@ -188,17 +224,27 @@ fn extensions(mut rest: Reader<'_>) -> Result<Vec<Extension<'_>>, Malformed> {
 }
 
 /// `UTCTime` (tag 23, two digits for the year) or `GeneralizedTime` (24) in seconds since 1970.
+/// Java also takes what RFC 5280 forbids: no seconds, fractions of them, and an offset in place of
+/// `Z`.
 fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
-    let text = time.body.strip_suffix(b"Z").ok_or(Malformed)?;
+    let (text, offset_minutes) = match time.body {
+        [text @ .., b'Z'] => (text, 0),
+        [text @ .., sign @ (b'+' | b'-'), h, hh, m, mm] => {
+            let minutes = digits(&[*h, *hh])? * 60 + digits(&[*m, *mm])?;
+            (text, if *sign == b'+' { minutes } else { -minutes })
+        }
+        _ => return Err(Malformed),
+    };
+    let text = text.split(|byte| b".,".contains(byte)).next().unwrap_or(text);
     let (year, rest) = match (time.tag, text.len()) {
-        (23, 12) => {
+        (23, 10 | 12) => {
             let year = digits(&text[..2])?;
             (if year < 50 { 2000 + year } else { 1900 + year }, &text[2..])
         }
-        (24, 14) => (digits(&text[..4])?, &text[4..]),
+        (24, 12 | 14) => (digits(&text[..4])?, &text[4..]),
         _ => return Err(Malformed),
     };
-    let field = |at: usize| digits(&rest[at * 2..at * 2 + 2]);
+    let field = |at: usize| digits(rest.get(at * 2..at * 2 + 2).unwrap_or_default());
     let (month, day) = (field(0)?, field(1)?);
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
         return Err(Malformed);
@@ -210,7 +256,7 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
         + (month * 153 + 2) / 5
         + day
         - 719_469;
-    Ok(((days * 24 + field(2)?) * 60 + field(3)?) * 60 + field(4)?)
+    Ok(((days * 24 + field(2)?) * 60 + field(3)? - offset_minutes) * 60 + field(4)?)
 }
 
 fn digits(text: &[u8]) -> Result<i64, Malformed> {
@@ -233,6 +279,9 @@ mod tests {
         for (tag, text, expected) in [
             (23, "700101000000Z", 0),
             (23, "261223161500Z", 1_798_042_500),
+            (23, "2612231615Z", 1_798_042_500),
+            (23, "261223174500+0130", 1_798_042_500),
+            (24, "20261223151500.25-0100", 1_798_042_500),
             (23, "000229000000Z", 951_782_400),
             (24, "21261129235959Z", 4_951_670_399),
             (24, "99991231235959Z", 253_402_300_799),
@@ -242,7 +291,7 @@ mod tests {
         }
         for (tag, text) in [
             (23, "701301000000Z"),
-            (23, "7001010000Z"),
+            (23, "70010100Z"),
             (24, "700101000000Z"),
             (23, "70010100000xZ"),
             (23, ""),

@@ -20,7 +20,7 @@ pub(crate) const CONTEXT_0: u8 = 0xa0;
 pub(crate) const CONTEXT_1: u8 = 0xa1;
 
 /// Elements of indefinite length, and strings in parts, may be this deep inside each other.
-const DEEPEST: u8 = 8;
+const DEEPEST: u8 = 24;
 
 /// The bytes are not what the format says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,9 +19,11 @@ pub enum StoreError {
     WrongPassword(StoreType),
     /// A key is encrypted, and there is no password.
     PasswordMissing,
-    /// A store in Bouncy Castle's format.
+    /// The key with this alias has another password than its store.
+    KeyPassword(String),
+    /// A BCFKS store that is protected by a signature and not by its password.
     Bcfks,
-    /// A store in the format JCEKS.
+    /// A JCEKS store that has secret keys.
     Jceks,
     /// One certificate without a store around it.
     BareCertificate,
@@ -61,15 +63,20 @@ impl fmt::Display for StoreError {
                 f,
                 "the private key is encrypted; set the password option that belongs to the store"
             ),
+            Self::KeyPassword(alias) => write!(
+                f,
+                "the password of the store does not open its key {alias:?}; give both the same \
+                 one, for instance with keytool -keypasswd"
+            ),
             Self::Bcfks => write!(
                 f,
-                "BCFKS stores are not supported; convert this one with keytool -importkeystore \
-                 -srcstoretype BCFKS -deststoretype PKCS12"
+                "BCFKS stores with a signature are not supported; write this one with a password \
+                 alone, or as PKCS12"
             ),
             Self::Jceks => write!(
                 f,
-                "JCEKS stores are not supported; convert this one with keytool -importkeystore \
-                 -srcstoretype JCEKS -deststoretype PKCS12"
+                "secret keys in JCEKS stores are not supported; convert this one with keytool \
+                 -importkeystore -srcstoretype JCEKS -deststoretype PKCS12"
             ),
             Self::BareCertificate => {
                 write!(

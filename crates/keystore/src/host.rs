@@ -63,7 +63,7 @@ impl Hosts {
     }
 }
 
-fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {
+pub(crate) fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {
     let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).map_err(|_| Malformed)
 }

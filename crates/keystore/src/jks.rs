@@ -1,20 +1,31 @@
-//! Sun's own format, JKS, which keytool wrote until version 8.
+//! Sun's own formats: JKS, which keytool wrote until version 8, and JCEKS, which differs in the
+//! encryption of keys.
 
 use crate::der::{self, Reader};
 use crate::error::damaged;
-use crate::{Certificate, Contents, KeyEntry, PrivateKey, StoreError, StoreType};
+use crate::pbe::{self, Failure, Password};
+use crate::{Certificate, Found, PrivateKey, StoreError, StoreType, pem};
 use sha1::{Digest, Sha1};
 use subtle::ConstantTimeEq;
 
 pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+pub(crate) const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 const DAMAGED: StoreError = StoreError::Damaged(StoreType::Jks);
-const WRONG_PASSWORD: StoreError = StoreError::WrongPassword(StoreType::Jks);
 const HASH: usize = 20;
-/// Sun's algorithm for keys in these stores.
+/// Sun's algorithm for keys in JKS stores.
 const SUN_KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 
 /// Takes big-endian fields from the front.
 struct Fields<'a>(&'a [u8]);
+
+/// An entry before anything in it is decoded.
+struct Entry<'a> {
+    alias: String,
+    /// `None` for a trusted certificate.
+    key: Option<&'a [u8]>,
+    /// Each with the name of its type.
+    certificates: Vec<(String, &'a [u8])>,
+}
 
 impl<'a> Fields<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], StoreError> {
@@ -38,74 +49,124 @@ impl<'a> Fields<'a> {
         Ok(oxkeeper_proto::java_string::decode(bytes).into_owned())
     }
 
-    fn certificate(&mut self, version: u32, alias: &str) -> Result<Certificate, StoreError> {
-        // Version 1 has X.509 certificates only and does not say so.
-        if version == 2 && self.text()? != "X.509" {
-            return Err(StoreError::Certificate(alias.to_owned()));
+    fn entry(&mut self, version: u32, is_jceks: bool) -> Result<Entry<'a>, StoreError> {
+        let (kind, alias) = (self.u32()?, self.text()?);
+        // When the entry was made.
+        self.take(8)?;
+        let (key, count) = match kind {
+            1 => (Some(self.block()?), self.u32()?),
+            2 => (None, 1),
+            // A secret key is a serialised Java object without a length, so it cannot be skipped.
+            3 if is_jceks => return Err(StoreError::Jceks),
+            _ => return Err(DAMAGED),
+        };
+        let mut certificates = Vec::new();
+        for _ in 0..count {
+            // Version 1 has X.509 certificates only and does not say so.
+            let kind = if version == 2 { self.text()? } else { "X.509".to_owned() };
+            certificates.push((kind, self.block()?));
         }
-        Certificate::from_der(self.block()?).map_err(|_| StoreError::Certificate(alias.to_owned()))
+        Ok(Entry { alias, key, certificates })
     }
 }
 
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError> {
-    let password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let (signed, checksum) = bytes.split_last_chunk::<HASH>().ok_or(DAMAGED)?;
-    let mut fields = Fields(signed);
-    fields.take(MAGIC.len())?;
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
+    let wide: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let mut fields = Fields(bytes);
+    let is_jceks = fields.take(MAGIC.len())? == JCEKS_MAGIC;
     let version = fields.u32()?;
     if !matches!(version, 1 | 2) {
         return Err(DAMAGED);
     }
+    let entries = (0..fields.u32()?).map(|_| fields.entry(version, is_jceks));
+    let entries = entries.collect::<Result<Vec<_>, _>>()?;
     let expected = Sha1::new()
-        .chain_update(&password)
+        .chain_update(&wide)
         .chain_update("Mighty Aphrodite")
-        .chain_update(signed)
+        .chain_update(&bytes[..bytes.len() - fields.0.len()])
         .finalize();
-    if !bool::from(expected.as_slice().ct_eq(checksum)) {
-        return Err(WRONG_PASSWORD);
+    // As in Java, something may follow the checksum, such as a line end from a template.
+    if !bool::from(expected.as_slice().ct_eq(fields.take(HASH)?)) {
+        return Err(StoreError::WrongPassword(StoreType::Jks));
     }
-    let mut contents = Contents::default();
-    for _ in 0..fields.u32()? {
-        let kind = fields.u32()?;
-        let alias = fields.text()?;
-        // When the entry was made.
-        fields.take(8)?;
-        match kind {
-            1 => {
-                let key = decrypt(fields.block()?, &password)?;
-                let count = fields.u32()?;
-                let chain = (0..count)
-                    .map(|_| fields.certificate(version, &alias))
-                    .collect::<Result<Vec<_>, _>>()?;
-                let key =
-                    PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Jks))?;
-                contents.keys.push(KeyEntry { alias, key, chain });
-            }
-            2 => contents.trusted.push(fields.certificate(version, &alias)?),
-            _ => return Err(DAMAGED),
+    let mut found = Found::default();
+    let mut keys = Vec::new();
+    for (index, Entry { alias, key, certificates }) in entries.iter().enumerate() {
+        let chain = certificates.iter().map(|(kind, bytes)| {
+            certificate(kind, bytes).ok_or_else(|| StoreError::Certificate(alias.clone()))
+        });
+        let chain = chain.collect::<Result<Vec<_>, _>>()?;
+        match key {
+            Some(key) => keys.push((index, *key, chain)),
+            None => found.contents.trusted.extend(chain),
         }
     }
-    Ok(contents)
+    let ranks = ranks(&entries);
+    keys.sort_by_key(|(index, ..)| ranks[*index]);
+    for (index, key, chain) in keys {
+        let alias = &entries[index].alias;
+        let key = decrypt(key, password, &wide)
+            .map_err(|failure| failure.of_key(StoreType::Jks, alias))
+            .and_then(|key| {
+                PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Jks))
+            });
+        found.add_key(alias.clone(), key, chain);
+    }
+    Ok(found)
 }
 
-/// The key behind Sun's encryption: a stream of hashes, each of the password and the one before.
-fn decrypt(protected: &[u8], password: &[u8]) -> Result<Vec<u8>, StoreError> {
-    let malformed = damaged(StoreType::Jks);
-    let mut outer = Reader::new(protected).inside(der::SEQUENCE).map_err(malformed)?;
-    let mut algorithm = outer.inside(der::SEQUENCE).map_err(malformed)?;
-    let name = algorithm.expect(der::OID).and_then(der::oid_text).map_err(malformed)?;
-    if name != SUN_KEY_PROTECTOR {
-        return Err(StoreError::Algorithm(name));
+/// Java has two names for the type, and Go programs write `X509`. Some of them store PEM text,
+/// which Java's `CertificateFactory` reads as well.
+fn certificate(kind: &str, bytes: &[u8]) -> Option<Certificate> {
+    if !["X.509", "X509"].iter().any(|known| known.eq_ignore_ascii_case(kind)) {
+        return None;
     }
-    let data = outer.expect(der::OCTET_STRING).map_err(malformed)?;
-    let (salt, data) = data.split_first_chunk::<HASH>().ok_or(DAMAGED)?;
-    let (data, checksum) = data.split_last_chunk::<HASH>().ok_or(DAMAGED)?;
+    Certificate::from_der(bytes).ok().or_else(|| pem::first_certificate(bytes))
+}
+
+/// Returns the position of each entry in the order in which Java lists them.
+///
+/// Of several keys that suit, Java presents the first in that order. It is the order of a
+/// `Hashtable` by alias, and not that of the file: buckets from the last to the first, each with
+/// its newest entry in front.
+fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
+    let bucket = |index: usize, count: usize| {
+        let units = entries[index].alias.encode_utf16();
+        let hash = units.fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+        (hash & 0x7fff_ffff) as usize % count
+    };
+    let listed = |buckets: Vec<Vec<usize>>| buckets.into_iter().flatten().rev();
+    let mut buckets = vec![Vec::new(); 11];
+    for index in 0..entries.len() {
+        let mut added = Vec::new();
+        if index >= buckets.len() * 3 / 4 {
+            let larger = vec![Vec::new(); buckets.len() * 2 + 1];
+            added.extend(listed(std::mem::replace(&mut buckets, larger)));
+        }
+        let count = buckets.len();
+        added.into_iter().chain([index]).for_each(|one| buckets[bucket(one, count)].push(one));
+    }
+    let mut ranks = vec![0; entries.len()];
+    listed(buckets).enumerate().for_each(|(rank, index)| ranks[index] = rank);
+    ranks
+}
+
+/// Returns the key behind its encryption. That of JKS is a stream of hashes, each of the password
+/// and the one before.
+fn decrypt(protected: &[u8], password: &str, wide: &[u8]) -> Result<Vec<u8>, Failure> {
+    let mut outer = Reader::new(protected).inside(der::SEQUENCE)?;
+    if der::oid_text(outer.inside(der::SEQUENCE)?.expect(der::OID)?)? != SUN_KEY_PROTECTOR {
+        return pbe::decrypt_key(protected, &Password::new(password));
+    }
+    let data = outer.expect(der::OCTET_STRING)?;
+    let (salt, data) = data.split_first_chunk::<HASH>().ok_or(Failure::Malformed)?;
+    let (data, checksum) = data.split_last_chunk::<HASH>().ok_or(Failure::Malformed)?;
     let mut key = Vec::with_capacity(data.len());
     let mut last = salt.to_vec();
     for block in data.chunks(HASH) {
-        last = Sha1::new().chain_update(password).chain_update(&last).finalize().to_vec();
+        last = Sha1::new().chain_update(wide).chain_update(&last).finalize().to_vec();
         key.extend(block.iter().zip(&last).map(|(byte, mask)| byte ^ mask));
     }
-    let expected = Sha1::new().chain_update(password).chain_update(&key).finalize();
-    if bool::from(expected.as_slice().ct_eq(checksum)) { Ok(key) } else { Err(WRONG_PASSWORD) }
+    let expected = Sha1::new().chain_update(wide).chain_update(&key).finalize();
+    if bool::from(expected.as_slice().ct_eq(checksum)) { Ok(key) } else { Err(Failure::Password) }
 }

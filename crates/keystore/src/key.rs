@@ -24,6 +24,28 @@ impl PrivateKey {
         &self.der
     }
 
+    /// Whether the certificate has this key's public half. It is false, too, where that half would
+    /// have to be computed.
+    pub(crate) fn belongs_to(&self, certificate: &Certificate) -> bool {
+        let compare = || -> Result<bool, Malformed> {
+            let mut public = Reader::new(&certificate.public_key).inside(der::SEQUENCE)?;
+            public.next()?;
+            let public = public.expect(der::BIT_STRING)?;
+            let mut info = Reader::new(&self.der).inside(der::SEQUENCE)?;
+            info.number()?;
+            let is_elliptic = info.inside(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
+            let key = info.expect(der::OCTET_STRING)?;
+            if !is_elliptic {
+                return Ok(modulus(key, 1)? == modulus(public.get(1..).ok_or(Malformed)?, 0)?);
+            }
+            let mut key = Reader::new(key).inside(der::SEQUENCE)?;
+            key.number()?;
+            key.next()?;
+            Ok(key.inside(der::CONTEXT_1)?.expect(der::BIT_STRING)? == public)
+        };
+        compare() == Ok(true)
+    }
+
     /// From PKCS#8. Java leaves the public half of elliptic keys out, which TLS libraries ask for:
     /// it comes from the certificate.
     pub(crate) fn from_pkcs8(bytes: &[u8], leaf: Option<&Certificate>) -> Result<Self, Malformed> {
@@ -32,8 +54,11 @@ impl PrivateKey {
         let algorithm = info.next()?;
         let key = info.octets()?;
         let mut parameters = Reader::new(algorithm.body);
-        if parameters.expect(der::OID)? != ELLIPTIC {
-            return Ok(Self { der: bytes.to_vec() });
+        match parameters.expect(der::OID)? {
+            ELLIPTIC => {}
+            // Windows adds attributes, and some programs leave out the algorithm's parameters.
+            RSA => return Self::from_pkcs1(&key),
+            _ => return Ok(Self { der: bytes.to_vec() }),
         }
         // A curve that is given by parameters instead of a name is passed on, and TLS refuses it.
         let Some(curve) = parameters.optional(der::OID)? else {
@@ -44,7 +69,7 @@ impl PrivateKey {
 
     /// From PKCS#1: `BEGIN RSA PRIVATE KEY`.
     pub(crate) fn from_pkcs1(bytes: &[u8]) -> Result<Self, Malformed> {
-        Reader::new(bytes).expect(der::SEQUENCE)?;
+        modulus(bytes, 1)?;
         let algorithm = der::element(der::SEQUENCE, &[&der::element(der::OID, &[RSA]), &[5, 0]]);
         Ok(Self {
             der: der::element(
@@ -102,6 +127,13 @@ impl fmt::Debug for PrivateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PrivateKey(..)")
     }
+}
+
+/// The modulus of an RSA key, behind so many other numbers.
+fn modulus(key: &[u8], skipped: usize) -> Result<&[u8], Malformed> {
+    let mut numbers = Reader::new(key).inside(der::SEQUENCE)?;
+    (0..skipped).try_for_each(|_| numbers.expect(der::INTEGER).map(drop))?;
+    numbers.expect(der::INTEGER)
 }
 
 /// The public half of an elliptic key, as a certificate has it.

@@ -1,4 +1,5 @@
-//! Key and trust stores: what operators have made with keytool and OpenSSL, read from bytes.
+//! Key and trust stores: what operators have made with keytool, OpenSSL and other programs, read
+//! from bytes.
 //!
 //! Pure. [`read`] recognises the format by its first bytes, since Java does not mind a wrong
 //! extension either. Whether certificates are valid, and which files are read when, is for the
@@ -7,6 +8,8 @@
 #![forbid(unsafe_code)]
 
 mod algorithm;
+mod alternative;
+mod bcfks;
 mod certificate;
 mod der;
 mod error;
@@ -14,16 +17,19 @@ mod host;
 mod jks;
 mod key;
 mod name;
+mod password_file;
 mod pbe;
 mod pem;
 mod pkcs12;
 mod usage;
 
 pub use algorithm::algorithm_name;
+pub use alternative::{AlternativeId, NameKind, NoId};
 pub use certificate::{Certificate, NoCertificate};
 pub use error::StoreError;
 pub use key::PrivateKey;
 pub use name::is_name;
+pub use password_file::with_password_file;
 pub use usage::Usage;
 
 use der::Reader;
@@ -39,7 +45,7 @@ pub enum StoreType {
     Pem,
     /// The format of most programs.
     Pkcs12,
-    /// Bouncy Castle's format, which is refused.
+    /// Bouncy Castle's format.
     Bcfks,
 }
 
@@ -88,13 +94,15 @@ impl fmt::Display for StoreType {
 /// What a store holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// Private keys in the file's order.
+    /// Private keys, in the order in which Java lists them.
     pub keys: Vec<KeyEntry>,
     /// Certificates that the store declares as trusted: of PEM files all, of others those that
     /// `keytool -importcert` has put in.
     pub trusted: Vec<Certificate>,
     /// There is a password, and the key is not encrypted. Java refuses such PEM files.
     pub has_needless_password: bool,
+    /// What was passed over, one line each, for the log.
+    pub remarks: Vec<String>,
 }
 
 /// A private key and who it belongs to.
@@ -108,7 +116,30 @@ pub struct KeyEntry {
     pub chain: Vec<Certificate>,
 }
 
-/// Reads a store. The password opens the store and its keys, as in Java; empty means none.
+/// What a format's reader has found.
+#[derive(Default)]
+struct Found {
+    contents: Contents,
+    /// Why further keys cannot be used. Java opens a key only when it needs it.
+    locked: Vec<StoreError>,
+}
+
+impl Found {
+    fn add_key(
+        &mut self,
+        alias: String,
+        key: Result<PrivateKey, StoreError>,
+        chain: Vec<Certificate>,
+    ) {
+        match key {
+            Ok(key) => self.contents.keys.push(KeyEntry { alias, key, chain }),
+            Err(error) => self.locked.push(error),
+        }
+    }
+}
+
+/// Reads a key store. The password opens the store and its keys, as in Java; empty means none. Keys
+/// that do not open are passed over if another one does.
 ///
 /// `expected` is what an option or the file's name says. It only makes the error clearer: the bytes
 /// decide.
@@ -117,21 +148,39 @@ pub fn read(
     password: &str,
     expected: Option<StoreType>,
 ) -> Result<Contents, StoreError> {
-    match bytes {
-        [] => Err(StoreError::Empty),
-        _ if bytes.starts_with(&jks::MAGIC) => jks::read(bytes, password),
-        [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
-        [der::SEQUENCE, ..] => {
-            match Reader::new(bytes).inside(der::SEQUENCE).map(|inner| inner.peek()) {
-                Ok(Some(der::INTEGER)) => pkcs12::read(bytes, password),
-                Ok(Some(der::SEQUENCE)) if Certificate::from_der(bytes).is_ok() => {
-                    Err(StoreError::BareCertificate)
-                }
-                Ok(Some(der::SEQUENCE)) => Err(StoreError::Bcfks),
-                _ => Err(StoreError::Damaged(StoreType::Pkcs12)),
-            }
-        }
-        _ if bytes.windows(11).any(|part| part == b"-----BEGIN ") => pem::read(bytes, password),
-        _ => Err(StoreError::Unknown(expected)),
+    let Found { mut contents, mut locked } = find(bytes, password, expected)?;
+    if contents.keys.is_empty() && !locked.is_empty() {
+        return Err(locked.remove(0));
     }
+    contents.remarks.extend(locked.iter().map(|error| format!("a key is passed over: {error}")));
+    Ok(contents)
+}
+
+/// Reads a trust store. Unlike [`read`], it returns no keys and does not mind those that do not
+/// open.
+pub fn read_trusted(
+    bytes: &[u8],
+    password: &str,
+    expected: Option<StoreType>,
+) -> Result<Contents, StoreError> {
+    let Contents { trusted, remarks, .. } = find(bytes, password, expected)?.contents;
+    Ok(Contents { trusted, remarks, ..Contents::default() })
+}
+
+fn find(bytes: &[u8], password: &str, expected: Option<StoreType>) -> Result<Found, StoreError> {
+    if bytes.starts_with(&jks::MAGIC) || bytes.starts_with(&jks::JCEKS_MAGIC) {
+        return jks::read(bytes, password);
+    }
+    // The tag of a sequence is the digit 0, so text may begin with it, too.
+    let first_inside = Reader::new(bytes).inside(der::SEQUENCE).ok().and_then(|inner| inner.peek());
+    if first_inside == Some(der::INTEGER) {
+        return pkcs12::read(bytes, password);
+    }
+    pem::read(bytes, password).unwrap_or_else(|| match (bytes, first_inside) {
+        ([], _) => Err(StoreError::Empty),
+        _ if Certificate::from_der(bytes).is_ok() => Err(StoreError::BareCertificate),
+        (_, Some(der::SEQUENCE)) => bcfks::read(bytes, password),
+        ([der::SEQUENCE, ..], _) => Err(StoreError::Damaged(expected.unwrap_or(StoreType::Pkcs12))),
+        _ => Err(StoreError::Unknown(expected)),
+    })
 }

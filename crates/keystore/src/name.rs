@@ -63,6 +63,16 @@ pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
     Ok(written.join(","))
 }
 
+/// Whether two names in DER form are equal for Java: the case of letters, the number of blanks and
+/// the type of a string make no difference.
+pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
+    let canonical = |name| {
+        let text = rfc2253(name).ok()?.to_lowercase();
+        Some(text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "))
+    };
+    one == other || canonical(one).is_some_and(|one| canonical(other) == Some(one))
+}
+
 /// The last `CN` of a name, which is its most specific one.
 pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
     let mut parts = Reader::new(name).inside(der::SEQUENCE)?;

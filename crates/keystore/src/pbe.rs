@@ -1,19 +1,26 @@
-//! Encryption by password, in the forms that keytool and OpenSSL have written since 2000.
+//! Encryption and checksums by password, in the forms that stores have had since 2000.
 
-use crate::StoreError;
 use crate::der::{self, Malformed, Reader};
+use crate::{StoreError, StoreType};
 use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockDecryptMut, KeyIvInit};
+use cbc::cipher::{BlockDecryptMut, KeyIvInit, StreamCipher};
+use ccm::Ccm;
+use ccm::aead::{self, Aead};
+use ccm::consts::{U5, U8, U12, U16};
 use hmac::digest::Digest;
 use hmac::digest::core_api::BlockSizeUser;
 use hmac::{Mac, SimpleHmac};
 use md5::Md5;
+use rc4::Rc4;
 use sha1::Sha1;
-use sha2::{Sha224, Sha256, Sha384, Sha512};
+use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
-/// Java's limit for PKCS12.
-pub(crate) const MOST_ITERATIONS: u32 = 5_000_000;
+/// Java's limit for PKCS12. Under a fuzzer, such a count would look like a hang.
+pub(crate) const MOST_ITERATIONS: u32 = if cfg!(fuzzing) { 2048 } else { 5_000_000 };
+
+/// The longest key that a file may have derived, in bytes. Each block of it takes all iterations.
+const LONGEST_KEY: u32 = 128;
 
 /// Why some bytes were not decrypted.
 #[derive(Debug)]
@@ -30,30 +37,116 @@ impl From<Malformed> for Failure {
     }
 }
 
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl Failure {
+    pub fn of_store(self, kind: StoreType) -> StoreError {
+        match self {
+            Self::Password => StoreError::WrongPassword(kind),
+            Self::Malformed => StoreError::Damaged(kind),
+            Self::Store(error) => error,
+        }
+    }
+
+    /// The error for a key in a store that the password has opened.
+    pub fn of_key(self, kind: StoreType, alias: &str) -> StoreError {
+        match self {
+            Self::Password => StoreError::KeyPassword(alias.to_owned()),
+            other => other.of_store(kind),
+        }
+    }
+}
+
+/// Names an algorithm that is not implemented.
+fn unsupported(identifier: String) -> Failure {
+    let name = match identifier.as_str() {
+        "1.3.6.1.4.1.11591.4.11" => "scrypt",
+        "2.16.840.1.101.3.4.1.48" => "AES-KWP",
+        "2.16.840.1.101.3.4.2.16" => "HMAC-SHA3-512",
+        _ => return StoreError::Algorithm(identifier).into(),
+    };
+    StoreError::Algorithm(name.to_owned()).into()
+}
+
 /// Decrypts with a key, an initial vector and the data.
 type Decrypt = fn(&[u8], &[u8], &[u8]) -> Result<Vec<u8>, Failure>;
 
-/// A password in the two forms that go into keys.
+/// A password in the forms that go into keys.
 pub(crate) struct Password {
     /// For PBES1 and PBES2.
     text: Vec<u8>,
-    /// For PKCS12's own schemes: UTF-16 with a zero at the end.
-    wide: Vec<u8>,
+    /// For PKCS12's own schemes: UTF-16 with a zero at the end. Some programs write the empty
+    /// password without that zero, so it has two forms, and Java tries both for each part of a
+    /// file.
+    wide: Vec<Vec<u8>>,
 }
 
 impl Password {
     pub fn new(text: &str) -> Self {
-        let wide = text.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect();
-        Self { text: text.into(), wide }
+        let forms = [wide(text)].into_iter().chain(text.is_empty().then(Vec::new));
+        Self { text: text.into(), wide: forms.collect() }
     }
 
-    /// No password at all, which some programs write in place of an empty one.
-    pub fn none() -> Self {
-        Self { text: Vec::new(), wide: Vec::new() }
+    /// BCFKS derives each key from the password and the name of the key's purpose.
+    pub fn for_purpose(text: &str, purpose: &str) -> Self {
+        let password = if text.is_empty() { Vec::new() } else { wide(text) };
+        Self { text: [password, wide(purpose)].concat(), wide: Vec::new() }
     }
 }
 
-/// Decrypts data by the scheme in an `AlgorithmIdentifier`.
+fn wide(text: &str) -> Vec<u8> {
+    text.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect()
+}
+
+/// A hash function, with what is built on it.
+struct Hash {
+    /// The object identifiers of the function and of its HMAC.
+    names: [&'static str; 2],
+    length: fn() -> usize,
+    pbkdf2: fn(&[u8], &[u8], u32, usize) -> Vec<u8>,
+    pkcs12_key: fn(u8, &[u8], &[u8], u32, usize) -> Vec<u8>,
+    is_signed: fn(&[u8], &[u8], &[u8]) -> bool,
+}
+
+static HASHES: [Hash; 7] = [
+    Hash::new::<Sha1>(["1.3.14.3.2.26", "1.2.840.113549.2.7"]),
+    Hash::new::<Sha224>(["2.16.840.1.101.3.4.2.4", "1.2.840.113549.2.8"]),
+    Hash::new::<Sha256>(["2.16.840.1.101.3.4.2.1", "1.2.840.113549.2.9"]),
+    Hash::new::<Sha384>(["2.16.840.1.101.3.4.2.2", "1.2.840.113549.2.10"]),
+    Hash::new::<Sha512>(["2.16.840.1.101.3.4.2.3", "1.2.840.113549.2.11"]),
+    Hash::new::<Sha512_224>(["2.16.840.1.101.3.4.2.5", "1.2.840.113549.2.12"]),
+    Hash::new::<Sha512_256>(["2.16.840.1.101.3.4.2.6", "1.2.840.113549.2.13"]),
+];
+
+impl Hash {
+    const fn new<D: Digest + BlockSizeUser + Clone>(names: [&'static str; 2]) -> Self {
+        Self {
+            names,
+            length: <D as Digest>::output_size,
+            pbkdf2: pbkdf2::<D>,
+            pkcs12_key: pkcs12_key::<D>,
+            is_signed: is_signed::<D>,
+        }
+    }
+
+    /// Returns the one in an `AlgorithmIdentifier`.
+    fn of(mut algorithm: Reader<'_>) -> Result<&'static Self, Failure> {
+        let name = der::oid_text(algorithm.expect(der::OID)?)?;
+        HASHES.iter().find(|hash| hash.names.contains(&&*name)).ok_or_else(|| unsupported(name))
+    }
+}
+
+/// Decrypts an `EncryptedPrivateKeyInfo`: an algorithm, and the data.
+pub(crate) fn decrypt_key(protected: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
+    let mut protected = Reader::new(protected).inside(der::SEQUENCE)?;
+    decrypt(protected.expect(der::SEQUENCE)?, &protected.octets()?, password)
+}
+
+/// Decrypts a sequence in DER by the scheme in an `AlgorithmIdentifier`.
 pub(crate) fn decrypt(
     algorithm: &[u8],
     data: &[u8],
@@ -63,61 +156,89 @@ pub(crate) fn decrypt(
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
     let mut parameters = algorithm.inside(der::SEQUENCE)?;
     if name == "1.2.840.113549.1.5.13" {
-        return pbes2(parameters, data, password);
+        return plausible(pbes2(parameters, data, password)?);
     }
     let salt = parameters.octets()?;
     let iterations = bounded(parameters.number()?)?;
     let pkcs12 = |cipher: Decrypt, length| {
-        let key = pkcs12_key::<Sha1>(1, &password.wide, &salt, iterations, length);
-        cipher(&key, &pkcs12_key::<Sha1>(2, &password.wide, &salt, iterations, 8), data)
+        let mut tries = password.wide.iter().map(|wide| {
+            let derive =
+                |purpose, length| pkcs12_key::<Sha1>(purpose, wide, &salt, iterations, length);
+            plausible(cipher(&derive(1, length), &derive(2, 8), data)?)
+        });
+        tries.find(Result::is_ok).unwrap_or(Err(Failure::Password))
     };
-    match name.as_str() {
+    plausible(match name.as_str() {
+        "1.2.840.113549.1.12.1.1" => pkcs12(stream::<Rc4<U16>>, 16),
+        "1.2.840.113549.1.12.1.2" => pkcs12(stream::<Rc4<U5>>, 5),
         "1.2.840.113549.1.12.1.3" => pkcs12(cbc::<des::TdesEde3>, 24),
         "1.2.840.113549.1.12.1.4" => pkcs12(cbc::<des::TdesEde2>, 16),
         "1.2.840.113549.1.12.1.5" => pkcs12(cbc::<rc2::Rc2>, 16),
         "1.2.840.113549.1.12.1.6" => pkcs12(cbc::<rc2::Rc2>, 5),
         "1.2.840.113549.1.5.3" => pbes1::<Md5>(&salt, iterations, data, password),
         "1.2.840.113549.1.5.10" => pbes1::<Sha1>(&salt, iterations, data, password),
-        _ => Err(Failure::Store(StoreError::Algorithm(name))),
+        "1.3.6.1.4.1.42.2.19.1" => of_jceks(&salt, iterations, data, password),
+        _ => Err(unsupported(name)),
+    }?)
+}
+
+/// A wrong password has the right padding once in 256 times, and RC4 has no padding. So the result
+/// must also be a sequence that begins with a version or another sequence, or is empty.
+fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    match Reader::new(&plain).inside(der::SEQUENCE).map(|inner| inner.peek()) {
+        Ok(Some(der::INTEGER | der::SEQUENCE)) => Ok(plain),
+        Ok(None) if plain.len() <= 4 => Ok(plain),
+        _ => Err(Failure::Password),
     }
 }
 
 fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
-    let mut derivation = parameters.inside(der::SEQUENCE)?;
+    let derivation = parameters.inside(der::SEQUENCE)?;
     let mut encryption = parameters.inside(der::SEQUENCE)?;
-    let name = der::oid_text(derivation.expect(der::OID)?)?;
-    if name != "1.2.840.113549.1.5.12" {
-        return Err(Failure::Store(StoreError::Algorithm(name)));
-    }
-    let mut derivation = derivation.inside(der::SEQUENCE)?;
-    let salt = derivation.octets()?;
-    let iterations = bounded(derivation.number()?)?;
-    if derivation.peek() == Some(der::INTEGER) {
-        // The length of the key, which the cipher says as well.
-        derivation.number()?;
-    }
-    let hash = match derivation.optional(der::SEQUENCE)? {
-        Some(hash) => der::oid_text(Reader::new(hash).expect(der::OID)?)?,
-        None => "1.2.840.113549.2.7".to_owned(),
-    };
     let name = der::oid_text(encryption.expect(der::OID)?)?;
     let (length, cipher): (_, Decrypt) = match name.as_str() {
         "2.16.840.1.101.3.4.1.2" => (16, cbc::<aes::Aes128>),
         "2.16.840.1.101.3.4.1.22" => (24, cbc::<aes::Aes192>),
         "2.16.840.1.101.3.4.1.42" => (32, cbc::<aes::Aes256>),
         "1.2.840.113549.3.7" => (24, cbc::<des::TdesEde3>),
-        _ => return Err(Failure::Store(StoreError::Algorithm(name))),
+        "2.16.840.1.101.3.4.1.47" => {
+            // The nonce, and the length of the tag unless it is 12.
+            encryption = encryption.inside(der::SEQUENCE)?;
+            let mut behind = encryption;
+            behind.next()?;
+            match if behind.is_empty() { 12 } else { behind.number()? } {
+                8 => (32, sealed::<Ccm<aes::Aes256, U8, U12>>),
+                12 => (32, sealed::<Ccm<aes::Aes256, U12, U12>>),
+                16 => (32, sealed::<Ccm<aes::Aes256, U16, U12>>),
+                tag => return Err(unsupported(format!("AES-CCM with a tag of {tag} bytes"))),
+            }
+        }
+        _ => return Err(unsupported(name)),
     };
-    let derive = match hash.as_str() {
-        "1.2.840.113549.2.7" => pbkdf2::<Sha1>,
-        "1.2.840.113549.2.8" => pbkdf2::<Sha224>,
-        "1.2.840.113549.2.9" => pbkdf2::<Sha256>,
-        "1.2.840.113549.2.10" => pbkdf2::<Sha384>,
-        "1.2.840.113549.2.11" => pbkdf2::<Sha512>,
-        _ => return Err(Failure::Store(StoreError::Algorithm(hash))),
+    cipher(&derive(derivation, password, Some(length))?, &encryption.octets()?, data)
+}
+
+/// Derives a key by the `AlgorithmIdentifier` of PBKDF2. Without `length`, that must have one.
+fn derive(
+    mut algorithm: Reader<'_>,
+    password: &Password,
+    length: Option<u32>,
+) -> Result<Vec<u8>, Failure> {
+    let name = der::oid_text(algorithm.expect(der::OID)?)?;
+    if name != "1.2.840.113549.1.5.12" {
+        return Err(unsupported(name));
+    }
+    let mut parameters = algorithm.inside(der::SEQUENCE)?;
+    let salt = parameters.octets()?;
+    let iterations = bounded(parameters.number()?)?;
+    let stated =
+        (parameters.peek() == Some(der::INTEGER)).then(|| parameters.number()).transpose()?;
+    let length = length.or(stated).filter(|length| (16..=LONGEST_KEY).contains(length));
+    let hash = match parameters.optional(der::SEQUENCE)? {
+        Some(hash) => Hash::of(Reader::new(hash))?,
+        None => &HASHES[0],
     };
-    let start = encryption.octets()?;
-    cipher(&derive(&password.text, &salt, iterations, length), &start, data)
+    Ok((hash.pbkdf2)(&password.text, &salt, iterations, length.ok_or(Malformed)? as usize))
 }
 
 fn bounded(iterations: u32) -> Result<u32, Failure> {
@@ -135,6 +256,46 @@ where
 {
     let cipher = Decryptor::<C>::new_from_slices(key, start).map_err(|_| Failure::Malformed)?;
     cipher.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Failure::Password)
+}
+
+fn stream<C: aead::KeyInit + StreamCipher>(
+    key: &[u8],
+    _: &[u8],
+    data: &[u8],
+) -> Result<Vec<u8>, Failure> {
+    let mut plain = data.to_vec();
+    C::new_from_slice(key).map_err(|_| Failure::Malformed)?.apply_keystream(&mut plain);
+    Ok(plain)
+}
+
+fn sealed<C: aead::KeyInit + Aead<NonceSize = U12>>(
+    key: &[u8],
+    nonce: &[u8],
+    data: &[u8],
+) -> Result<Vec<u8>, Failure> {
+    let nonce = <[u8; 12]>::try_from(nonce).map_err(|_| Failure::Malformed)?;
+    let cipher = C::new_from_slice(key).map_err(|_| Failure::Malformed)?;
+    cipher.decrypt(&nonce.into(), data).map_err(|_| Failure::Password)
+}
+
+/// Sun's `PBEWithMD5AndTripleDES`: each half of the salt gives half of key and initial vector.
+fn of_jceks(
+    salt: &[u8],
+    iterations: u32,
+    data: &[u8],
+    password: &Password,
+) -> Result<Vec<u8>, Failure> {
+    let mut salt = <[u8; 8]>::try_from(salt).map_err(|_| Failure::Malformed)?;
+    if salt[..4] == salt[4..] {
+        salt[..4].reverse();
+    }
+    let half = |salt: &[u8]| {
+        (0..iterations).fold(salt.to_vec(), |last, _| {
+            Md5::new().chain_update(last).chain_update(&password.text).finalize().to_vec()
+        })
+    };
+    let key = [half(&salt[..4]), half(&salt[4..])].concat();
+    cbc::<des::TdesEde3>(&key[..24], &key[24..], data)
 }
 
 fn pbes1<D: Digest>(
@@ -214,35 +375,41 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(
 
 /// Whether the checksum of a PKCS12 file fits the password.
 pub(crate) fn has_checksum(
-    check: Reader<'_>,
+    mut check: Reader<'_>,
     data: &[u8],
     password: &Password,
 ) -> Result<bool, Failure> {
-    let mut check = check;
     let mut value = check.inside(der::SEQUENCE)?;
-    let hash = der::oid_text(value.inside(der::SEQUENCE)?.expect(der::OID)?)?;
+    let algorithm = value.inside(der::SEQUENCE)?;
     let expected = value.octets()?;
+    let mut named = algorithm;
+    // PBMAC1 (RFC 9579) has its own salt and iterations.
+    if der::oid_text(named.expect(der::OID)?)? == "1.2.840.113549.1.5.14" {
+        let mut parameters = named.inside(der::SEQUENCE)?;
+        let derivation = parameters.inside(der::SEQUENCE)?;
+        return has_mac(derivation, parameters.inside(der::SEQUENCE)?, data, &expected, password);
+    }
+    let hash = Hash::of(algorithm)?;
     let salt = check.octets()?;
     let iterations = if check.is_empty() { 1 } else { bounded(check.number()?)? };
-    let verify = match hash.as_str() {
-        "1.3.14.3.2.26" => is_signed::<Sha1>,
-        "2.16.840.1.101.3.4.2.4" => is_signed::<Sha224>,
-        "2.16.840.1.101.3.4.2.1" => is_signed::<Sha256>,
-        "2.16.840.1.101.3.4.2.2" => is_signed::<Sha384>,
-        "2.16.840.1.101.3.4.2.3" => is_signed::<Sha512>,
-        _ => return Err(Failure::Store(StoreError::Algorithm(hash))),
-    };
-    Ok(verify(&password.wide, &salt, iterations, data, &expected))
+    Ok(password.wide.iter().any(|wide| {
+        let key = (hash.pkcs12_key)(3, wide, &salt, iterations, (hash.length)());
+        (hash.is_signed)(&key, data, &expected)
+    }))
 }
 
-fn is_signed<D: Digest + BlockSizeUser>(
-    password: &[u8],
-    salt: &[u8],
-    iterations: u32,
+/// Whether data have an HMAC whose key comes from PBKDF2.
+pub(crate) fn has_mac(
+    derivation: Reader<'_>,
+    mac: Reader<'_>,
     data: &[u8],
     expected: &[u8],
-) -> bool {
-    let key = pkcs12_key::<D>(3, password, salt, iterations, <D as Digest>::output_size());
-    let keyed = SimpleHmac::<D>::new_from_slice(&key).expect("HMAC takes keys of any length");
+    password: &Password,
+) -> Result<bool, Failure> {
+    Ok((Hash::of(mac)?.is_signed)(&derive(derivation, password, None)?, data, expected))
+}
+
+fn is_signed<D: Digest + BlockSizeUser>(key: &[u8], data: &[u8], expected: &[u8]) -> bool {
+    let keyed = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes keys of any length");
     keyed.chain_update(data).verify_slice(expected).is_ok()
 }

@@ -1,119 +1,137 @@
 //! PEM files: certificates and keys as text, in any order.
+//!
+//! ZooKeeper finds blocks with a regular expression and not by lines. So a block may begin
+//! anywhere, with any number of dashes and in any case, and whatever is no complete block is passed
+//! over.
 
-use crate::der::{self, Reader};
-use crate::error::damaged;
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Contents, KeyEntry, PrivateKey, StoreError, StoreType};
+use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use oxkeeper_java_text::saved;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
 );
 const DAMAGED: StoreError = StoreError::Damaged(StoreType::Pem);
+const BEGIN: &str = "-BEGIN";
 
 /// What stands between `BEGIN` and `END`.
-struct Block<'a> {
-    label: &'a str,
+struct Block {
+    /// In upper case, with one blank between words.
+    label: String,
     is_encrypted: bool,
-    bytes: Vec<u8>,
+    /// `None` if the end is missing, or there is something else than Base64.
+    bytes: Option<Vec<u8>>,
+}
+
+impl Block {
+    fn is_certificate(&self) -> bool {
+        self.label.ends_with("CERTIFICATE")
+    }
+
+    fn is_key(&self) -> bool {
+        self.label.ends_with("PRIVATE KEY")
+    }
 }
 
 /// All certificates count as trusted and, in the file's order, as the chain of the first key.
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError> {
-    let blocks = blocks(bytes)?;
-    let mut certificates = Vec::new();
-    for block in blocks.iter().filter(|block| {
-        matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE")
-    }) {
-        let place = || StoreError::Certificate(format!("number {}", certificates.len() + 1));
-        let certificate = Certificate::from_der(&block.bytes).map_err(|_| place())?;
-        certificates.push(certificate);
-    }
-    let mut contents = Contents::default();
-    if let Some(block) = blocks.iter().find(|block| block.label.ends_with("PRIVATE KEY")) {
-        let key = read_key(block, certificates.first(), password)?;
-        contents.has_needless_password =
-            !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
-        contents.keys.push(KeyEntry { alias: "key".to_owned(), key, chain: certificates.clone() });
-    }
-    contents.trusted = certificates;
-    Ok(contents)
+/// Returns `None` if the bytes have no block.
+pub(crate) fn read(bytes: &[u8], password: &str) -> Option<Result<Found, StoreError>> {
+    let blocks = blocks(bytes);
+    (!blocks.is_empty()).then(|| assemble(&blocks, password))
 }
 
+pub(crate) fn first_certificate(bytes: &[u8]) -> Option<Certificate> {
+    Certificate::from_der(&blocks(bytes).into_iter().next()?.bytes?).ok()
+}
+
+fn assemble(blocks: &[Block], password: &str) -> Result<Found, StoreError> {
+    let mut found = Found::default();
+    let mut certificates = Vec::new();
+    for (number, block) in (1..).zip(blocks.iter().filter(|block| block.is_certificate())) {
+        match block.bytes.as_deref().map(Certificate::from_der) {
+            Some(Ok(certificate)) => certificates.push(certificate),
+            Some(Err(_)) => return Err(StoreError::Certificate(format!("number {number}"))),
+            None => found.contents.remarks.push(format!(
+                "certificate number {number} is passed over, since it is cut short or has other \
+                 characters than those of Base64"
+            )),
+        }
+    }
+    if certificates.is_empty() && !found.contents.remarks.is_empty() {
+        return Err(DAMAGED);
+    }
+    let keys = blocks.iter().filter(|block| block.is_key());
+    if let Some(block) = keys.min_by_key(|block| block.bytes.is_none()) {
+        let mut chain = certificates.clone();
+        let key = read_key(block, password).and_then(|read| {
+            // Java needs the key's own certificate in front. Other programs take any order.
+            let key = read(None).ok_or(DAMAGED)?;
+            if let Some(own @ 1..) = chain.iter().position(|one| key.belongs_to(one)) {
+                chain = chain[own].chain(&certificates);
+            }
+            read(chain.first()).ok_or(DAMAGED)
+        });
+        found.contents.has_needless_password =
+            !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
+        found.add_key("key".to_owned(), key, chain);
+    }
+    found.contents.trusted = certificates;
+    Ok(found)
+}
+
+/// Decrypts a key. The result decodes it, with the certificate that has its public half.
 fn read_key(
-    block: &Block<'_>,
-    leaf: Option<&Certificate>,
+    block: &Block,
     password: &str,
-) -> Result<PrivateKey, StoreError> {
+) -> Result<impl Fn(Option<&Certificate>) -> Option<PrivateKey>, StoreError> {
     if block.is_encrypted {
         return Err(StoreError::OldEncryption);
     }
-    let key = match block.label {
-        "PRIVATE KEY" => PrivateKey::from_pkcs8(&block.bytes, leaf),
-        "RSA PRIVATE KEY" => PrivateKey::from_pkcs1(&block.bytes),
-        "EC PRIVATE KEY" => PrivateKey::from_sec1(&block.bytes, leaf),
-        "ENCRYPTED PRIVATE KEY" if password.is_empty() => return Err(StoreError::PasswordMissing),
-        "ENCRYPTED PRIVATE KEY" => PrivateKey::from_pkcs8(&decrypt(&block.bytes, password)?, leaf),
+    let bytes = block.bytes.as_deref().ok_or(DAMAGED)?;
+    let bytes = match block.label.as_str() {
+        "ENCRYPTED PRIVATE KEY" => match pbe::decrypt_key(bytes, &Password::new(password)) {
+            Err(Failure::Password) if password.is_empty() => Err(StoreError::PasswordMissing),
+            other => other.map_err(|failure| failure.of_store(StoreType::Pem)),
+        }?,
+        "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => bytes.to_vec(),
+        _ if PrivateKey::from_pkcs8(bytes, None).is_ok() => bytes.to_vec(),
         other => return Err(StoreError::Algorithm(other.to_owned())),
     };
-    key.map_err(damaged(StoreType::Pem))
+    // As in Java, the content decides: Go programs often write PKCS#8 under the older labels.
+    Ok(move |leaf: Option<&Certificate>| {
+        PrivateKey::from_pkcs8(&bytes, leaf)
+            .or_else(|_| PrivateKey::from_sec1(&bytes, leaf))
+            .or_else(|_| PrivateKey::from_pkcs1(&bytes))
+            .ok()
+    })
 }
 
-fn decrypt(bytes: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let damaged = damaged(StoreType::Pem);
-    let mut protected = Reader::new(bytes).inside(der::SEQUENCE).map_err(damaged)?;
-    let algorithm = protected.expect(der::SEQUENCE).map_err(damaged)?;
-    let data = protected.octets().map_err(damaged)?;
-    let key =
-        pbe::decrypt(algorithm, &data, &Password::new(password)).map_err(
-            |failure| match failure {
-                Failure::Password => StoreError::WrongPassword(StoreType::Pem),
-                Failure::Malformed => DAMAGED,
-                Failure::Store(error) => error,
-            },
-        )?;
-    // A wrong password has the right padding once in 256 times.
-    let is_key = Reader::new(&key).inside(der::SEQUENCE).and_then(|mut key| key.number()).is_ok();
-    if is_key { Ok(key) } else { Err(StoreError::WrongPassword(StoreType::Pem)) }
-}
-
-/// Returns a line without blanks around it, or the two that it was before files were joined without
-/// a newline between them.
-fn parts(line: &[u8]) -> [&str; 2] {
-    // What is outside the blocks may be in any encoding, and no label is. Some editors begin a file
-    // with a byte order mark.
-    let line = std::str::from_utf8(line).unwrap_or_default().trim_start_matches('\u{feff}').trim();
-    line.find("----------").map_or((line, ""), |end| line.split_at(end + 5)).into()
-}
-
-fn blocks(bytes: &[u8]) -> Result<Vec<Block<'_>>, StoreError> {
-    let mut blocks = Vec::new();
-    let mut lines = bytes.split(|&byte| byte == b'\n' || byte == b'\r').flat_map(parts);
-    while let Some(line) = lines.next() {
-        let Some(label) = between_dashes(line, "BEGIN ") else { continue };
-        let mut text = String::new();
-        let mut is_encrypted = false;
-        loop {
-            let line = lines.next().ok_or(DAMAGED)?;
-            if between_dashes(line, "END ").is_some() {
-                break;
-            }
-            if line.contains(':') {
-                is_encrypted |= line.starts_with("Proc-Type:") && line.ends_with("ENCRYPTED");
-            } else if !is_encrypted {
-                text.push_str(line);
-            }
-        }
-        let bytes = BASE64.decode(text.replace([' ', '\t'], "")).map_err(|_| DAMAGED)?;
-        blocks.push(Block { label, is_encrypted, bytes });
-    }
-    Ok(blocks)
-}
-
-/// `-----BEGIN CERTIFICATE-----` is `CERTIFICATE`.
-fn between_dashes<'a>(line: &'a str, word: &str) -> Option<&'a str> {
-    line.strip_prefix("-----")?.strip_suffix("-----")?.strip_prefix(word)
+fn blocks(bytes: &[u8]) -> Vec<Block> {
+    // Without its zeros, ASCII in UTF-16 is ASCII. PowerShell's `>>` mixes both in one file.
+    let text = saved::decode(bytes).replace(['\0', saved::MARK], "");
+    let upper = text.to_ascii_uppercase();
+    let starts: Vec<usize> = upper.match_indices(BEGIN).map(|(at, _)| at).collect();
+    let ends = starts.iter().skip(1).copied().chain([text.len()]);
+    let block = |(&start, end): (&usize, usize)| {
+        let rest = upper[start..end].strip_prefix(BEGIN)?.strip_prefix(char::is_whitespace)?;
+        let (label, body) = rest.split_once('-').filter(|(label, _)| !label.contains('\n'))?;
+        let from = end - body.len();
+        let body = body.find("-END").map(|length| text[from..from + length].trim_matches('-'));
+        let digits = |body: &str| {
+            let lines = body.split(['\n', '\r']).filter(|line| !line.contains(':'));
+            lines.flat_map(str::split_whitespace).collect::<String>()
+        };
+        Some(Block {
+            label: label.split_whitespace().collect::<Vec<_>>().join(" "),
+            is_encrypted: body.is_some_and(|body| body.contains("4,ENCRYPTED")),
+            bytes: body.and_then(|body| BASE64.decode(digits(body)).ok()),
+        })
+    };
+    starts.iter().zip(ends).filter_map(block).collect()
 }

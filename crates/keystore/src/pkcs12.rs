@@ -1,9 +1,8 @@
-//! PKCS12, which keytool has written since version 9, and OpenSSL.
+//! PKCS12, which keytool has written since version 9, and OpenSSL, Windows and most libraries.
 
 use crate::der::{self, Malformed, Reader};
-use crate::error::damaged;
 use crate::pbe::{self, Failure, Password};
-use crate::{Certificate, Contents, KeyEntry, PrivateKey, StoreError, StoreType};
+use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
 use std::borrow::Cow;
 
 const DATA: &str = "1.2.840.113549.1.7.1";
@@ -16,37 +15,23 @@ const TRUSTED: &str = "2.16.840.1.113894.746875.1.1";
 /// A key or certificate with its attributes.
 #[derive(Default)]
 struct Bag {
-    alias: String,
+    alias: Option<String>,
     key_id: Option<Vec<u8>>,
     is_trusted: bool,
 }
 
 #[derive(Default)]
 struct Bags {
-    keys: Vec<(Bag, Vec<u8>)>,
+    /// Each key as PKCS#8, or why it does not open.
+    keys: Vec<(Bag, Result<Vec<u8>, Failure>)>,
     certificates: Vec<(Bag, Certificate)>,
+    /// Whether the checksum has shown that the password is right.
+    is_verified: bool,
 }
 
-impl From<StoreError> for Failure {
-    fn from(error: StoreError) -> Self {
-        Self::Store(error)
-    }
-}
-
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Contents, StoreError> {
-    let result = open(bytes, &Password::new(password));
-    // An empty password is written in two ways.
-    let result = if password.is_empty() && matches!(result, Err(Failure::Password)) {
-        open(bytes, &Password::none())
-    } else {
-        result
-    };
-    let bags = result.map_err(|failure| match failure {
-        Failure::Password => StoreError::WrongPassword(StoreType::Pkcs12),
-        Failure::Malformed => StoreError::Damaged(StoreType::Pkcs12),
-        Failure::Store(error) => error,
-    })?;
-    assemble(bags)
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
+    let bags = open(bytes, &Password::new(password));
+    bags.map(assemble).map_err(|failure| failure.of_store(StoreType::Pkcs12))
 }
 
 fn open(bytes: &[u8], password: &Password) -> Result<Bags, Failure> {
@@ -57,12 +42,13 @@ fn open(bytes: &[u8], password: &Password) -> Result<Bags, Failure> {
         return Err(StoreError::Algorithm(format!("content of type {kind}")).into());
     }
     let contents = Reader::new(contents).octets()?;
-    if let Some(check) = file.optional(der::SEQUENCE)?
+    let check = file.optional(der::SEQUENCE)?;
+    if let Some(check) = check
         && !pbe::has_checksum(Reader::new(check), &contents, password)?
     {
         return Err(Failure::Password);
     }
-    let mut bags = Bags::default();
+    let mut bags = Bags { is_verified: check.is_some(), ..Bags::default() };
     let mut parts = Reader::new(&contents).inside(der::SEQUENCE)?;
     while !parts.is_empty() {
         let (kind, body) = content(parts.inside(der::SEQUENCE)?)?;
@@ -103,18 +89,18 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
     let value = bag.expect(der::CONTEXT_0)?;
     let attributes = attributes(bag)?;
     match kind.as_str() {
-        "1.2.840.113549.1.12.10.1.1" => bags.keys.push((attributes, value.to_vec())),
+        "1.2.840.113549.1.12.10.1.1" => bags.keys.push((attributes, Ok(value.to_vec()))),
         "1.2.840.113549.1.12.10.1.2" => {
-            let mut protected = Reader::new(value).inside(der::SEQUENCE)?;
-            let algorithm = protected.expect(der::SEQUENCE)?;
-            bags.keys.push((attributes, pbe::decrypt(algorithm, &protected.octets()?, password)?));
+            bags.keys.push((attributes, pbe::decrypt_key(value, password)));
         }
         "1.2.840.113549.1.12.10.1.3" => {
             let mut certificate = Reader::new(value).inside(der::SEQUENCE)?;
             certificate.expect(der::OID)?;
             let bytes = Reader::new(certificate.expect(der::CONTEXT_0)?).octets()?;
-            let certificate = Certificate::from_der(&bytes)
-                .map_err(|_| StoreError::Certificate(attributes.alias.clone()))?;
+            let certificate = Certificate::from_der(&bytes).map_err(|_| {
+                let place = || format!("number {}", bags.certificates.len() + 1);
+                StoreError::Certificate(attributes.alias.clone().unwrap_or_else(place))
+            })?;
             bags.certificates.push((attributes, certificate));
         }
         // Revocation lists, passwords and the like.
@@ -138,9 +124,7 @@ fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
                     .body
                     .chunks_exact(2)
                     .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
-                found.alias = char::decode_utf16(units)
-                    .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
-                    .collect();
+                found.alias = Some(String::from_utf16_lossy(&units.collect::<Vec<_>>()));
             }
             KEY_ID => found.key_id = Some(values.octets()?.into_owned()),
             TRUSTED => found.is_trusted = true,
@@ -150,34 +134,51 @@ fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
     Ok(found)
 }
 
-/// Gives each key its certificate, and the chain behind it, as Java does.
-fn assemble(bags: Bags) -> Result<Contents, StoreError> {
-    let Bags { keys, certificates } = bags;
-    let mut contents = Contents::default();
-    for (bag, key) in keys {
-        let has_same_id =
-            |(other, _): &&(Bag, Certificate)| bag.key_id.is_some() && other.key_id == bag.key_id;
-        let leaf = certificates
-            .iter()
-            .find(has_same_id)
-            .or_else(|| certificates.first().filter(|_| bag.key_id.is_none()));
-        let mut chain: Vec<Certificate> = Vec::new();
-        let mut next = leaf.map(|(_, certificate)| certificate);
-        while let Some(certificate) = next.filter(|certificate| !chain.contains(certificate)) {
-            chain.push(certificate.clone());
-            next = certificates
-                .iter()
-                .map(|(_, other)| other)
-                .find(|other| certificate.is_issued_by(other));
-        }
-        let key =
-            PrivateKey::from_pkcs8(&key, chain.first()).map_err(damaged(StoreType::Pkcs12))?;
-        contents.keys.push(KeyEntry { alias: bag.alias, key, chain });
+/// Gives each key its certificate, and the chain behind it.
+fn assemble(Bags { keys, certificates, is_verified }: Bags) -> Found {
+    let all: Vec<Certificate> = certificates.iter().map(|(_, one)| one.clone()).collect();
+    let mut found = Found::default();
+    for (number, (bag, key)) in (1_u32..).zip(keys) {
+        let alias = bag.alias.clone().unwrap_or_else(|| number.to_string());
+        let mut chain = Vec::new();
+        let key = key.and_then(|key| {
+            let leaf = leaf(&bag, &PrivateKey::from_pkcs8(&key, None)?, &certificates);
+            chain.extend(leaf.into_iter().flat_map(|leaf| leaf.chain(&all)));
+            Ok(PrivateKey::from_pkcs8(&key, leaf)?)
+        });
+        let key = key.map_err(|failure| {
+            if is_verified {
+                failure.of_key(StoreType::Pkcs12, &alias)
+            } else {
+                failure.of_store(StoreType::Pkcs12)
+            }
+        });
+        found.add_key(alias, key, chain);
     }
-    contents.trusted = certificates
-        .into_iter()
-        .filter(|(bag, _)| bag.is_trusted)
-        .map(|(_, certificate)| certificate)
-        .collect();
-    Ok(contents)
+    let trusted = certificates.into_iter().filter(|(bag, _)| bag.is_trusted);
+    found.contents.trusted = trusted.map(|(_, certificate)| certificate).collect();
+    found
+}
+
+/// Finds the certificate of a key.
+///
+/// Java goes by identifier and alias, then by the identifier, then by the alias, and gives a key
+/// without an identifier the first certificate. Where the public key shows that Java would take a
+/// wrong one, or none, it decides.
+fn leaf<'a>(
+    bag: &Bag,
+    key: &PrivateKey,
+    certificates: &'a [(Bag, Certificate)],
+) -> Option<&'a Certificate> {
+    let alias = bag.alias.as_deref().map(str::to_lowercase);
+    let ranked = certificates.iter().enumerate().map(|(index, (other, certificate))| {
+        let has_id = bag.key_id.is_some() && other.key_id == bag.key_id;
+        let has_alias = alias.is_some() && other.alias.as_deref().map(str::to_lowercase) == alias;
+        let is_first = bag.key_id.is_none() && index == 0;
+        ([key.belongs_to(certificate), has_id, has_alias, is_first], !other.is_trusted, certificate)
+    });
+    let best = ranked
+        .filter(|(signs, ..)| signs.contains(&true))
+        .max_by_key(|&(signs, is_plain, _)| (signs, is_plain));
+    best.map(|(.., certificate)| certificate)
 }

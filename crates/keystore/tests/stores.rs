@@ -1,6 +1,7 @@
-//! Stores that keytool and OpenSSL have made: `stores/make.sh`.
+//! Stores that keytool and OpenSSL have made (`stores/make.sh`), and those of Go programs and
+//! Bouncy Castle (`stores/make-foreign.sh`).
 
-use oxkeeper_keystore::{Contents, StoreError, StoreType, read};
+use oxkeeper_keystore::{Contents, StoreError, StoreType, read, read_trusted, with_password_file};
 use sha1::{Digest, Sha1};
 use std::collections::BTreeSet;
 
@@ -73,9 +74,13 @@ fn a_key_is_the_same_in_each_form() {
 
 #[test]
 fn trust_stores_hold_what_keytool_has_imported() {
-    for store in
-        [store!("trust.jks"), store!("trust8.p12"), store!("trust17.p12"), store!("ca.pem")]
-    {
+    for store in [
+        store!("trust.jks"),
+        store!("trust.jceks"),
+        store!("trust8.p12"),
+        store!("trust17.p12"),
+        store!("ca.pem"),
+    ] {
         let contents = open(store, PASSWORD);
         assert_eq!(subjects(&contents.trusted), ["CN=Test CA,O=Acme,C=DE"], "{}", store.0);
         assert!(contents.keys.is_empty());
@@ -120,16 +125,15 @@ fn a_wrong_password_is_named_as_the_cause() {
 #[test]
 fn what_is_not_supported_says_what_to_do() {
     let certificate = open(store!("ca.pem"), "").trusted[0].der().to_vec();
-    // The first bytes of a store of Bouncy Castle: an algorithm where PKCS12 has its version.
-    let bcfks = [
-        0x30, 0x0f, 0x30, 0x0d, 0x30, 0x0b, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01,
-        0x05, 0x0d,
-    ];
+    // A store of Bouncy Castle with a signature in place of its MAC.
+    let bcfks = [0x30, 4, 0x30, 0, 0xa0, 0];
+    // One entry of kind 3, without alias and date.
+    let secret = [&[0xce; 4][..], &[0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 3], &[0; 10]].concat();
     for (store, error, remedy) in [
-        (store!("trust.jceks"), StoreError::Jceks, "-deststoretype PKCS12"),
+        (("x.jceks", &secret[..]), StoreError::Jceks, "-deststoretype PKCS12"),
         (store!("key-traditional.pem"), StoreError::OldEncryption, "openssl pkcs8 -topk8"),
         (("ca.der", &certificate), StoreError::BareCertificate, "openssl x509 -inform der"),
-        (("x.bcfks", &bcfks), StoreError::Bcfks, "-srcstoretype BCFKS"),
+        (("x.bcfks", &bcfks), StoreError::Bcfks, "with a signature"),
         (("x.jks", b""), StoreError::Empty, "copy"),
         (("x.jks", b"hello"), StoreError::Unknown(Some(StoreType::Jks)), "no JKS store"),
         (("x", b"hello"), StoreError::Unknown(None), "use JKS, PKCS12 or PEM"),
@@ -137,6 +141,83 @@ fn what_is_not_supported_says_what_to_do() {
         assert_eq!(refused(store, PASSWORD), error, "{}", store.0);
         assert!(error.to_string().contains(remedy), "{error}");
     }
+}
+
+#[test]
+fn stores_of_other_producers_have_the_same_key_and_chain() {
+    let expected = open(store!("openssl3.p12"), PASSWORD).keys.remove(0);
+    let authority = &expected.chain[1..];
+    for (store, trusted) in [
+        (store!("go.jks"), authority),
+        (store!("go-rc2.p12"), &[]),
+        (store!("go-modern.p12"), &[]),
+        (store!("go-pbmac1.p12"), &[]),
+        (store!("keytool.jceks"), authority),
+        (store!("bc.bcfks"), authority),
+        (store!("bc.p12"), authority),
+    ] {
+        let contents = open(store, PASSWORD);
+        let [entry] = &contents.keys[..] else { panic!("{}: {contents:?}", store.0) };
+        assert_eq!((&entry.key, &entry.chain), (&expected.key, &expected.chain), "{}", store.0);
+        assert_eq!(contents.trusted, trusted, "{}", store.0);
+        assert!(matches!(refused(store, "wrong"), StoreError::WrongPassword(_)), "{}", store.0);
+    }
+    assert_eq!(open(store!("go-trust.p12"), "").trusted, authority);
+}
+
+fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(order).collect()
+}
+
+#[test]
+fn pem_files_are_read_however_they_are_saved() {
+    let (name, bytes) = store!("server.pem");
+    let (text, expected) = (std::str::from_utf8(bytes).unwrap(), open((name, bytes), ""));
+    let (authority, key) =
+        (text.rfind("-----BEGIN CERT").unwrap(), text.rfind("-----BEGIN").unwrap());
+    for saved in [
+        text.replace('\n', "\r").into_bytes(),
+        text.replace('\n', " \r\n\r\n  ").into_bytes(),
+        text.replace('\n', " ").into_bytes(),
+        format!("0 s:CN=server\n{text}").into_bytes(),
+        utf16(&format!("\u{feff}{text}"), u16::to_le_bytes),
+        utf16(text, u16::to_be_bytes),
+        [&bytes[..key], &utf16(&text[key..], u16::to_le_bytes)].concat(),
+    ] {
+        assert_eq!(open((name, &saved), ""), expected, "{}", String::from_utf8_lossy(&saved));
+    }
+    let reversed = [&bytes[authority..], &bytes[..authority]].concat();
+    assert_eq!(open((name, &reversed), "").keys, expected.keys);
+    let disabled: String = text[authority..key].lines().map(|line| format!("# {line}\n")).collect();
+    let contents = open((name, [&text[..authority], &disabled].concat().as_bytes()), "");
+    assert_eq!(contents.trusted, expected.trusted[..1]);
+    assert!(contents.remarks[0].starts_with("certificate number 2 is passed over"));
+    assert_eq!(refused((name, &bytes[..100]), ""), StoreError::Damaged(StoreType::Pem));
+}
+
+#[test]
+fn a_trust_store_needs_no_password_for_its_key() {
+    let both = [store!("ca.pem").1, store!("key-pbes2.pem").1].concat();
+    assert_eq!(refused(("both.pem", &both), ""), StoreError::PasswordMissing);
+    assert_eq!(read_trusted(&both, "", None), Ok(open(store!("ca.pem"), "")));
+}
+
+#[test]
+fn password_files_are_read_however_they_are_saved() {
+    let open =
+        |file: &[u8]| with_password_file(file, |password| read(store!("go.jks").1, password, None));
+    for text in ["changeit", "changeit\n", "changeit\r\n", "changeit\r", "\nchangeit \n\n"] {
+        let marked = format!("\u{feff}{text}");
+        for file in [
+            text.into(),
+            utf16(text, u16::to_be_bytes),
+            utf16(&marked, u16::to_le_bytes),
+            marked.into(),
+        ] {
+            assert!(open(&file).is_ok(), "{file:?}");
+        }
+    }
+    assert_eq!(open(b"changeit\nmore\n"), Err(StoreError::WrongPassword(StoreType::Jks)));
 }
 
 #[test]
@@ -170,6 +251,7 @@ fn damaged_stores_are_refused_or_read_and_never_panic() {
         store!("key-sec1.pem"),
         store!("keytool.jks"),
         store!("key-3des.pem"),
+        store!("go-trust.p12"),
     ] {
         for _ in 0..1500 {
             let mut damaged = bytes.to_vec();

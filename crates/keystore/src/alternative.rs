@@ -1,0 +1,123 @@
+//! A certificate's alternative name as its identity (`ssl.x509.clientCertIdType=SAN`).
+
+use crate::der::{self, Malformed, Reader};
+use crate::{Certificate, host, name};
+use oxkeeper_java_text::pattern::Pattern;
+use std::fmt;
+use std::net::IpAddr;
+
+/// The kinds of alternative names that have a form as text. Their numbers are those of RFC 5280.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameKind {
+    /// A mail address.
+    Mail = 1,
+    /// A host name.
+    Dns = 2,
+    /// A name like a subject, in the same form.
+    Directory = 4,
+    /// A URI, such as a SPIFFE id.
+    Uri = 6,
+    /// An IP address. IPv6 has all eight groups, as Java writes it.
+    Address = 7,
+    /// An object identifier.
+    Registered = 8,
+}
+
+impl NameKind {
+    /// Returns the kind with this number.
+    pub fn of_number(number: i64) -> Option<Self> {
+        [Self::Mail, Self::Dns, Self::Directory, Self::Uri, Self::Address, Self::Registered]
+            .into_iter()
+            .find(|&kind| kind as i64 == number)
+    }
+
+    fn text(self, body: &[u8]) -> Result<String, Malformed> {
+        match self {
+            Self::Directory => name::rfc2253(body),
+            Self::Registered => der::oid_text(body),
+            Self::Address => Ok(match host::address(body)?.to_canonical() {
+                IpAddr::V4(address) => address.to_string(),
+                IpAddr::V6(address) => address.segments().map(|one| format!("{one:x}")).join(":"),
+            }),
+            Self::Mail | Self::Dns | Self::Uri => {
+                String::from_utf8(body.to_vec()).or(Err(Malformed))
+            }
+        }
+    }
+}
+
+/// Which alternative name is the identity, and which part of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlternativeId {
+    /// Only names of this kind count.
+    pub kind: NameKind,
+    /// Must be found in exactly one of them.
+    pub matching: Pattern,
+    /// Is searched in that name.
+    pub extracting: Pattern,
+    /// The group of `extracting` that is the identity; 0 is all that it has matched.
+    pub group: usize,
+}
+
+/// Why a certificate has no identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoId {
+    /// This many names match, and not one.
+    Matches(usize),
+    /// Nothing is extracted from the name.
+    Empty,
+    /// A name is malformed, has a control character, or is too costly to match.
+    Unreadable,
+}
+
+impl fmt::Display for NoId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Matches(count) => write!(
+                f,
+                "{count} of its alternative names match ssl.x509.clientCertIdSanMatchType and \
+                 ssl.x509.clientCertIdSanMatchRegex, and exactly one must"
+            ),
+            Self::Empty => f.write_str(
+                "ssl.x509.clientCertIdSanExtractRegex extracts nothing from its alternative name",
+            ),
+            Self::Unreadable => f.write_str("one of its alternative names cannot be read"),
+        }
+    }
+}
+
+impl std::error::Error for NoId {}
+
+impl AlternativeId {
+    /// Returns the identity of a certificate.
+    pub fn of(&self, certificate: &Certificate) -> Result<String, NoId> {
+        let mut matched = Vec::new();
+        for name in self.names(certificate).map_err(|Malformed| NoId::Unreadable)? {
+            // `$` matches before a final line end, so "admin\n" would pass for "admin".
+            if name.contains(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')) {
+                return Err(NoId::Unreadable);
+            }
+            if self.matching.find(&name, 0).or(Err(NoId::Unreadable))?.is_some() {
+                matched.push(name);
+            }
+        }
+        let [name] = &matched[..] else { return Err(NoId::Matches(matched.len())) };
+        let id = self.extracting.find(name, self.group).or(Err(NoId::Unreadable))?;
+        id.filter(|id| !id.is_empty()).map(str::to_owned).ok_or(NoId::Empty)
+    }
+
+    fn names(&self, certificate: &Certificate) -> Result<Vec<String>, Malformed> {
+        let mut texts = Vec::new();
+        let Some(value) = &certificate.alternative_names else { return Ok(texts) };
+        let mut names = Reader::new(value).inside(der::SEQUENCE)?;
+        let is_constructed = self.kind == NameKind::Directory;
+        let tag = self.kind as u8 | if is_constructed { der::CONTEXT_0 } else { 0x80 };
+        while !names.is_empty() {
+            let name = names.next()?;
+            if name.tag == tag {
+                texts.push(self.kind.text(name.body)?);
+            }
+        }
+        Ok(texts)
+    }
+}

@@ -1,0 +1,70 @@
+//! BCFKS, the format of Bouncy Castle's FIPS provider: a list of entries, encrypted as a whole and
+//! followed by a MAC. Each private key in it is encrypted once more.
+
+use crate::der::{self, Reader};
+use crate::pbe::{self, Failure, Password};
+use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
+
+const CERTIFICATE: u32 = 0;
+const PRIVATE_KEY: u32 = 1;
+
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Found, StoreError> {
+    open(bytes, password).map_err(|failure| failure.of_store(StoreType::Bcfks))
+}
+
+fn open(bytes: &[u8], password: &str) -> Result<Found, Failure> {
+    let mut file = Reader::new(bytes).inside(der::SEQUENCE)?;
+    let store = file.next()?;
+    if file.peek() == Some(der::CONTEXT_0) {
+        return Err(StoreError::Bcfks.into());
+    }
+    let mut check = file.inside(der::SEQUENCE)?;
+    let (mac, derivation) = (check.inside(der::SEQUENCE)?, check.inside(der::SEQUENCE)?);
+    let for_mac = Password::for_purpose(password, "INTEGRITY_CHECK");
+    if !pbe::has_mac(derivation, mac, store.whole, &check.octets()?, &for_mac)? {
+        return Err(Failure::Password);
+    }
+    let plain = if Reader::new(store.body).peek() == Some(der::INTEGER) {
+        store.whole.to_vec()
+    } else {
+        pbe::decrypt_key(store.whole, &Password::for_purpose(password, "STORE_ENCRYPTION"))?
+    };
+    let mut data = Reader::new(&plain).inside(der::SEQUENCE)?;
+    // The version, the algorithm of the MAC, and two dates.
+    (0..4).try_for_each(|_| data.next().map(drop))?;
+    let mut entries = data.inside(der::SEQUENCE)?;
+    let mut found = Found::default();
+    while !entries.is_empty() {
+        read_entry(entries.inside(der::SEQUENCE)?, password, &mut found)?;
+    }
+    Ok(found)
+}
+
+fn read_entry(mut entry: Reader<'_>, password: &str, found: &mut Found) -> Result<(), Failure> {
+    let kind = entry.number()?;
+    let alias = String::from_utf8_lossy(entry.expect(der::UTF8_STRING)?).into_owned();
+    // Two dates.
+    (0..2).try_for_each(|_| entry.next().map(drop))?;
+    let value = entry.octets()?;
+    let certificate =
+        |bytes| Certificate::from_der(bytes).map_err(|_| StoreError::Certificate(alias.clone()));
+    match kind {
+        CERTIFICATE => found.contents.trusted.push(certificate(&value)?),
+        PRIVATE_KEY => {
+            let mut parts = Reader::new(&value).inside(der::SEQUENCE)?;
+            let (protected, mut certificates) = (parts.next()?, parts.inside(der::SEQUENCE)?);
+            let mut chain = Vec::new();
+            while !certificates.is_empty() {
+                chain.push(certificate(certificates.next()?.whole)?);
+            }
+            let password = Password::for_purpose(password, "PRIVATE_KEY_ENCRYPTION");
+            let key = pbe::decrypt_key(protected.whole, &password)
+                .and_then(|key| Ok(PrivateKey::from_pkcs8(&key, chain.first())?))
+                .map_err(|failure| failure.of_key(StoreType::Bcfks, &alias));
+            found.add_key(alias, key, chain);
+        }
+        // Secret keys and the like.
+        _ => {}
+    }
+    Ok(())
+}
