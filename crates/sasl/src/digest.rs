@@ -1,6 +1,6 @@
 //! DIGEST-MD5 (RFC 2831) as the JDK speaks it, without protection of what follows the login.
 
-use crate::jaas::Users;
+use crate::Users;
 use crate::mechanism::{DIGEST, KERBEROS, is_of_gssapi};
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 use base64::Engine;

@@ -1,47 +1,12 @@
-//! JAAS files, in which ZooKeeper's users keep passwords and the places of keytabs.
+//! JAAS files, in which ZooKeeper's users keep passwords and the places of keytabs. This is
+//! their grammar, that of the JDK's `ConfigFile`; `section` says what the modules mean.
 
+use oxkeeper_java_text::saved;
 use std::collections::BTreeMap;
 use std::fmt;
 
-const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-const KERBEROS_MODULES: [&str; 2] = [
-    "com.sun.security.auth.module.Krb5LoginModule",
-    "com.ibm.security.auth.module.Krb5LoginModule",
-];
-/// What Java's Kerberos modules read beside the options that [`KerberosLogin`] has. None of them
-/// changes who logs in.
-const HARMLESS: [&str; 14] = [
-    "storeKey",
-    "doNotPrompt",
-    "refreshKrb5Config",
-    "renewTGT",
-    "debug",
-    "isInitiator",
-    "useFirstPass",
-    "tryFirstPass",
-    "storePass",
-    "clearPass",
-    "credsType",
-    "serviceName",
-    "client",
-    "forwardable",
-];
-
 /// The sections that ZooKeeper's options name unless they are set. Errors may always show these.
 const USUAL_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
-/// What the modules read, for errors: an option that differs from one of these only in case is
-/// shown.
-const OPTIONS: [&str; 9] = [
-    "username",
-    "password",
-    "principal",
-    "keyTab",
-    "useKeyTab",
-    "useTicketCache",
-    "ticketCache",
-    "useDefaultCcache",
-    "debug",
-];
 
 /// A file that was read: sections by name, each with its modules.
 #[derive(Clone, Debug, Default)]
@@ -56,17 +21,28 @@ pub struct LoginModule {
     pub class: String,
     /// Options by name.
     pub options: BTreeMap<String, String>,
-    class_at: Position,
-    options_at: BTreeMap<String, Position>,
+    pub(crate) flag: Flag,
+    pub(crate) class_at: Position,
+    pub(crate) options_at: BTreeMap<String, Position>,
+}
+
+/// What a module's result means for its section.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flag {
+    /// `required` or `requisite`: its failure is the section's.
+    Required,
+    /// Its success ends the section.
+    Sufficient,
+    Optional,
 }
 
 /// Where a word stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Position {
-    line: u32,
+pub(crate) struct Position {
+    pub line: u32,
     /// An option's value begins before it in its line. If quotes are missing there, the word is a
     /// part of that value.
-    is_secret: bool,
+    pub is_secret: bool,
 }
 
 /// The part of the file that an error is about. It stands in place of words that may be a part of a
@@ -181,6 +157,43 @@ impl fmt::Display for JaasError {
 impl std::error::Error for JaasError {}
 
 impl JaasFile {
+    /// Returns the path that `java.security.auth.login.config` stands for.
+    ///
+    /// Java takes a `file:` URL, too, and `${name}` for a system property. A second `=` in front
+    /// says that no other file counts. `exists` lets a file win that has just the name that is
+    /// written.
+    pub fn locate(
+        location: &str,
+        property: &dyn Fn(&str) -> Option<String>,
+        exists: &dyn Fn(&str) -> bool,
+    ) -> String {
+        let path = |text: &str| {
+            let path = text.strip_prefix("file://").or_else(|| text.strip_prefix("file:"));
+            path.unwrap_or(text).to_owned()
+        };
+        let location = location.strip_prefix('=').unwrap_or(location);
+        let expanded = path(expand(location, property).as_deref().unwrap_or(location));
+        let url = expanded.strip_prefix("localhost").filter(|path| path.starts_with('/'));
+        let of_url = percent_decoded(url.unwrap_or(&expanded));
+        [path(location), expanded.clone(), of_url]
+            .into_iter()
+            .find(|path| exists(path))
+            .unwrap_or(expanded)
+    }
+
+    /// Returns the file that Java reads if none is named, where it exists.
+    pub fn default_location(property: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+        Some(property("user.home")? + "/.java.login.config")
+    }
+
+    /// Reads a file in UTF-8 or UTF-16, as [`Self::parse`] reads its text.
+    pub fn read(
+        bytes: &[u8],
+        property: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, JaasError> {
+        Self::parse(&saved::decode(bytes), property)
+    }
+
     /// Reads a file's text. `property` gives Java's system properties, which `${name}` in values
     /// stands for.
     pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Self, JaasError> {
@@ -212,202 +225,19 @@ impl JaasFile {
     pub fn section(&self, name: &str) -> Option<&[LoginModule]> {
         self.sections.get(name).map(Vec::as_slice).filter(|modules| !modules.is_empty())
     }
-
-    /// How to log in, or to let others log in, by a section.
-    pub fn login(&self, section: &str) -> Result<Login, SectionError> {
-        let modules =
-            self.section(section).ok_or_else(|| SectionError::Missing(section.to_owned()))?;
-        let mut users = Users::default();
-        let mut kerberos = None;
-        for module in modules {
-            let place = |position: Position| Place {
-                line: position.line,
-                section: Some(section.to_owned()),
-            };
-            let unknown = |option: &str| {
-                let position = module.options_at[option];
-                let is_shown = !position.is_secret
-                    || OPTIONS
-                        .iter()
-                        .chain(&HARMLESS)
-                        .any(|known| known.eq_ignore_ascii_case(option));
-                let option = Some(option.to_owned()).filter(|_| is_shown);
-                SectionError::Option { class: module.class.clone(), option, place: place(position) }
-            };
-            if module.class == DIGEST_MODULE {
-                for (name, value) in &module.options {
-                    match name.as_str() {
-                        "username" => users.own_name = Some(value.clone()),
-                        "password" => users.own_password = Some(value.clone()),
-                        "debug" => {}
-                        _ => {
-                            let user = name.strip_prefix("user_").ok_or_else(|| unknown(name))?;
-                            users.passwords.insert(user.to_owned(), value.clone());
-                        }
-                    }
-                }
-            } else if KERBEROS_MODULES.contains(&module.class.as_str()) {
-                kerberos = Some(KerberosLogin::read(module).map_err(unknown)?);
-            } else {
-                let class = Some(module.class.clone()).filter(|_| !module.class_at.is_secret);
-                return Err(SectionError::Class { class, place: place(module.class_at) });
-            }
-        }
-        Ok(kerberos.map_or(Login::Digest(users), Login::Kerberos))
-    }
 }
 
-/// What a section says about logins.
-#[derive(Clone, Debug)]
-pub enum Login {
-    /// DIGEST-MD5 with the users of all modules.
-    Digest(Users),
-    /// GSSAPI.
-    Kerberos(KerberosLogin),
-}
-
-/// Why a section cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SectionError {
-    /// The file does not have it.
-    Missing(String),
-    /// A module that only Java has.
-    Class {
-        /// Its name, unless that may be a part of a password.
-        class: Option<String>,
-        /// Where it stands.
-        place: Place,
-    },
-    /// An option that the module does not know.
-    Option {
-        /// The module.
-        class: String,
-        /// The option, unless it may be a part of a password.
-        option: Option<String>,
-        /// Where it stands.
-        place: Place,
-    },
-}
-
-impl fmt::Display for SectionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing(name) => {
-                write!(
-                    f,
-                    "there is no section {name:?} with a login module; add it, or correct the \
-                     option that names it"
-                )
-            }
-            Self::Class { class, place } => {
-                let class = class.as_deref().unwrap_or("(hidden)");
-                write!(
-                    f,
-                    "{place}: the login module {class} is not supported; use {DIGEST_MODULE} or {}",
-                    KERBEROS_MODULES[0]
-                )
-            }
-            Self::Option { class, option: Some(option), place } => {
-                write!(
-                    f,
-                    "{place}: the login module {class} has no option {option:?}; remove or \
-                     correct it"
-                )
-            }
-            Self::Option { class, option: None, place } => write!(
-                f,
-                "{place}: the login module {class} has no such option; remove or correct it, and \
-                 put values in double quotes, with a backslash before each quote in them"
-            ),
+/// Decodes `%20` and the like. Other percent signs stay.
+fn percent_decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
+            Some(byte) => bytes.extend([byte].into_iter().chain(part[2..].bytes())),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
         }
     }
-}
-
-impl std::error::Error for SectionError {}
-
-/// Users and passwords for DIGEST-MD5. The `Debug` form shows no password.
-#[derive(Clone, Default)]
-pub struct Users {
-    passwords: BTreeMap<String, String>,
-    own_name: Option<String>,
-    own_password: Option<String>,
-}
-
-impl Users {
-    /// Sets the password of user `super`, which has to be among the users
-    /// (`SASLAuthenticationProvider.superPassword`).
-    pub fn set_super_password(&mut self, password: &str) {
-        if let Some(known) = self.passwords.get_mut("super") {
-            password.clone_into(known);
-        }
-    }
-
-    /// The password by which a user may log in to us.
-    pub fn password(&self, user: &str) -> Option<&str> {
-        self.passwords.get(user).map(String::as_str)
-    }
-
-    /// User and password with which we log in to others.
-    pub fn own(&self) -> Option<(&str, &str)> {
-        self.own_name.as_deref().zip(self.own_password.as_deref())
-    }
-}
-
-impl fmt::Debug for Users {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Users")
-            .field("names", &self.passwords.keys())
-            .field("own_name", &self.own_name)
-            .finish_non_exhaustive()
-    }
-}
-
-/// Our Kerberos principal, and where its credentials are.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KerberosLogin {
-    /// `service/host@REALM` or `user@REALM`.
-    pub principal: Option<String>,
-    /// The file with its keys.
-    pub keytab: Option<String>,
-    /// Whether to use a ticket from `kinit`.
-    pub uses_ticket_cache: bool,
-    /// The file with that ticket, if it is not the usual one.
-    pub ticket_cache: Option<String>,
-}
-
-impl KerberosLogin {
-    /// Fails with the name of an unknown option.
-    fn read(module: &LoginModule) -> Result<Self, &str> {
-        let mut login = Self::default();
-        let is_true = |value: &str| value.eq_ignore_ascii_case("true");
-        let path = |value: &str| {
-            value
-                .strip_prefix("file:")
-                .or_else(|| value.strip_prefix("FILE:"))
-                .unwrap_or(value)
-                .to_owned()
-        };
-        let mut uses_keytab = false;
-        for (name, value) in &module.options {
-            match name.as_str() {
-                "principal" => login.principal = Some(value.clone()),
-                "keyTab" => login.keytab = Some(path(value)),
-                "useKeyTab" => uses_keytab = is_true(value),
-                // IBM's module has the file in this option.
-                "useKeytab" => {
-                    login.keytab = Some(path(value));
-                    uses_keytab = true;
-                }
-                "useTicketCache" => login.uses_ticket_cache = is_true(value),
-                "ticketCache" => login.ticket_cache = Some(path(value)),
-                "useDefaultCcache" => login.uses_ticket_cache = is_true(value),
-                _ if HARMLESS.contains(&name.as_str()) => {}
-                _ => return Err(name),
-            }
-        }
-        login.keytab = login.keytab.filter(|_| uses_keytab);
-        Ok(login)
-    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// A word of the file, as Java's `StreamTokenizer` finds them.
@@ -436,6 +266,16 @@ struct Words<'a> {
     rest: std::iter::Peekable<std::str::Chars<'a>>,
     /// Line ends within comments and quotes since the parser has last counted them.
     inner_lines: u32,
+    /// No word has come yet in this line.
+    is_line_start: bool,
+    /// The last word was `=`.
+    is_value: bool,
+}
+
+/// Whether a character looks like a blank or like nothing, and comes from an editor or a web page.
+/// For Java it is a letter, which spoils the name beside it.
+fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | saved::MARK)
 }
 
 fn is_digit(c: char) -> bool {
@@ -448,7 +288,7 @@ fn is_letter(c: char) -> bool {
 
 impl<'a> Words<'a> {
     fn new(text: &'a str) -> Self {
-        Self { rest: text.chars().peekable(), inner_lines: 0 }
+        Self { rest: text.chars().peekable(), inner_lines: 0, is_line_start: true, is_value: false }
     }
 
     fn skip_line(&mut self) {
@@ -456,6 +296,13 @@ impl<'a> Words<'a> {
     }
 
     fn next(&mut self) -> Word {
+        let word = self.read();
+        self.is_line_start = word == Word::EndOfLine;
+        self.is_value = word == Word::Sign('=') || self.is_value && self.is_line_start;
+        word
+    }
+
+    fn read(&mut self) -> Word {
         loop {
             let Some(c) = self.rest.next() else { return Word::End };
             match c {
@@ -465,10 +312,13 @@ impl<'a> Words<'a> {
                 }
                 '\n' => return Word::EndOfLine,
                 '\0'..=' ' => {}
+                _ if is_invisible(c) && !self.is_value => {}
+                // Java has no such comments. Further on in a line, `#` may belong to a password.
+                '#' if self.is_line_start => self.skip_line(),
                 '/' if self.rest.next_if_eq(&'*').is_some() => {
                     let mut last = ' ';
                     for c in self.rest.by_ref() {
-                        self.inner_lines += u32::from(c == '\n');
+                        self.inner_lines += u32::from(c == '\r' || c == '\n' && last != '\r');
                         if last == '*' && c == '/' {
                             break;
                         }
@@ -494,7 +344,10 @@ impl<'a> Words<'a> {
                 }
                 _ if is_letter(c) => {
                     let mut text = String::from(c);
-                    while let Some(c) = self.rest.next_if(|&c| is_letter(c) || is_digit(c)) {
+                    let is_value = self.is_value;
+                    let goes_on =
+                        |c| (is_letter(c) || is_digit(c)) && (is_value || !is_invisible(c));
+                    while let Some(c) = self.rest.next_if(|&c| goes_on(c)) {
                         text.push(c);
                     }
                     return Word::Text(text);
@@ -613,10 +466,12 @@ impl Parser<'_> {
             let class_at = self.position();
             let class = self.word("module class name")?;
             let flag_line = self.line;
-            let flag = self.word("controlFlag")?.to_uppercase();
-            if !matches!(flag.as_str(), "REQUIRED" | "REQUISITE" | "SUFFICIENT" | "OPTIONAL") {
-                return Err(JaasError::Flag(self.place(flag_line)));
-            }
+            let flag = match self.word("controlFlag")?.to_uppercase().as_str() {
+                "REQUIRED" | "REQUISITE" => Flag::Required,
+                "SUFFICIENT" => Flag::Sufficient,
+                "OPTIONAL" => Flag::Optional,
+                _ => return Err(JaasError::Flag(self.place(flag_line))),
+            };
             let (mut options, mut options_at) = (BTreeMap::new(), BTreeMap::new());
             while self.next != Word::Sign(';') {
                 options_at.extend(self.next.text().map(|name| (name, self.position())));
@@ -628,43 +483,41 @@ impl Parser<'_> {
                 options.insert(name, self.expand(&value, value_line)?);
             }
             self.advance();
-            modules.push(LoginModule { class, options, class_at, options_at });
+            modules.push(LoginModule { class, options, flag, class_at, options_at });
         }
         self.advance();
         self.sign(';', ";")?;
         Ok(modules)
     }
 
-    /// Puts system properties in the place of `${name}`. `${{...}}` stays as it is.
     fn expand(&self, value: &str, line: u32) -> Result<String, JaasError> {
-        let mut expanded = String::new();
-        let mut rest = value;
-        while let Some(start) = rest.find("${") {
-            let (before, name) = (&rest[..start], &rest[start + 2..]);
-            expanded.push_str(before);
-            let end = if name.starts_with('{') {
-                name.find("}}").map(|end| end + 1)
-            } else {
-                name.find('}')
-            };
-            let Some(end) = end else {
-                expanded.push_str(&rest[start..]);
-                return Ok(expanded);
-            };
-            match &name[..end] {
-                kept if kept.starts_with('{') => expanded.push_str(&rest[start..start + 3 + end]),
-                "/" => expanded.push('/'),
-                name => expanded.push_str(
-                    &(self.property)(name).ok_or_else(|| JaasError::Property(self.place(line)))?,
-                ),
+        match expand(value, self.property) {
+            None => Err(JaasError::Property(self.place(line))),
+            Some(expanded) if expanded.is_empty() && !value.is_empty() => {
+                Err(JaasError::EmptyProperty(self.place(line)))
             }
-            rest = &name[end + 1..];
-        }
-        expanded.push_str(rest);
-        if expanded.is_empty() && !value.is_empty() {
-            Err(JaasError::EmptyProperty(self.place(line)))
-        } else {
-            Ok(expanded)
+            Some(expanded) => Ok(expanded),
         }
     }
+}
+
+/// Puts system properties in the place of `${name}`. `${{...}}` stays as it is. Returns `None` if a
+/// property is not set.
+fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let mut expanded = String::new();
+    let mut rest = value;
+    while let Some(start) = rest.find("${") {
+        let name = &rest[start + 2..];
+        let end =
+            if name.starts_with('{') { name.find("}}").map(|end| end + 1) } else { name.find('}') };
+        let Some(end) = end else { break };
+        expanded.push_str(&rest[..start]);
+        match &name[..end] {
+            kept if kept.starts_with('{') => expanded.push_str(&rest[start..start + 3 + end]),
+            "/" => expanded.push('/'),
+            name => expanded.push_str(&property(name)?),
+        }
+        rest = &name[end + 1..];
+    }
+    Some(expanded + rest)
 }

@@ -16,14 +16,14 @@ mod mechanism;
 mod principal;
 mod quorum;
 mod schemes;
+mod section;
 
 pub use client::ClientLogin;
 pub use digest::{DigestAcceptor, DigestInitiator, Service};
 pub use gss::{GssAcceptor, GssContext, GssInitiator, GssStep};
-pub use jaas::{
-    Found, JaasError, JaasFile, KerberosLogin, Login, LoginModule, Place, SectionError, Users,
-};
+pub use jaas::{Found, JaasError, JaasFile, LoginModule, Place};
 pub use mechanism::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 pub use principal::{NameError, PrincipalRules, RulesError, Unmapped};
 pub use quorum::{MAGIC, Members, Progress, QuorumAcceptor, QuorumError, QuorumInitiator};
 pub use schemes::{SaslScheme, X509Scheme};
+pub use section::{KerberosLogin, Login, Section, SectionError, Users};

@@ -1,6 +1,7 @@
 //! Kerberos principals, and the rules (`security.auth_to_local`) that make ids of them.
 
-use regex_lite::Regex;
+use oxkeeper_java_text::pattern::{MatchError, Pattern, PatternError};
+use oxkeeper_java_text::properties::trim;
 use std::fmt;
 
 /// `service/host@REALM`, of which host and realm may be missing.
@@ -36,7 +37,7 @@ pub enum NameError {
     Malformed(String),
     /// No rule applies.
     NoRule(String),
-    /// The rule that applies asks for a part that is not there.
+    /// A rule asks for a group that is not there, or is too costly to match.
     BadRule(String),
 }
 
@@ -52,7 +53,7 @@ impl fmt::Display for NameError {
                 write!(
                     f,
                     "the rule of security.auth_to_local that applies to {name:?} asks for a group \
-                     that it does not have"
+                     that it does not have, or backtracks too much; correct it"
                 )
             }
         }
@@ -69,7 +70,8 @@ impl std::error::Error for NameError {}
 pub enum Unmapped {
     /// Nobody: the login fails.
     Refused,
-    /// The whole principal, `alice@OTHER`.
+    /// The whole principal, `alice@OTHER`. This is also right for DIGEST-MD5, whose names are those
+    /// that the operator has put into the JAAS file.
     WholeName,
 }
 
@@ -82,11 +84,17 @@ impl Unmapped {
 
 /// The rules are malformed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RulesError(String);
+pub struct RulesError {
+    /// The rule, or the text from where no rule begins.
+    text: String,
+    cause: Option<PatternError>,
+}
 
 impl fmt::Display for RulesError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Invalid rule: {}", self.0)
+        // Java's words.
+        write!(f, "Invalid rule: {}", self.text)?;
+        self.cause.as_ref().map_or(Ok(()), |cause| write!(f, ": {cause}"))
     }
 }
 
@@ -96,17 +104,16 @@ impl std::error::Error for RulesError {}
 enum Rule {
     /// Principals of our own realm are their service.
     Default,
-    Rewrite {
-        parts: usize,
-        format: String,
-        condition: Option<Regex>,
-        change: Option<Change>,
-    },
+    Rewrite(Box<Rewrite<Pattern>>),
 }
 
+/// `RULE:[parts:format](condition)s/from/to/g`, with its expressions as text or compiled.
 #[derive(Debug)]
-struct Change {
-    from: Regex,
+struct Rewrite<P> {
+    parts: usize,
+    format: String,
+    condition: Option<P>,
+    from: Option<P>,
     to: String,
     is_repeated: bool,
 }
@@ -128,12 +135,22 @@ impl PrincipalRules {
     /// Reads rules (`security.auth_to_local`, `DEFAULT` if it is not set). The realm is that of
     /// `krb5.conf`. Host and realm stay in ids unless the fields say otherwise.
     pub fn parse(rules: &str, default_realm: &str, unmapped: Unmapped) -> Result<Self, RulesError> {
-        let mut rest = rules.trim();
+        let mut rest = trim(rules);
         let mut parsed = Vec::new();
         while !rest.is_empty() {
-            let (rule, after) =
-                parse_rule(rest.trim_start()).ok_or_else(|| RulesError(rest.to_owned()))?;
-            parsed.push(rule);
+            let text = rest.trim_start();
+            if let Some(after) = text.strip_prefix("DEFAULT") {
+                parsed.push(Rule::Default);
+                rest = after;
+                continue;
+            }
+            let (rule, after) = Rewrite::split(text)
+                .ok_or_else(|| RulesError { text: rest.to_owned(), cause: None })?;
+            let rule = rule.compile().map_err(|cause| RulesError {
+                text: text[..text.len() - after.len()].to_owned(),
+                cause: Some(cause),
+            })?;
+            parsed.push(Rule::Rewrite(Box::new(rule)));
             rest = after;
         }
         Ok(Self {
@@ -179,20 +196,10 @@ impl PrincipalRules {
                 Rule::Default => {
                     (realm == self.default_realm).then(|| principal.service.to_owned())
                 }
-                Rule::Rewrite { parts, .. } if *parts != values.len() - 1 => None,
-                Rule::Rewrite { format, condition, change, .. } => {
-                    let Some(text) = fill(format, &values) else { return Ok(None) };
-                    if condition.as_ref().is_some_and(|condition| !condition.is_match(&text)) {
-                        None
-                    } else if let Some(change) = change {
-                        Some(
-                            change
-                                .apply(&text)
-                                .ok_or_else(|| NameError::BadRule(name.to_owned()))?,
-                        )
-                    } else {
-                        Some(text)
-                    }
+                Rule::Rewrite(rule) if rule.parts != values.len() - 1 => None,
+                Rule::Rewrite(rule) => {
+                    let Some(text) = fill(&rule.format, &values) else { return Ok(None) };
+                    rule.apply(text).map_err(|_| NameError::BadRule(name.to_owned()))?
                 }
             };
             if let Some(result) = result {
@@ -215,78 +222,49 @@ fn fill(format: &str, values: &[&str]) -> Option<String> {
     Some(text)
 }
 
-/// Takes `DEFAULT` or `RULE:[parts:format](condition)s/from/to/g` from the front.
-fn parse_rule(text: &str) -> Option<(Rule, &str)> {
-    if let Some(rest) = text.strip_prefix("DEFAULT") {
-        return Some((Rule::Default, rest));
+impl<'a> Rewrite<&'a str> {
+    /// Takes a rule from the front. As in Java, the condition ends at its first `)` and the two
+    /// parts of the substitution at their first `/`, even behind a backslash.
+    fn split(text: &'a str) -> Option<(Self, &'a str)> {
+        let (parts, rest) = text.strip_prefix("RULE:[")?.split_once(':')?;
+        let (format, rest) = rest.split_once(']')?;
+        let parts =
+            parts.parse().ok().filter(|_| parts.bytes().all(|digit| digit.is_ascii_digit()))?;
+        let (condition, after) =
+            rest.strip_prefix('(').and_then(|rest| rest.split_once(')')).unzip();
+        let mut rest = after.unwrap_or(rest);
+        let format = format.to_owned();
+        let mut rule =
+            Self { parts, format, condition, from: None, to: String::new(), is_repeated: false };
+        if let Some((from, after)) = rest.strip_prefix("s/").and_then(|rest| rest.split_once('/'))
+            && let Some((to, after)) = after.split_once('/')
+        {
+            (rule.from, rule.to, rule.is_repeated) =
+                (Some(from), to.to_owned(), after.starts_with('g'));
+            rest = after.strip_prefix('g').unwrap_or(after);
+        }
+        Some((rule, rest))
     }
-    let (parts, rest) = text.strip_prefix("RULE:[")?.split_once(':')?;
-    let (format, mut rest) = rest.split_once(']')?;
-    let parts = parts.parse().ok().filter(|_| parts.bytes().all(|digit| digit.is_ascii_digit()))?;
-    let mut condition = None;
-    if let Some((inner, after)) = rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
-        condition = Some(Regex::new(&format!("^(?:{inner})$")).ok()?);
-        rest = after;
+
+    fn compile(self) -> Result<Rewrite<Pattern>, PatternError> {
+        let Self { parts, format, condition, from, to, is_repeated } = self;
+        let condition = condition.map(Pattern::new).transpose()?;
+        let from = from.map(Pattern::new).transpose()?;
+        Ok(Rewrite { parts, format, condition, from, to, is_repeated })
     }
-    let mut change = None;
-    if let Some((from, after)) = rest.strip_prefix("s/").and_then(|rest| rest.split_once('/'))
-        && let Some((to, after)) = after.split_once('/')
-    {
-        let repeated = after.strip_prefix('g');
-        change = Some(Change {
-            from: Regex::new(from).ok()?,
-            to: to.to_owned(),
-            is_repeated: repeated.is_some(),
-        });
-        rest = repeated.unwrap_or(after);
-    }
-    Some((Rule::Rewrite { parts, format: format.to_owned(), condition, change }, rest))
 }
 
-impl Change {
-    /// Replaces the first match or all. `None` if the replacement asks for a group that the
-    /// expression does not have.
-    fn apply(&self, text: &str) -> Option<String> {
-        let mut changed = String::new();
-        let mut end = 0;
-        for groups in
-            self.from.captures_iter(text).take(if self.is_repeated { usize::MAX } else { 1 })
+impl Rewrite<Pattern> {
+    /// Returns `None` if the condition does not hold.
+    fn apply(&self, text: String) -> Result<Option<String>, MatchError> {
+        if let Some(condition) = &self.condition
+            && !condition.matches(&text)?
         {
-            let whole = groups.get(0)?;
-            changed.push_str(&text[end..whole.start()]);
-            self.replace(&groups, &mut changed)?;
-            end = whole.end();
+            return Ok(None);
         }
-        changed.push_str(&text[end..]);
-        Some(changed)
-    }
-
-    /// Java's syntax: `$` and a number, whose further digits count while there is such a group; a
-    /// backslash before anything else.
-    fn replace(&self, groups: &regex_lite::Captures<'_>, changed: &mut String) -> Option<()> {
-        let mut to = self.to.chars().peekable();
-        while let Some(c) = to.next() {
-            match c {
-                '\\' => changed.push(to.next()?),
-                '$' => {
-                    let mut group = to.next()?.to_digit(10)? as usize;
-                    if group >= groups.len() {
-                        return None;
-                    }
-                    while let Some(longer) = to
-                        .peek()
-                        .and_then(|c| c.to_digit(10))
-                        .map(|digit| group * 10 + digit as usize)
-                        && longer < groups.len()
-                    {
-                        group = longer;
-                        to.next();
-                    }
-                    changed.push_str(groups.get(group).map_or("", |found| found.as_str()));
-                }
-                _ => changed.push(c),
-            }
+        match &self.from {
+            Some(from) => from.replace(&text, &self.to, self.is_repeated).map(Some),
+            None => Ok(Some(text)),
         }
-        Some(())
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::principal::{NameError, Principal, PrincipalRules};
 use oxkeeper_auth::{Identity, ProvenScheme};
+use oxkeeper_keystore::{AlternativeId, Certificate, NoId};
 
 /// Scheme `sasl`.
 #[derive(Debug)]
@@ -45,15 +46,28 @@ impl ProvenScheme for SaslScheme {
     }
 }
 
-/// Scheme `x509`, whose ids are the subjects of certificates.
+/// Scheme `x509`, whose ids are the subjects of certificates, or come from their alternative names.
 #[derive(Clone, Debug, Default)]
 pub struct X509Scheme {
     /// The value of `X509AuthenticationProvider.superUser`.
     pub super_user: Option<String>,
+    /// Set if an alternative name is the id.
+    pub alternative: Option<AlternativeId>,
 }
 
 impl X509Scheme {
-    /// The identities of a certificate's subject, in the order in which they are added.
+    /// The id of a trusted certificate, on every port.
+    ///
+    /// A certificate without the alternative name has none. Falling back to its subject would let
+    /// in those whom the pattern is to keep out, and a subject could equal somebody else's id.
+    pub fn id(&self, certificate: &Certificate) -> Result<String, NoId> {
+        match &self.alternative {
+            Some(alternative) => alternative.of(certificate),
+            None => Ok(certificate.subject()),
+        }
+    }
+
+    /// The identities of a certificate's id, in the order in which they are added.
     pub fn identities(&self, subject: &str) -> Vec<Identity> {
         let identity = Identity::new("x509", subject);
         if self.is_super(subject) {
@@ -63,8 +77,8 @@ impl X509Scheme {
         }
     }
 
-    /// Whether an ACL may have this id. Only subjects in the form that `Certificate::subject` gives
-    /// ever match.
+    /// Whether an ACL may have this subject as its id. Only those in the form that
+    /// `Certificate::subject` gives ever match.
     pub fn is_valid(id: &str) -> bool {
         oxkeeper_keystore::is_name(id)
     }
@@ -81,7 +95,8 @@ impl X509Scheme {
 
 impl ProvenScheme for X509Scheme {
     fn is_valid(&self, id: &str) -> bool {
-        X509Scheme::is_valid(id)
+        // A part of an alternative name may be any text.
+        self.alternative.is_some() || X509Scheme::is_valid(id)
     }
 
     fn matches(&self, client: &str, entry: &str) -> bool {

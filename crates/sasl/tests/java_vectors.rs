@@ -35,6 +35,9 @@ fn files_are_read_or_refused_as_java_does() {
     for line in lines("jaas", 300) {
         // Java does not count the line ends in comments.
         let (file, expected) = (text(line[0]).replace("/* y\n */", "/* y */"), text(line[2]));
+        // Here `#` at the start of a line begins a comment. Any other sign does what it does in
+        // Java.
+        let file = file.strip_prefix('#').map_or(file.clone(), |rest| format!("%{rest}"));
         let property = |name: &str| (name == "known").then(|| "yes".to_owned());
         let (kind, shown) = match JaasFile::parse(&file, &property) {
             Err(error) => ("error", error.to_string()),

@@ -15,8 +15,7 @@ const FILE: &str = "
     QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required username=\"test\" password=\"mypassword\"; };
     Kerberos { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"/etc/zk.keytab\" storeKey=true
         useTicketCache=false principal=\"zookeeper/host@REALM\"; };
-    Ldap { com.sun.security.auth.module.LdapLoginModule required; };
-    Typo { com.sun.security.auth.module.Krb5LoginModule required keytab=\"/etc/zk.keytab\"; };";
+    Ldap { com.sun.security.auth.module.LdapLoginModule required; };";
 
 fn login(section: &str) -> Login {
     JaasFile::parse(FILE, &|_| None).unwrap().login(section).unwrap()
@@ -55,7 +54,6 @@ fn sections_say_how_to_log_in() {
             "LdapLoginModule is not supported; use \
              org.apache.zookeeper.server.auth.DigestLoginModule",
         ),
-        ("Typo", "has no option \"keytab\"; remove or correct it"),
     ] {
         let error = file.login(section).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -65,6 +63,103 @@ fn sections_say_how_to_log_in() {
         shown.contains("user_bob") && !shown.contains("bobsecret") && !shown.contains("mypassword"),
         "{shown}"
     );
+}
+
+/// Returns the logins of a section in their order, and its remarks.
+fn offered(modules: &str) -> (Vec<String>, Vec<String>) {
+    let modules = modules
+        .replace("Krb5 ", "com.sun.security.auth.module.Krb5LoginModule ")
+        .replace("Ibm ", "com.ibm.security.auth.module.Krb5LoginModule ")
+        .replace("Digest ", "org.apache.zookeeper.server.auth.DigestLoginModule ")
+        .replace("Plain ", "org.apache.kafka.common.security.plain.PlainLoginModule ");
+    let file = JaasFile::parse(&format!("S {{\n{modules} }};"), &|_| None).unwrap();
+    let mut section = file.logins("S").unwrap();
+    let (mut logins, remarks) = (Vec::new(), section.remarks.clone());
+    let _: Result<(), _> = section.open(|login, _| {
+        logins.push(match login {
+            Login::Digest(users) => format!("a={}", users.password("a").unwrap_or_default()),
+            Login::Kerberos(login) if login.uses_default_keytab => "default".to_owned(),
+            Login::Kerberos(login) => login.keytab.clone().unwrap_or_default(),
+        });
+        Err("next")
+    });
+    (logins, remarks)
+}
+
+#[test]
+fn modules_and_options_count_as_in_java() {
+    for (modules, logins, remark) in [
+        ("Plain required user_a=x;", &["a=x"][..], ""),
+        ("my.Own required user_a=x;", &["a=x"], "my.Own cannot be run"),
+        ("my.Own optional;\nDigest required user_a=x;", &["a=x"], "passed over"),
+        ("Krb5 sufficient useKeyTab=true;\nmy.Own required;", &["default"], "passed over"),
+        ("Digest required user_a=x; Plain required user_a=y;", &["a=y"], ""),
+        ("Digest required user_a=x\nserviceName=z;", &["a=x"], "no option \"serviceName\""),
+        ("Digest sufficient user_a=x; Krb5 required;", &["a=x"], "an earlier module decides"),
+        ("Digest required user_a=x; Krb5 required useKeyTab=true;", &["default"], ""),
+        ("Krb5 optional useKeyTab=TRUE keyTab=k; Digest required user_a=x;", &["k", "a=x"], ""),
+        ("Krb5 required useKeyTab=true keytab=k;", &["default"], "no option \"keytab\""),
+        ("Krb5 required useKeyTab=true keyTab=k useKeytab=true;", &["k"], "\"useKeytab\""),
+        ("Krb5 required useKeyTab=true keyTab=\"any:File:/k\";", &["/k"], ""),
+        ("Krb5 required keyTab=k principal=\"zk/_HOST\";", &[""], "_HOST in a principal"),
+        ("Ibm required useKeytab=\"file:/k\" credsType=both;", &["/k"], ""),
+    ] {
+        let (found, remarks) = offered(modules);
+        assert_eq!(found, logins, "{modules}");
+        assert_eq!(remarks.len(), usize::from(!remark.is_empty()), "{modules}: {remarks:?}");
+        assert!(remarks.concat().contains(remark), "{modules}: {remarks:?}");
+    }
+}
+
+#[test]
+fn files_are_read_however_they_are_saved() {
+    let text = "Server {\n  a.B required\n  user_a=\"x\u{a0}#\u{e4}\" user_b=y\u{a0}z;\n};\n";
+    let expected = JaasFile::parse(text, &|_| None).unwrap();
+    let options: Vec<_> = expected.section("Server").unwrap()[0].options.values().collect();
+    assert_eq!(options, ["x\u{a0}#\u{e4}", "y\u{a0}z"]);
+    for saved in [
+        text.replace('\n', "\r"),
+        text.replace('\n', "\r\n\r\n"),
+        text.replace(' ', "\u{a0}"),
+        text.replace('\n', "\n # user_c=z\n"),
+        format!("\u{feff}Other {{}};\n\u{feff}{text}"),
+    ] {
+        let utf16 = |order: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(order).collect();
+        for bytes in [saved.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+        {
+            let file = JaasFile::read(&bytes, &|_| None).unwrap();
+            assert_eq!(file.section("Server"), expected.section("Server"), "{saved:?}");
+        }
+    }
+    assert!(JaasFile::parse("Server { a.B required user_a=x#y\n; };", &|_| None).is_err());
+}
+
+#[test]
+fn the_file_is_found_as_java_finds_it() {
+    let property = |name: &str| (name == "dir").then(|| "/etc".to_owned());
+    for (location, path) in [
+        ("=file:///etc/a b", "/etc/a b"),
+        ("file://localhost/etc/a%20b", "/etc/a b"),
+        ("${dir}${/}a b", "/etc/a b"),
+        ("/100%20", "/100%20"),
+        ("${dir}/missing", "/etc/missing"),
+    ] {
+        let exists = |path: &str| ["/etc/a b", "/100%20", "/100 "].contains(&path);
+        assert_eq!(JaasFile::locate(location, &property, &exists), path);
+    }
+}
+
+#[test]
+fn an_error_in_a_rule_names_the_part() {
+    for (rule, part) in [
+        (r"RULE:[1:$1](\p{InGreek})", r": `\p{InGreek}` is not supported"),
+        (r"RULE:[1:$1]s/a[b//", ": `[b` is not closed"),
+    ] {
+        let error =
+            PrincipalRules::parse(&format!("DEFAULT {rule} DEFAULT"), "R", Unmapped::Refused);
+        let error = error.unwrap_err().to_string();
+        assert!(error.starts_with(&format!("Invalid rule: {rule}{part}")), "{error}");
+    }
 }
 
 /// Whoever forgets a quote, or puts one into a password, must not find the rest of it in a log.
@@ -100,7 +195,9 @@ fn errors_about_files_show_no_part_of_a_value() {
     ] {
         let file = format!("/* Users\n*/ Server {{ {DIGEST} required\n{options}; }};");
         let error = match JaasFile::parse(&file, &|_| None) {
-            Ok(file) => file.login("Server").unwrap_err().to_string(),
+            Ok(file) => file
+                .logins("Server")
+                .map_or_else(|error| error.to_string(), |section| section.remarks.concat()),
             Err(error) => error.to_string(),
         };
         assert!(
@@ -466,7 +563,7 @@ fn a_link_without_login_keeps_its_bytes() {
 
 #[test]
 fn acls_of_certificates_and_of_logins_let_in_whom_they_name() {
-    let x509 = X509Scheme { super_user: Some("CN=root".to_owned()) };
+    let x509 = X509Scheme { super_user: Some("CN=root".to_owned()), alternative: None };
     assert_eq!(x509.identities("CN=a"), [Identity::new("x509", "CN=a")]);
     assert_eq!(
         x509.identities("CN=root"),

@@ -1,0 +1,354 @@
+//! What the modules of a JAAS section mean: which mechanism there is, and with whose credentials.
+//!
+//! Java runs the modules and looks at the result. With a Kerberos principal it speaks GSSAPI, and
+//! otherwise DIGEST-MD5. The users that may log in come from the options of all modules, whatever
+//! their classes are.
+
+use crate::jaas::{Flag, JaasFile, LoginModule, Place, Position};
+use std::collections::BTreeMap;
+use std::fmt;
+
+const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+const SUN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+const IBM_MODULE: &str = "com.ibm.security.auth.module.Krb5LoginModule";
+/// Modules that only hand on `username` and `password`.
+const PASSWORD_MODULES: [&str; 3] = [
+    DIGEST_MODULE,
+    "org.apache.kafka.common.security.plain.PlainLoginModule",
+    "org.apache.kafka.common.security.scram.ScramLoginModule",
+];
+
+/// The options of those modules, beside `user_NAME`.
+const PASSWORD_OPTIONS: [&str; 3] = ["username", "password", "debug"];
+/// The options of the Kerberos modules, and those that Kafka and Hadoop read beside them. Only the
+/// first five change who logs in.
+const KERBEROS_OPTIONS: [&str; 19] = [
+    "principal",
+    "keyTab",
+    "useKeyTab",
+    "useTicketCache",
+    "ticketCache",
+    "storeKey",
+    "doNotPrompt",
+    "refreshKrb5Config",
+    "renewTGT",
+    "debug",
+    "isInitiator",
+    "useFirstPass",
+    "tryFirstPass",
+    "storePass",
+    "clearPass",
+    "credsType",
+    "serviceName",
+    "client",
+    "forwardable",
+];
+/// How IBM's module names keytab and ticket cache.
+const IBM_OPTIONS: [&str; 4] = ["useKeytab", "useDefaultKeytab", "useCcache", "useDefaultCcache"];
+
+/// The logins that a section offers.
+#[derive(Clone, Debug)]
+pub struct Section {
+    /// Modules whose failure Java passes over, in their order.
+    optional: Vec<Login>,
+    last: Login,
+    /// What has no effect, one line each, for the log. No secret is in it.
+    pub remarks: Vec<String>,
+}
+
+impl Section {
+    /// Opens the first login that `open` can. It also learns whether a further one follows, and the
+    /// errors of such logins become remarks.
+    pub fn open<T, E: fmt::Display>(
+        &mut self,
+        mut open: impl FnMut(&Login, bool) -> Result<T, E>,
+    ) -> Result<T, E> {
+        for login in &self.optional {
+            match open(login, true) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => self.remarks.push(format!(
+                    "a login module that is not required has failed, and the next one is used: \
+                     {error}"
+                )),
+            }
+        }
+        open(&self.last, false)
+    }
+}
+
+impl JaasFile {
+    /// The first way to log in, or to let others log in, by a section.
+    pub fn login(&self, section: &str) -> Result<Login, SectionError> {
+        let Section { optional, last, .. } = self.logins(section)?;
+        Ok(optional.into_iter().next().unwrap_or(last))
+    }
+
+    /// All ways to log in by a section, and what it has to no effect.
+    pub fn logins(&self, section: &str) -> Result<Section, SectionError> {
+        let modules =
+            self.section(section).ok_or_else(|| SectionError::Missing(section.to_owned()))?;
+        let place = |at: Position| Place { line: at.line, section: Some(section.to_owned()) };
+        let (mut logins, mut remarks, mut unusable) = (Vec::new(), Vec::new(), None);
+        let (mut has_passwords, mut needs_kerberos, mut is_decided) = (false, false, false);
+        // Whether Kerberos ends the section if it succeeds.
+        let mut may_be_decided = false;
+        for module in modules {
+            let (class, at) = (module.class.as_str(), place(module.class_at));
+            let is_kerberos = [SUN_MODULE, IBM_MODULE].contains(&class);
+            let is_known = is_kerberos || PASSWORD_MODULES.contains(&class);
+            let shown = Some(class).filter(|_| is_known || !module.class_at.is_secret);
+            if !is_known && !module.has_passwords() {
+                let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
+                if module.flag == Flag::Required && !is_decided {
+                    if !may_be_decided {
+                        return Err(error);
+                    }
+                    needs_kerberos = true;
+                }
+                remarks.push(format!("{error} (it is passed over, since another one can decide)"));
+                unusable.get_or_insert(error);
+                continue;
+            }
+            if is_known {
+                remarks.extend(module.unknown_options(is_kerberos).map(|(option, position)| {
+                    let (class, place) = (module.class.clone(), place(position));
+                    let error = SectionError::Option { class, option, place };
+                    format!("{error} (it is ignored, as in Java)")
+                }));
+            } else {
+                remarks.push(format!(
+                    "{at}: the login module {} cannot be run; its options username, password and \
+                     user_NAME are used for DIGEST-MD5",
+                    shown.unwrap_or("(hidden)")
+                ));
+            }
+            may_be_decided |= is_kerberos && module.flag == Flag::Sufficient;
+            if !is_kerberos {
+                has_passwords = true;
+                is_decided |= module.flag == Flag::Sufficient;
+            } else if is_decided || needs_kerberos {
+                remarks.push(format!("{at}: an earlier module decides, so this one is not used"));
+            } else {
+                let login = KerberosLogin::read(module);
+                if login.principal.as_ref().is_some_and(|principal| principal.contains("/_HOST")) {
+                    remarks.push(format!(
+                        "{at}: _HOST in a principal is not replaced, as in Java; write the host, \
+                         or ${{name}} for a -D option"
+                    ));
+                }
+                logins.push(Login::Kerberos(login));
+                needs_kerberos = module.flag == Flag::Required;
+            }
+        }
+        if has_passwords && !needs_kerberos {
+            logins.push(Login::Digest(Users::read(modules)));
+        }
+        match logins.pop() {
+            Some(last) => Ok(Section { optional: logins, last, remarks }),
+            None => Err(unusable.unwrap_or_else(|| SectionError::Missing(section.to_owned()))),
+        }
+    }
+}
+
+impl LoginModule {
+    fn has_passwords(&self) -> bool {
+        self.options.keys().any(|name| name.starts_with("user_"))
+            || self.options.contains_key("username") && self.options.contains_key("password")
+    }
+
+    /// Returns the options that nothing reads, each without its name if that may be a part of a
+    /// password.
+    fn unknown_options(
+        &self,
+        is_kerberos: bool,
+    ) -> impl Iterator<Item = (Option<String>, Position)> {
+        let is_known = move |name: &str| match (is_kerberos, IBM_OPTIONS.contains(&name)) {
+            (true, true) => self.ibm_option(name).is_some(),
+            (true, false) => KERBEROS_OPTIONS.contains(&name),
+            (false, _) => PASSWORD_OPTIONS.contains(&name) || name.starts_with("user_"),
+        };
+        self.options_at.iter().filter(move |(name, _)| !is_known(name)).map(|(name, &position)| {
+            let mut usual =
+                PASSWORD_OPTIONS.iter().chain(&KERBEROS_OPTIONS).chain(&["renewTicket"]);
+            let is_shown = !position.is_secret || usual.any(|one| one.eq_ignore_ascii_case(name));
+            (is_shown.then(|| name.clone()), position)
+        })
+    }
+
+    /// Returns an option of IBM's module. It also counts under Sun's class, except where
+    /// `useKeytab` is a misspelled `useKeyTab` or stands beside `keyTab`.
+    fn ibm_option(&self, name: &str) -> Option<&str> {
+        let value = self.options.get(name)?;
+        let is_switch = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
+        let is_misplaced =
+            name == "useKeytab" && (is_switch || self.options.contains_key("keyTab"));
+        (self.class == IBM_MODULE || !is_misplaced).then_some(value)
+    }
+}
+
+/// What a section says about logins.
+#[derive(Clone, Debug)]
+pub enum Login {
+    /// DIGEST-MD5 with the users of all modules.
+    Digest(Users),
+    /// GSSAPI.
+    Kerberos(KerberosLogin),
+}
+
+/// Why a section, or a part of it, cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SectionError {
+    /// The file does not have it.
+    Missing(String),
+    /// A module that only Java has.
+    Class {
+        /// Its name, unless that may be a part of a password.
+        class: Option<String>,
+        /// Where it stands.
+        place: Place,
+    },
+    /// An option that the module does not know. It is a remark, and no error.
+    Option {
+        /// The module.
+        class: String,
+        /// The option, unless it may be a part of a password.
+        option: Option<String>,
+        /// Where it stands.
+        place: Place,
+    },
+}
+
+impl fmt::Display for SectionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing(name) => {
+                write!(
+                    f,
+                    "there is no section {name:?} with a login module; add it, or correct the \
+                     option that names it"
+                )
+            }
+            Self::Class { class, place } => {
+                let class = class.as_deref().unwrap_or("(hidden)");
+                write!(
+                    f,
+                    "{place}: the login module {class} is not supported; use {DIGEST_MODULE} or \
+                     {SUN_MODULE}"
+                )
+            }
+            Self::Option { class, option: Some(option), place } => {
+                write!(
+                    f,
+                    "{place}: the login module {class} has no option {option:?}; remove or \
+                     correct it"
+                )
+            }
+            Self::Option { class, option: None, place } => write!(
+                f,
+                "{place}: the login module {class} has no such option; remove or correct it, and \
+                 put values in double quotes, with a backslash before each quote in them"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for SectionError {}
+
+/// Users and passwords for DIGEST-MD5. The `Debug` form shows no password.
+#[derive(Clone, Default)]
+pub struct Users {
+    passwords: BTreeMap<String, String>,
+    own_name: Option<String>,
+    own_password: Option<String>,
+}
+
+impl Users {
+    /// Of two passwords for a user the last counts, and of two own names the first.
+    fn read(modules: &[LoginModule]) -> Self {
+        let options = modules.iter().flat_map(|module| &module.options);
+        let passwords = options.filter_map(|(name, value)| {
+            Some((name.strip_prefix("user_")?.to_owned(), value.clone()))
+        });
+        let own = |name: &str| modules.iter().find_map(|module| module.options.get(name).cloned());
+        Self {
+            passwords: passwords.collect(),
+            own_name: own("username"),
+            own_password: own("password"),
+        }
+    }
+
+    /// Whether a user has a realm in its name, so that `security.auth_to_local` applies to it.
+    pub fn have_realms(&self) -> bool {
+        self.passwords.keys().any(|name| name.contains('@'))
+    }
+
+    /// Sets the password of user `super`, which has to be among the users
+    /// (`SASLAuthenticationProvider.superPassword`).
+    pub fn set_super_password(&mut self, password: &str) {
+        if let Some(known) = self.passwords.get_mut("super") {
+            password.clone_into(known);
+        }
+    }
+
+    /// The password by which a user may log in to us.
+    pub fn password(&self, user: &str) -> Option<&str> {
+        self.passwords.get(user).map(String::as_str)
+    }
+
+    /// User and password with which we log in to others.
+    pub fn own(&self) -> Option<(&str, &str)> {
+        self.own_name.as_deref().zip(self.own_password.as_deref())
+    }
+}
+
+impl fmt::Debug for Users {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Users")
+            .field("names", &self.passwords.keys())
+            .field("own_name", &self.own_name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Our Kerberos principal, and where its credentials are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KerberosLogin {
+    /// `service/host@REALM` or `user@REALM`.
+    pub principal: Option<String>,
+    /// The file with its keys.
+    pub keytab: Option<String>,
+    /// Whether to use a ticket from `kinit`.
+    pub uses_ticket_cache: bool,
+    /// The file with that ticket, if it is not the usual one.
+    pub ticket_cache: Option<String>,
+    /// The module is to use a keytab and names none.
+    pub uses_default_keytab: bool,
+}
+
+impl KerberosLogin {
+    fn read(module: &LoginModule) -> Self {
+        let option = |name: &str| module.options.get(name).map(String::as_str);
+        let is_true = |name| option(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let uses_keytab = is_true("useKeyTab") || is_true("useDefaultKeytab");
+        let keytab = module.ibm_option("useKeytab").or(option("keyTab").filter(|_| uses_keytab));
+        Self {
+            principal: option("principal").map(str::to_owned),
+            keytab: keytab.map(Self::path),
+            uses_ticket_cache: is_true("useTicketCache")
+                || is_true("useDefaultCcache")
+                || option("useCcache").is_some(),
+            ticket_cache: option("ticketCache").or(option("useCcache")).map(Self::path),
+            uses_default_keytab: uses_keytab && keytab.is_none(),
+        }
+    }
+
+    /// Returns the name of a keytab or ticket cache without the prefixes that Java takes for a
+    /// file.
+    pub fn path(name: &str) -> String {
+        let without = |prefix: &str| {
+            let (start, path) = name.split_at_checked(prefix.len())?;
+            start.eq_ignore_ascii_case(prefix).then_some(path)
+        };
+        ["FILE:", "ANY:FILE:", "SRVTAB:"].into_iter().find_map(without).unwrap_or(name).to_owned()
+    }
+}
