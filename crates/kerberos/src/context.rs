@@ -3,7 +3,7 @@
 use crate::KerberosError;
 use crate::library::{
     ACCEPT, Buffer, CallError, Calls, Handle, INITIATE, KeyValue, Library, MECHANISM, PRINCIPAL,
-    SERVICE,
+    SERVICE, UNKNOWN_PRINCIPAL,
 };
 use oxkeeper_sasl::{GssContext, GssStep, KerberosLogin, Refusal};
 use std::ffi::{CStr, CString};
@@ -101,7 +101,7 @@ impl Acceptor {
 
     /// A context for one login, to be given to `GssAcceptor`. It never waits for the network.
     pub fn context(&self) -> Box<dyn GssContext> {
-        Context::boxed(Arc::clone(&self.credential), None)
+        Context::boxed(Arc::clone(&self.credential), None, None)
     }
 }
 
@@ -159,16 +159,27 @@ impl Initiator {
     /// and the context's steps may wait for the KDC, as long as `krb5.conf` allows: call them on a
     /// thread that may.
     pub fn context(&self, service: &str, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
-        self.context_with(Owned::name(self.library, &format!("{service}@{host}"), &SERVICE)?)
+        // The library asks name servers for the host's own name, or appends the local domain.
+        // Java's members take the host as it is written, so that name is tried if the KDC knows no
+        // other.
+        let literal = Owned::name(self.library, &format!("{service}/{host}"), &PRINCIPAL).ok();
+        self.context_with(
+            Owned::name(self.library, &format!("{service}@{host}"), &SERVICE)?,
+            literal,
+        )
     }
 
     /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name
     /// server is asked about its host.
     pub fn context_of(&self, principal: &str) -> Result<Box<dyn GssContext>, KerberosError> {
-        self.context_with(Owned::name(self.library, principal, &PRINCIPAL)?)
+        self.context_with(Owned::name(self.library, principal, &PRINCIPAL)?, None)
     }
 
-    fn context_with(&self, target: Owned) -> Result<Box<dyn GssContext>, KerberosError> {
+    fn context_with(
+        &self,
+        target: Owned,
+        spare: Option<Owned>,
+    ) -> Result<Box<dyn GssContext>, KerberosError> {
         let name = self
             .principal
             .as_deref()
@@ -183,7 +194,7 @@ impl Initiator {
                 Ok(credential) => {
                     let credential =
                         Arc::new(Owned::new(self.library, credential, Kind::Credential));
-                    return Ok(Context::boxed(credential, Some(target)));
+                    return Ok(Context::boxed(credential, Some(target), spare));
                 }
                 Err(complaint) => complaints.push(complaint.to_string()),
             }
@@ -226,15 +237,21 @@ struct Context {
     credential: Arc<Owned>,
     /// The service that we log in to. `None` on the side that accepts.
     target: Option<Owned>,
+    /// Another name of that service, in case the KDC does not know the first.
+    spare: Option<Owned>,
     context: Owned,
     /// The principal of the side that has dialled, where we have accepted.
     peer: Option<Owned>,
 }
 
 impl Context {
-    fn boxed(credential: Arc<Owned>, target: Option<Owned>) -> Box<dyn GssContext> {
+    fn boxed(
+        credential: Arc<Owned>,
+        target: Option<Owned>,
+        spare: Option<Owned>,
+    ) -> Box<dyn GssContext> {
         let context = Owned::new(credential.library, null_mut(), Kind::Context);
-        Box::new(Self { credential, target, context, peer: None })
+        Box::new(Self { credential, target, spare, context, peer: None })
     }
 
     fn calls(&self) -> Result<Calls, Refusal> {
@@ -250,10 +267,8 @@ impl Context {
             Ok(self.context.handle)
         }
     }
-}
 
-impl GssContext for Context {
-    fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
+    fn advance(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         let library = self.calls()?;
         let (mut minor, mut answer) = (0, Buffer::empty());
         let token = Buffer::over(token);
@@ -305,6 +320,19 @@ impl GssContext for Context {
             token: Some(answer).filter(|answer| !answer.is_empty()),
             is_open: major & CONTINUE_NEEDED == 0,
         })
+    }
+}
+
+impl GssContext for Context {
+    fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
+        match (self.advance(token), self.spare.take()) {
+            (Err(Refusal::Kerberos(text)), Some(spare)) if text.contains(UNKNOWN_PRINCIPAL) => {
+                self.target = Some(spare);
+                self.context = Owned::new(self.credential.library, null_mut(), Kind::Context);
+                self.advance(token).or(Err(Refusal::Kerberos(text)))
+            }
+            (step, _) => step,
+        }
     }
 
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Refusal> {

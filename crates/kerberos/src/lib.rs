@@ -1,17 +1,21 @@
 //! Kerberos through the system's GSSAPI library (`libgssapi_krb5`), which is loaded when it is
 //! needed: a server without Kerberos runs without it.
 //!
-//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; their results
-//! open contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
-//! `krb5.conf`, or the file that `KRB5_CONFIG` names. This crate needs `unsafe` to call it.
+//! [`Kerberos::acceptor`] and [`Kerberos::initiator`] take a section of the JAAS file; their
+//! results open contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
+//! `krb5.conf`, and [`Settings`] make it see what Java would. This crate needs `unsafe` to call it.
 //!
 //! A process may end at any time: threads that still use the library do not disturb it.
 
 mod context;
 mod end;
 mod library;
+mod profile;
+mod settings;
 
 pub use context::{Acceptor, Initiator};
+pub use profile::Profile;
+pub use settings::Settings;
 
 use library::Library;
 use oxkeeper_sasl::KerberosLogin;
@@ -65,23 +69,12 @@ impl fmt::Display for KerberosError {
 
 impl std::error::Error for KerberosError {}
 
-/// Makes the library read this file in place of the system's `krb5.conf`. As in Java, the file
-/// overrides the environment variable `KRB5_CONFIG`.
-///
-/// Returns false if it is too late: the environment may only be changed while the process has one
-/// thread.
+/// Makes the library read this file in place of the system's `krb5.conf`: [`Settings::apply`] with
+/// no other property than `java.security.krb5.conf`.
 #[must_use]
 pub fn set_configuration(file: &Path) -> bool {
-    const VARIABLE: &str = "KRB5_CONFIG";
-    if std::env::var_os(VARIABLE).is_some_and(|known| known == file) {
-        return true;
-    }
-    let is_alone = std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1);
-    if is_alone {
-        // SAFETY: there is no other thread that could read the environment.
-        unsafe { std::env::set_var(VARIABLE, file) };
-    }
-    is_alone
+    let file = file.display().to_string();
+    Settings::of(&|name| (name == settings::FILE).then(|| file.clone())).apply()
 }
 
 impl Kerberos {
@@ -108,5 +101,28 @@ impl Kerberos {
     /// not contacted yet.
     pub fn initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
         Initiator::new(self.0, login)
+    }
+
+    /// As [`Self::initiator`], and looks for the keys or the ticket. The library itself would miss
+    /// them only at the first login. No KDC is asked, so a program may start before it.
+    pub fn checked_initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
+        let initiator = self.initiator(login)?;
+        let ticket = || {
+            let of_cache = self.initiator(&KerberosLogin { keytab: None, ..login.clone() })?;
+            of_cache.context_of("any/host").map(drop).map_err(|error| {
+                let KerberosError::Library(text) = error else { return error };
+                let cache =
+                    login.ticket_cache.as_ref().map(|cache| format!("ticketCache={cache}: "));
+                let cache = cache.unwrap_or_default();
+                KerberosError::Library(format!(
+                    "{cache}{text}; get a ticket with kinit, or use a keytab"
+                ))
+            })
+        };
+        match login.keytab {
+            Some(_) => self.acceptor(login).map(drop).or_else(|error| ticket().or(Err(error)))?,
+            None => ticket()?,
+        }
+        Ok(initiator)
     }
 }

@@ -311,6 +311,9 @@ impl Functions {
     }
 }
 
+/// A part of the library's message if the KDC does not know a name.
+pub(crate) const UNKNOWN_PRINCIPAL: &str = "not found in Kerberos database";
+
 /// What to do about the library's messages.
 const REMEDIES: [(&str, &str); 6] = [
     ("Clock skew", "; set the clocks of both machines"),
@@ -320,9 +323,6 @@ const REMEDIES: [(&str, &str); 6] = [
         "; the keytab has no such principal: correct the JAAS file, or add it with ktadd",
     ),
     ("Key table file", "; correct keyTab in the JAAS file, or the file's owner and mode"),
-    (
-        "not found in Kerberos database",
-        "; add the principal to the KDC, or connect by the host's own name",
-    ),
+    (UNKNOWN_PRINCIPAL, "; add the principal to the KDC, or connect by the host's own name"),
     ("replay", "; a ticket was used a second time"),
 ];

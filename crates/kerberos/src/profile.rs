@@ -1,0 +1,160 @@
+//! `krb5.conf` as Java reads it, written again as the system's library needs it.
+//!
+//! Java's parser is more lenient than MIT's. It takes CR as a line end, an indented first section,
+//! titles in any case, single quotes, a relation behind a brace, and several KDCs in one line.
+//! MIT's library fails on these, or misses settings without a word. Lines that are none of this
+//! stay as they are, so whatever only the library knows keeps working.
+
+use oxkeeper_java_text::saved;
+use std::path::{Path, PathBuf};
+
+/// Files may include each other this deep, which ends cycles.
+const DEEPEST: u8 = 4;
+
+/// A configuration of Kerberos, with the files that it includes.
+#[derive(Debug, Default)]
+pub struct Profile {
+    lines: Vec<String>,
+    /// Whether the library would understand the files differently.
+    is_rewritten: bool,
+}
+
+impl Profile {
+    /// Reads the content of one file. Its `include` lines are kept, and not followed.
+    pub fn parse(bytes: &[u8]) -> Self {
+        let mut profile = Self::default();
+        profile.add(bytes, 0);
+        profile
+    }
+
+    /// Reads a file and those that it includes.
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        let mut profile = Self::default();
+        profile.add(&std::fs::read(path).ok()?, DEEPEST);
+        Some(profile)
+    }
+
+    /// Returns the text for the library, or `None` if it reads the files themselves right.
+    pub fn rewritten(&self) -> Option<String> {
+        self.is_rewritten.then(|| self.lines.join("\n") + "\n")
+    }
+
+    /// Returns the first value of a key in `[libdefaults]`.
+    pub fn library_default(&self, key: &str) -> Option<&str> {
+        let (mut is_inside, mut depth) = (false, 0_usize);
+        self.lines.iter().find_map(|line| {
+            if line.starts_with('[') {
+                (is_inside, depth) = (line.starts_with("[libdefaults]"), 0);
+            }
+            depth += usize::from(line.ends_with('{'));
+            depth = depth.saturating_sub(usize::from(line.starts_with('}')));
+            let (name, value) = line.split_once('=')?;
+            (is_inside && depth == 0 && name.trim() == key).then(|| value.trim().trim_matches('"'))
+        })
+    }
+
+    fn add(&mut self, bytes: &[u8], deepest: u8) {
+        let text = saved::decode(bytes).replace("\r\n", "\n");
+        self.is_rewritten |= saved::declares_encoding(bytes) || text.contains('\r');
+        let mut section = None;
+        for written in text.split(['\n', '\r']) {
+            let line = written.trim();
+            if line.is_empty() || line.starts_with(['#', ';']) {
+                continue;
+            }
+            let is_indented = !written.starts_with(line);
+            if let Some(title) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+                let header = format!("[{}]", title.trim().to_ascii_lowercase());
+                self.is_rewritten |= header != line || is_indented && section.is_none();
+                self.lines.push(header.clone());
+                section = Some(header);
+            } else if let Some(("include" | "includedir", _)) = line.split_once([' ', '\t']) {
+                self.is_rewritten |= is_indented;
+                match included(line).filter(|_| deepest > 0) {
+                    Some(files) => {
+                        files.iter().for_each(|file| self.add(file, deepest - 1));
+                        self.lines.extend(section.clone());
+                    }
+                    // The library reports what is wrong with it.
+                    None => self.lines.push(line.to_owned()),
+                }
+            } else if section.is_some() || line.starts_with('[') || line.starts_with("module ") {
+                section = line.starts_with('[').then(|| line.to_owned()).or(section);
+                self.add_relation(line);
+            }
+        }
+    }
+
+    fn add_relation(&mut self, line: &str) {
+        let before = self.lines.len();
+        let rest = line.trim_start_matches(['{', ' ', '\t']);
+        if rest.len() < line.len() {
+            self.lines.push("{".to_owned());
+        }
+        let (key, value) = rest.split_once('=').unwrap_or((rest, ""));
+        let (key, value) = (key.trim(), value.trim());
+        let unquoted = value.strip_prefix('\'').and_then(|value| value.strip_suffix('\''));
+        // What follows a `#` or `;` is meant as a comment, and must not become a KDC.
+        if key == "kdc" && !value.contains(['#', ';']) && value.contains([' ', '\t', ',', '\'']) {
+            let hosts = value.split([' ', '\t', ',', '\'', '"']).filter(|host| !host.is_empty());
+            self.lines.extend(hosts.map(|host| format!("kdc = {host}")));
+        } else if let Some(value) = unquoted.map(str::trim).filter(|value| !value.is_empty()) {
+            self.lines.push(format!("{key} = {value}"));
+        } else if !rest.is_empty() {
+            self.lines.push(rest.to_owned());
+        }
+        self.is_rewritten |= self.lines[before..] != [line];
+    }
+}
+
+/// Returns the content of the files that a line `include FILE` or `includedir DIRECTORY` names.
+fn included(line: &str) -> Option<Vec<Vec<u8>>> {
+    let (directive, path) = line.split_once([' ', '\t'])?;
+    let mut paths = vec![PathBuf::from(path.trim())];
+    if directive == "includedir" {
+        let is_meant = |name: &str| {
+            name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+                || name.ends_with(".conf") && !name.starts_with('.')
+        };
+        let entries = std::fs::read_dir(path.trim()).ok()?.flatten();
+        let entries = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_meant));
+        paths = entries.map(|entry| entry.path()).filter(|path| !path.is_dir()).collect();
+        paths.sort();
+    }
+    paths.iter().map(|path| std::fs::read(path).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: &str =
+        "[libdefaults]\ndefault_realm = A\n[realms]\nA =\n{\nkdc = one\nkdc = two:89\n}\n";
+
+    #[test]
+    fn a_file_that_the_library_understands_is_left_alone() {
+        for text in [PLAIN.to_owned(), format!("# a\n\n{}", PLAIN.replace('\n', " \r\n  "))] {
+            let profile = Profile::parse(text.as_bytes());
+            assert_eq!(
+                (profile.rewritten(), profile.library_default("default_realm")),
+                (None, Some("A"))
+            );
+        }
+    }
+
+    #[test]
+    fn what_only_java_understands_is_written_again() {
+        for text in [
+            PLAIN.replace('\n', "\r"),
+            format!("\u{feff}{PLAIN}"),
+            format!("  {PLAIN}"),
+            PLAIN.replace("[libdefaults]", "[ LibDefaults ]"),
+            PLAIN.replace("= A", "= 'A'"),
+            PLAIN.replace("{\n", "{ "),
+            PLAIN.replace("one\nkdc = ", "one, "),
+        ] {
+            let rewritten = Profile::parse(text.as_bytes()).rewritten();
+            assert_eq!(rewritten.as_deref(), Some(PLAIN), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The JVM's properties for Kerberos, and how they reach the system's library.
+//!
+//! The library is configured only by the files that the environment variable `KRB5_CONFIG` lists.
+//! So what no file says in its words goes into a file in memory, which the list names by its
+//! descriptor.
+
+use crate::Profile;
+use oxkeeper_sasl::KerberosLogin;
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::{AsRawFd, FromRawFd};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+pub(crate) const FILE: &str = "java.security.krb5.conf";
+const REALM: &str = "java.security.krb5.realm";
+const KDC: &str = "java.security.krb5.kdc";
+const VARIABLE: &str = "KRB5_CONFIG";
+const SYSTEMS_FILE: &str = "/etc/krb5.conf";
+
+/// What Java's system properties say about Kerberos.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    file: Option<String>,
+    realm: Option<String>,
+    kdc: Option<String>,
+    principal: Option<String>,
+    home: Option<String>,
+}
+
+impl Settings {
+    /// Takes the properties. No file is read yet.
+    pub fn of(property: &dyn Fn(&str) -> Option<String>) -> Self {
+        let given = |name| property(name).filter(|value| !value.is_empty());
+        Self {
+            file: given(FILE),
+            realm: given(REALM),
+            kdc: given(KDC),
+            principal: given("sun.security.krb5.principal"),
+            home: given("user.home"),
+        }
+    }
+
+    /// Returns what has no effect, for the log.
+    pub fn remark(&self) -> Option<String> {
+        (self.realm.is_some() != self.kdc.is_some())
+            .then(|| format!("{REALM} and {KDC} have an effect only together; set both or neither"))
+    }
+
+    /// Returns whether realm and KDC are given, so that no file is needed.
+    pub fn name_realm(&self) -> bool {
+        self.realm.is_some() && self.kdc.is_some()
+    }
+
+    /// Makes the library follow these settings. As in Java, the file overrides `KRB5_CONFIG`, and
+    /// realm and KDC override the file.
+    ///
+    /// Returns false if it is too late for a property: the environment may only be changed while
+    /// the process has one thread.
+    #[must_use]
+    pub fn apply(&self) -> bool {
+        let files = self.files();
+        let mut list: Vec<String> = self.overrides().and_then(in_memory).into_iter().collect();
+        list.extend(files.iter().map(|file| {
+            let rewritten = Profile::read(file.as_ref()).and_then(|profile| profile.rewritten());
+            // A colon would split the name in two.
+            let copy = || std::fs::read_to_string(file).ok().filter(|_| file.contains(':'));
+            rewritten.or_else(copy).and_then(in_memory).unwrap_or_else(|| file.clone())
+        }));
+        let list = list.join(":");
+        if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEMS_FILE) == list {
+            return true;
+        }
+        let is_alone =
+            std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1);
+        if is_alone {
+            // SAFETY: there is no other thread that could read the environment.
+            unsafe { std::env::set_var(VARIABLE, list) };
+        }
+        let is_named = |file: &String| std::env::var(VARIABLE).is_ok_and(|named| named == *file);
+        is_alone || !self.name_realm() && self.file.as_ref().is_none_or(is_named)
+    }
+
+    /// Returns the default realm as Java finds it, without the library.
+    pub fn default_realm(&self) -> Option<String> {
+        let given = self.realm.clone().filter(|_| self.name_realm());
+        given.or_else(|| self.library_default("default_realm"))
+    }
+
+    /// Returns a login with what Java adds to its module: the principal of
+    /// `sun.security.krb5.principal`, and the default keytab.
+    pub fn complete(&self, login: &KerberosLogin) -> KerberosLogin {
+        let mut login = login.clone();
+        login.principal = self.principal.clone().or(login.principal);
+        if login.uses_default_keytab {
+            let names = self.library_default("default_keytab_name").unwrap_or_default();
+            let mut paths: Vec<String> =
+                names.split_whitespace().map(KerberosLogin::path).collect();
+            if paths.is_empty() {
+                paths.extend(self.home.as_ref().map(|home| format!("{home}/krb5.keytab")));
+            }
+            // A keytab that is missing is worth an error only if no ticket can take its place.
+            let missing = paths.last().filter(|_| !login.uses_ticket_cache);
+            login.keytab = paths.iter().find(|path| Path::new(path).exists()).or(missing).cloned();
+        }
+        login
+    }
+
+    fn files(&self) -> Vec<String> {
+        match &self.file {
+            Some(file) if Path::new(file).exists() => vec![file.clone()],
+            named => {
+                let list = named.clone().or_else(|| std::env::var(VARIABLE).ok());
+                list.as_deref().unwrap_or(SYSTEMS_FILE).split(':').map(str::to_owned).collect()
+            }
+        }
+    }
+
+    fn library_default(&self, key: &str) -> Option<String> {
+        let value =
+            |file: &String| Some(Profile::read(file.as_ref())?.library_default(key)?.to_owned());
+        self.files().iter().find_map(value)
+    }
+
+    /// Returns realm and KDCs as a file. The `*` keeps later files from adding KDCs.
+    fn overrides(&self) -> Option<String> {
+        let (realm, kdc) = self.realm.as_ref().zip(self.kdc.as_ref())?;
+        let mut text = format!("[libdefaults]\ndefault_realm = {realm}\n[realms]\n{realm} = {{");
+        // Java separates hosts by colons. A number cannot be a host, so it is taken as a port.
+        for part in kdc.split([':', ' ']).filter(|part| !part.is_empty()) {
+            text.extend([if part.parse::<u16>().is_ok() { ":" } else { "\nkdc = " }, part]);
+        }
+        Some(text + "\n}*\n")
+    }
+}
+
+/// Returns the path of a file with this text, which lives as long as the process. The same text has
+/// the same path, so that settings can be applied again when there are threads.
+fn in_memory(text: String) -> Option<String> {
+    static FILES: Mutex<Vec<(String, File)>> = Mutex::new(Vec::new());
+    let path = |file: &File| format!("/proc/self/fd/{}", file.as_raw_fd());
+    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, file)) = files.iter().find(|(known, _)| *known == text) {
+        return Some(path(file));
+    }
+    // SAFETY: the name ends with a zero.
+    let descriptor = unsafe { libc::memfd_create(c"krb5.conf".as_ptr(), libc::MFD_CLOEXEC) };
+    // SAFETY: the descriptor is new, and nobody else owns it.
+    let mut file = (descriptor >= 0).then(|| unsafe { File::from_raw_fd(descriptor) })?;
+    file.write_all(text.as_bytes()).ok()?;
+    let named = path(&file);
+    files.push((text, file));
+    Some(named)
+}
