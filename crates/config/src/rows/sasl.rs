@@ -6,7 +6,8 @@ options! {
     title: "SASL and Kerberos",
     introduction: "SASL for clients. The JAAS file and `krb5.conf` also apply between servers.",
 
-    /// The JAAS file: users and passwords for DIGEST-MD5, or the keytab for Kerberos.
+    /// The JAAS file: users and passwords for DIGEST-MD5, or the keytab for Kerberos. Defaults to
+    /// `.java.login.config` in the user's home directory, if that exists.
     "java.security.auth.login.config" as JAAS_FILE: Option<PathBuf> => {
         place: BareProperty, kind: Path, protects: WhenSet,
         status: Supported(Set(|c, v| c.security.sasl.jaas_file = Some(jaas_path(v.text())))),
@@ -62,6 +63,18 @@ options! {
         status: Supported(ByKey),
     }
 
+    /// The default realm, in place of that of `krb5.conf`. It needs `java.security.krb5.kdc`.
+    "java.security.krb5.realm" as KRB5_REALM: Option<String> => {
+        place: BareProperty, kind: Text,
+        status: Supported(ByKey),
+    }
+
+    /// The KDCs of `java.security.krb5.realm`, separated by colons.
+    "java.security.krb5.kdc" as KRB5_KDC: Option<String> => {
+        place: BareProperty, kind: Text,
+        status: Supported(ByKey),
+    }
+
     /// The server refuses to start if `krb5.conf` has no default realm.
     "requireKerberosConfig" => {
         place: FileOrProperty, kind: Bool, default: "false",
@@ -69,7 +82,7 @@ options! {
     }
 
     /// Rules that map Kerberos principals to short names. A principal that matches no rule is
-    /// refused, unless this option is empty.
+    /// refused, unless this option is empty. Such a user of DIGEST-MD5 keeps its name.
     "security.auth_to_local" => {
         place: FileOrProperty, kind: Text, default: "DEFAULT",
         status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.rules))),

@@ -1,0 +1,68 @@
+//! Which alternative name of a certificate is its identity.
+
+use oxkeeper_java_text::pattern::Pattern;
+use oxkeeper_keystore::{AlternativeId, NameKind};
+
+use super::Loader;
+use crate::key::Key;
+use crate::rows;
+use crate::wishes::Wish;
+
+impl Loader {
+    /// Returns `None` if the subject is the identity, or if `problems` has a new one.
+    pub(super) fn certificate_id(&mut self) -> Option<AlternativeId> {
+        if self.get(rows::CERTIFICATE_ID_TYPE) != "SAN" {
+            self.warn_of_unused_names();
+            return None;
+        }
+        let number = self.get(rows::CERTIFICATE_ID_KIND);
+        let kind = NameKind::of_number(number);
+        if kind.is_none() {
+            self.problems.push(format!(
+                "{}: {}={number}: names of this kind have no form as text; allowed: \
+                 1, 2, 4, 6, 7, 8",
+                self.origin(rows::CERTIFICATE_ID_KIND),
+                rows::CERTIFICATE_ID_KIND.name
+            ));
+        }
+        let matching = self.pattern(rows::CERTIFICATE_ID_MATCH);
+        let extracting = self.pattern(rows::CERTIFICATE_ID_EXTRACT)?;
+        let group = usize::try_from(self.get(rows::CERTIFICATE_ID_GROUP)).unwrap_or(usize::MAX);
+        if group > extracting.groups() {
+            self.problems.push(format!(
+                "{}: {}={group}: {} has no such group; allowed: 0 to {}",
+                self.origin(rows::CERTIFICATE_ID_GROUP),
+                rows::CERTIFICATE_ID_GROUP.name,
+                rows::CERTIFICATE_ID_EXTRACT.name,
+                extracting.groups()
+            ));
+        }
+        Some(AlternativeId { kind: kind?, matching: matching?, extracting, group })
+    }
+
+    fn pattern(&mut self, key: Key<String>) -> Option<Pattern> {
+        let text = self.get(key);
+        let report = |error: &_| {
+            let problem = format!("{}: {}={text}: {error}", self.origin(key), key.name);
+            self.problems.push(problem);
+        };
+        Pattern::new(&text).inspect_err(report).ok()
+    }
+
+    /// Reports options that choose an alternative name while the subject is the identity.
+    fn warn_of_unused_names(&mut self) {
+        let option = rows::CERTIFICATE_ID_TYPE.name;
+        let mut names = [
+            rows::CERTIFICATE_ID_KIND.name,
+            rows::CERTIFICATE_ID_MATCH.name,
+            rows::CERTIFICATE_ID_EXTRACT.name,
+            rows::CERTIFICATE_ID_GROUP.name,
+        ]
+        .into_iter();
+        if let Some(name) = names.find(|name| self.values.contains_key(*name)) {
+            let place = self.origin_of(name).to_string();
+            self.warn(format!("{place}: {name} has no effect without {option}=SAN"));
+            self.wishes.push(Wish { option, place });
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The options that make an alternative name the identity of a certificate.
+
+use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::{ConfigError, Loaded};
+use oxkeeper_keystore::NameKind;
+
+fn load(options: &[&str]) -> Result<Loaded, ConfigError> {
+    let directory = tempfile::tempdir().unwrap();
+    let mut text = format!("dataDir={}\nsecureClientPort=2281\n", directory.path().display());
+    text.extend(options.iter().map(|option| format!("ssl.x509.clientCertId{option}\n")));
+    let file = directory.path().join("zoo.cfg");
+    std::fs::write(&file, text).unwrap();
+    let parsed = args::parse([file.display().to_string()], |_| None).unwrap();
+    let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
+    oxkeeper_config::load(&request)
+}
+
+#[test]
+fn the_type_alone_takes_the_only_uri() {
+    let security = load(&["Type=SAN"]).unwrap().config.security;
+    let choice = security.x509_alternative.unwrap();
+    assert_eq!((choice.kind, choice.group, security.dropped), (NameKind::Uri, 0, Vec::new()));
+}
+
+#[test]
+fn a_request_without_effect_is_reported() {
+    for options in [&["SanMatchRegex=^spiffe:"][..], &["Typ=SAN"]] {
+        let security = load(options).unwrap().config.security;
+        let dropped: Vec<_> = security.dropped.iter().map(|wish| wish.option).collect();
+        assert_eq!((security.x509_alternative, dropped), (None, vec!["ssl.x509.clientCertIdType"]));
+    }
+}
+
+#[test]
+fn a_choice_that_cannot_work_stops_the_start() {
+    for (option, expected) in [
+        ("Type=URI", "allowed: SDN, SAN"),
+        ("SanMatchType=0", "have no form as text"),
+        ("SanMatchType=URI", "clientCertIdSanMatchType=URI is wrong"),
+        ("SanMatchRegex=a(b", "`(b` is not closed"),
+        ("SanExtractMatcherGroupIndex=1", "has no such group; allowed: 0 to 0"),
+    ] {
+        let error = load(&["Type=SAN", option]).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
