@@ -4,19 +4,20 @@
 use crate::system::failure::Failure;
 use log::{info, warn};
 use oxkeeper_auth::{
-    Ensemble, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions,
-    SessionSecret,
+    Ensemble, Identity, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl,
+    SchemeOptions, SessionSecret,
 };
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, SaslOptions, ServerConfig};
-use oxkeeper_kerberos::Kerberos;
+use oxkeeper_java_text::system;
+use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
 use oxkeeper_sasl::{
-    ClientLogin, DigestAcceptor, GssAcceptor, JaasFile, Login, PrincipalRules, SaslScheme, Service,
-    Unmapped, Users, X509Scheme,
+    ClientLogin, DigestAcceptor, GssAcceptor, JaasFile, Login, PrincipalRules, SaslScheme, Section,
+    SectionError, Service, Unmapped, Users, X509Scheme,
 };
-use oxkeeper_tls::{Cause, OptionError};
+use oxkeeper_tls::{Cause, Certificate, OptionError};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The property that names the JAAS file.
@@ -32,11 +33,8 @@ const DEFAULT_SECTION: &str = "Server";
 /// A JAAS file, a keytab or a rule that cannot be used.
 pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<SchemeOptions, Failure> {
     let security = &config.security;
-    let login = read_login(config)?;
-    if matches!(login, Some(Login::Kerberos(_))) {
-        check_kerberos_file(config)?;
-    }
-    let scheme = Arc::new(sasl_scheme(&security.sasl, matches!(login, Some(Login::Kerberos(_))))?);
+    let login = find_login(config)?;
+    let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
     let mut proven: Vec<(&'static str, Arc<dyn ProvenScheme>)> = Vec::new();
     if security.providers.sasl {
         proven.push(("sasl", scheme.clone()));
@@ -54,7 +52,7 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
              section Server in -Djava.security.auth.login.config",
         ));
     }
-    let logins = login.map(|login| logins(login, &security.sasl, scheme)).transpose()?;
+    let logins = login.map(|login| logins(login, &security.sasl, scheme));
     let names = || Ensemble {
         observer: Some(Arc::new(NameChecks(Mutex::new(metrics.recorder())))),
         ..Ensemble::from_option(security.ensemble_names.as_deref())
@@ -116,7 +114,19 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
 
 /// Returns the scheme that makes identities of certificates.
 pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
-    X509Scheme { super_user: config.security.x509_super_user.clone() }
+    X509Scheme {
+        super_user: config.security.x509_super_user.clone(),
+        alternative: config.security.x509_alternative.clone(),
+    }
+}
+
+/// Returns the identities of a trusted certificate, or logs why it has none. Every port that
+/// authenticates by certificate asks here.
+pub(crate) fn identify(scheme: &X509Scheme, certificate: &Certificate) -> Option<Vec<Identity>> {
+    let report = |cause: &_| {
+        warn!("The certificate of {:?} gives no identity: {cause}", certificate.subject());
+    };
+    scheme.id(certificate).inspect_err(report).ok().map(|id| scheme.identities(&id))
 }
 
 /// Says which file an option names, why it cannot be read, and what to do.
@@ -129,21 +139,40 @@ fn unreadable(option: &str, path: &Path, error: &std::io::Error) -> String {
     .to_string()
 }
 
+/// Returns a system property: one that is given, or one that a JVM would set.
+fn property(config: &ServerConfig, name: &str) -> Option<String> {
+    config.raw.0.get(name).cloned().or_else(|| system::property(name))
+}
+
+/// Returns what the properties say about Kerberos.
+pub(crate) fn kerberos_settings(config: &ServerConfig) -> Settings {
+    Settings::of(&|name| property(config, name))
+}
+
+/// Returns the JAAS file that is named, or else Java's default file if it exists.
+pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
+    let (property, exists) =
+        (|name: &str| property(config, name), |path: &str| Path::new(path).exists());
+    let path = match &config.security.sasl.jaas_file {
+        Some(named) => JaasFile::locate(&named.to_string_lossy(), &property, &exists),
+        None => JaasFile::default_location(&property).filter(|path| exists(path))?,
+    };
+    Some(path.into())
+}
+
 /// Reads the JAAS file at this path, by which clients and other servers log in.
 ///
 /// # Errors
 /// The file cannot be read. The text shows no password.
 pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
-    let text = std::fs::read(path).map_err(|error| unreadable(JAAS_FILE, path, &error))?;
-    let property = |name: &str| {
-        let variable = match name {
-            "user.home" => std::env::var("HOME").ok(),
-            "user.name" => std::env::var("USER").ok(),
-            _ => None,
-        };
-        config.raw.0.get(name).cloned().or(variable)
-    };
-    JaasFile::parse(&String::from_utf8_lossy(&text), &property).map_err(|error| {
+    let bytes = std::fs::read(path).map_err(|error| {
+        if path.to_string_lossy().contains("://") || path.to_string_lossy().starts_with("jar:") {
+            format!("{JAAS_FILE}={}: only file: URLs are supported; name a file", path.display())
+        } else {
+            unreadable(JAAS_FILE, path, &error)
+        }
+    })?;
+    JaasFile::read(&bytes, &|name| property(config, name)).map_err(|error| {
         format!(
             "{JAAS_FILE}={}: {}; correct the file",
             path.display(),
@@ -156,20 +185,82 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
 /// takes a missing one for an empty one.
 ///
 /// # Errors
-/// It cannot be read.
+/// It cannot be read, and no properties name realm and KDC in its place.
 pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     const OPTION: &str = "java.security.krb5.conf";
     let Some(path) = config.raw.0.get(OPTION).map(Path::new) else { return Ok(()) };
-    std::fs::read(path).map(drop).map_err(|error| refusal(&unreadable(OPTION, path, &error)))
+    match std::fs::read(path) {
+        Err(error) if !kerberos_settings(config).name_realm() => {
+            Err(refusal(&unreadable(OPTION, path, &error)))
+        }
+        _ => Ok(()),
+    }
 }
 
-/// Returns how clients authenticate. As in Java, a file without the section `Server` is for others,
-/// such as the members' logins.
-fn read_login(config: &ServerConfig) -> Result<Option<Login>, Failure> {
-    let SaslOptions { jaas_file: Some(path), section, .. } = &config.security.sasl else {
-        return Ok(None);
-    };
-    // Java's words for whatever is wrong.
+/// How others log in to this server.
+pub(crate) enum Acceptor {
+    Digest(Arc<Users>),
+    Kerberos(oxkeeper_kerberos::Acceptor),
+}
+
+impl Acceptor {
+    pub(crate) fn open(config: &ServerConfig, login: &Login) -> Result<Self, KerberosError> {
+        Ok(match login {
+            Login::Digest(users) => Self::Digest(Arc::new(users.clone())),
+            Login::Kerberos(login) => Self::Kerberos(
+                Kerberos::load()?.acceptor(&kerberos_settings(config).complete(login))?,
+            ),
+        })
+    }
+}
+
+/// Opens the first login of a section that `open` can, and logs what has no effect. `place` begins
+/// each message.
+///
+/// # Errors
+/// No login can be opened. The message has the remarks, too, since a misspelled option may be the
+/// cause.
+pub(crate) fn open_section<T, E: fmt::Display>(
+    config: &ServerConfig,
+    mut section: Section,
+    place: &str,
+    open: impl Fn(&Login) -> Result<T, E>,
+) -> Result<T, Failure> {
+    let mut is_kerberos = false;
+    let opened = section.open(|login, _| {
+        is_kerberos = matches!(login, Login::Kerberos(_));
+        open(login)
+    });
+    if is_kerberos {
+        check_kerberos_file(config)?;
+        section.remarks.extend(kerberos_settings(config).remark());
+    }
+    let opened = opened.map_err(|error| {
+        let parts: Vec<String> =
+            [error.to_string()].into_iter().chain(section.remarks.drain(..)).collect();
+        Failure::unexpected(format!("{place}: {}", parts.join(". Besides, ")))
+    })?;
+    section.remarks.iter().for_each(|remark| warn!("{place}: {remark}"));
+    Ok(opened)
+}
+
+/// Returns how clients authenticate.
+fn find_login(config: &ServerConfig) -> Result<Option<Acceptor>, Failure> {
+    let Some(path) = jaas_file(config) else { return Ok(None) };
+    match read_login(config, &path) {
+        // Nobody has named the file, so it may be meant for other programs.
+        Err(failure) if config.security.sasl.jaas_file.is_none() => {
+            warn!("Clients cannot authenticate by SASL: {}", failure.message);
+            Ok(None)
+        }
+        login => login,
+    }
+}
+
+/// As in Java, a file without the section `Server` is for others, such as the members' logins.
+fn read_login(config: &ServerConfig, path: &Path) -> Result<Option<Acceptor>, Failure> {
+    let section = &config.security.sasl.section;
+    // Java's words for a file that it cannot read, too.
     let missing = |cause: String| {
         Failure::unexpected(format!(
             "No JAAS configuration section named '{section}' was found in '{}'. {cause}",
@@ -181,37 +272,29 @@ fn read_login(config: &ServerConfig) -> Result<Option<Login>, Failure> {
         info!("{} has no section Server: clients cannot authenticate by SASL", path.display());
         return Ok(None);
     }
-    jaas.login(section).map(Some).map_err(|error| missing(error.to_string()))
+    let logins = jaas.logins(section).map_err(|error| match error {
+        SectionError::Missing(_) => missing(error.to_string()),
+        _ => Failure::unexpected(format!("{JAAS_FILE}={}: {error}", path.display())),
+    })?;
+    let place = format!("{JAAS_FILE}={}, section {section}", path.display());
+    open_section(config, logins, &place, |login| Acceptor::open(config, login)).map(Some)
 }
 
-fn logins(
-    login: Login,
-    options: &SaslOptions,
-    scheme: Arc<SaslScheme>,
-) -> Result<Arc<dyn Logins>, Failure> {
+fn logins(login: Acceptor, options: &SaslOptions, scheme: Arc<SaslScheme>) -> Arc<dyn Logins> {
     match login {
-        Login::Digest(mut users) => {
+        Acceptor::Digest(mut users) => {
             if let Some(password) = &options.super_password {
-                users.set_super_password(password.reveal());
+                Arc::make_mut(&mut users).set_super_password(password.reveal());
             }
-            Ok(Arc::new(Passwords { users: Arc::new(users), scheme }))
+            Arc::new(Passwords { users, scheme })
         }
-        Login::Kerberos(login) => {
-            let acceptor =
-                Kerberos::load().and_then(|library| library.acceptor(&login)).map_err(|error| {
-                    let file = options.jaas_file.as_deref().unwrap_or(Path::new(""));
-                    Failure::unexpected(format!(
-                        "{JAAS_FILE}={}, section {}: {error}",
-                        file.display(),
-                        options.section
-                    ))
-                })?;
-            Ok(Arc::new(Tickets { acceptor, scheme }))
-        }
+        Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme }),
     }
 }
 
-fn sasl_scheme(options: &SaslOptions, uses_kerberos: bool) -> Result<SaslScheme, Failure> {
+fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslScheme, Failure> {
+    let options = &config.security.sasl;
+    let uses_kerberos = matches!(login, Some(Acceptor::Kerberos(_)));
     let realm = if uses_kerberos || options.requires_realm {
         match Kerberos::load().and_then(Kerberos::default_realm) {
             Ok(realm) => realm,
@@ -223,11 +306,14 @@ fn sasl_scheme(options: &SaslOptions, uses_kerberos: bool) -> Result<SaslScheme,
                 String::new()
             }
         }
+    } else if matches!(login, Some(Acceptor::Digest(users)) if users.have_realms()) {
+        kerberos_settings(config).default_realm().unwrap_or_default()
     } else {
         String::new()
     };
-    // Java takes whom the client wants to be taken for, which anybody could abuse.
-    let unmapped = Unmapped::with_rules(&options.rules);
+    // Where no rule applies, Java takes the authorization id, which a client chooses freely.
+    let unmapped =
+        if uses_kerberos { Unmapped::with_rules(&options.rules) } else { Unmapped::WholeName };
     if uses_kerberos && unmapped == Unmapped::WholeName {
         info!(
             "security.auth_to_local is empty: Kerberos clients are known by their whole principals"

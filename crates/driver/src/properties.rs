@@ -2,7 +2,7 @@
 //! the scripts, and a file.
 
 use oxkeeper_java_text::properties::{self, PropertiesError, trim};
-use oxkeeper_java_text::system_text;
+use oxkeeper_java_text::{saved, system, system_text};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -29,7 +29,7 @@ pub struct PropertiesFileError {
 pub enum PropertiesFileCause {
     /// It cannot be read.
     Io(io::Error),
-    /// It is saved as UTF-16.
+    /// It is in UTF-16 only in part, as after an append by PowerShell.
     Utf16,
     /// The entry that begins in this line has a malformed `\uXXXX`.
     MalformedEscape(usize),
@@ -41,7 +41,7 @@ impl fmt::Display for PropertiesFileError {
         match self.cause {
             PropertiesFileCause::Io(ref error) => f.write_str(&system_text(error)),
             PropertiesFileCause::Utf16 => f.write_str(
-                "the file is saved as UTF-16, in which no property is recognised; save it as UTF-8",
+                "a part of the file is in UTF-16 and a part is not; save all of it as UTF-8",
             ),
             PropertiesFileCause::MalformedEscape(line) => {
                 write!(f, "line {line}: {}", PropertiesError { line })
@@ -100,25 +100,35 @@ impl Properties {
         self.load_file(file).map_err(|error| error.to_string())
     }
 
-    /// Adds the properties of a file, such as that of the option `-client-configuration`.
+    /// Adds the properties of a file, such as that of the option `-client-configuration`. As in
+    /// Java it is in ISO-8859-1, unless it is in UTF-16 or begins with the byte order mark of
+    /// UTF-8.
     ///
     /// # Errors
     /// The file cannot be read, or is malformed.
     pub fn load_file(&mut self, file: impl AsRef<Path>) -> Result<(), PropertiesFileError> {
         let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
         let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
-        if properties::is_utf16(&bytes) {
+        let text = saved::decode(&bytes);
+        // Lines in another encoding than the file's beginning would be lost without a word. UTF-16
+        // read as bytes has zeros, and the name of a property shows bytes among UTF-16.
+        let is_mixed = properties::is_utf16(&bytes)
+            && (bytes.len() % 2 == 1 || bytes.windows(10).any(|part| part == b"zookeeper."));
+        if is_mixed || text.contains('\0') {
             return Err(failed(PropertiesFileCause::Utf16));
         }
-        // A byte order mark would become a part of the first name.
+        let entries = if saved::declares_encoding(&bytes) {
+            properties::parse_text(&text)
+        } else {
+            properties::parse(&bytes)
+        };
         let entries =
-            properties::parse(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))
-                .map_err(|error| failed(PropertiesFileCause::MalformedEscape(error.line)))?;
-        self.0.extend(
-            entries
-                .iter()
-                .map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned())),
-        );
+            entries.map_err(|error| failed(PropertiesFileCause::MalformedEscape(error.line)))?;
+        self.0.extend(entries.iter().map(|entry| {
+            // Files that were joined have a byte order mark before a later name.
+            let name = entry.key.trim_start_matches(properties::BYTE_ORDER_MARK);
+            (trim(name.trim_start_matches(saved::MARK)).to_owned(), trim(&entry.value).to_owned())
+        }));
         Ok(())
     }
 
@@ -144,6 +154,12 @@ impl Properties {
             .find(|(known, _)| known == name)
             .map(|(_, value)| value.as_str())
             .filter(|value| !value.is_empty())
+    }
+
+    /// Returns a property as `System.getProperty` would: also an empty one, and those of a JVM.
+    pub(crate) fn of_system(&self, name: &str) -> Option<String> {
+        let given = self.0.iter().rev().find(|(known, _)| known == name);
+        given.map(|(_, value)| value.clone()).or_else(|| system::property(name))
     }
 
     /// Returns whether a property is true, in any case of letters.

@@ -5,10 +5,12 @@ use crate::login::{Login, LoginError};
 use crate::properties::Properties;
 use oxkeeper_java_text::properties::trim;
 use oxkeeper_java_text::system_text;
+use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_sasl::{JaasError, JaasFile, SectionError};
 use oxkeeper_tls::{Context, Family, OptionError, Options, Reload, Session, Side};
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -181,24 +183,42 @@ impl Security {
             ));
         }
         if properties.is_true("zookeeper.sasl.client", true) {
-            security.read_login(properties)?;
+            security.find_login(properties)?;
         }
         Ok(security)
     }
 
-    fn read_login(&mut self, properties: &Properties) -> Result<(), SecurityError> {
+    /// Takes the login from the JAAS file that is named, or from Java's default file.
+    fn find_login(&mut self, properties: &Properties) -> Result<(), SecurityError> {
+        if let Some(path) = properties.get(JAAS_FILE) {
+            return self.read_login(properties, path);
+        }
+        let default = JaasFile::default_location(&|name| properties.of_system(name));
+        match (default.filter(|path| Path::new(path).exists()), properties.get(JAAS_SECTION)) {
+            (Some(path), Some(_)) => self.read_login(properties, &path),
+            // The file may be meant for other programs.
+            (Some(path), None) => {
+                if let Err(error) = self.read_login(properties, &path) {
+                    self.remarks.push(format!("{error}; connections are made without SASL"));
+                }
+                Ok(())
+            }
+            (None, Some(section)) => Err(SecurityError::NoFile(section.to_owned())),
+            (None, None) => Ok(()),
+        }
+    }
+
+    fn read_login(&mut self, properties: &Properties, path: &str) -> Result<(), SecurityError> {
         let section = properties.get(JAAS_SECTION);
-        let Some(path) = properties.get(JAAS_FILE) else {
-            return section
-                .map_or(Ok(()), |section| Err(SecurityError::NoFile(section.to_owned())));
-        };
-        let owned = || path.to_owned();
-        let text = std::fs::read(jaas_path(path))
-            .map_err(|error| SecurityError::File { path: owned(), cause: system_text(error) })?;
-        let file = JaasFile::parse(&String::from_utf8_lossy(&text), &|name| {
-            system_property(properties, name)
-        })
-        .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
+        let (owned, property) = (|| path.to_owned(), |name: &str| properties.of_system(name));
+        let bytes =
+            std::fs::read(JaasFile::locate(path, &property, &|path| Path::new(path).exists()))
+                .map_err(|error| SecurityError::File {
+                    path: owned(),
+                    cause: system_text(error),
+                })?;
+        let file = JaasFile::read(&bytes, &property)
+            .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
         if section.is_none() && file.section("Client").is_none() {
             // Servers and clients often share their flags, and then the file has a section for
             // servers only.
@@ -208,13 +228,17 @@ impl Security {
             ));
             return Ok(());
         }
-        let login = file
-            .login(section.unwrap_or("Client"))
+        let mut logins = file
+            .logins(section.unwrap_or("Client"))
             .map_err(|error| SecurityError::Section { path: owned(), error })?;
-        self.login = Some(Arc::new(
-            Login::new(&login, properties)
-                .map_err(|error| SecurityError::Login { path: owned(), error })?,
-        ));
+        let settings = Settings::of(&property);
+        let login = logins
+            .open(|login, has_next| open_login(login, has_next, &settings, properties))
+            .map_err(|error| SecurityError::Login { path: owned(), error })?;
+        self.remarks
+            .extend(logins.remarks.iter().map(|remark| format!("{JAAS_FILE}={path}: {remark}")));
+        self.remarks.extend(settings.remark().filter(|_| login.is_kerberos()));
+        self.login = Some(Arc::new(login));
         Ok(())
     }
 
@@ -280,21 +304,29 @@ impl Security {
     }
 }
 
-/// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other
-/// file counts.
-fn jaas_path(text: &str) -> &str {
-    let text = text.strip_prefix('=').unwrap_or(text);
-    text.strip_prefix("file://").or_else(|| text.strip_prefix("file:")).unwrap_or(text)
-}
-
-/// Java's system properties, as far as JAAS files use them.
-fn system_property(properties: &Properties, name: &str) -> Option<String> {
-    let variable = match name {
-        "user.home" => "HOME",
-        "user.name" => "USER",
-        "java.io.tmpdir" => return Some("/tmp".to_owned()),
-        "user.dir" => return std::env::current_dir().ok().map(|path| path.display().to_string()),
-        _ => return properties.get(name).map(str::to_owned),
-    };
-    properties.get(name).map(str::to_owned).or_else(|| std::env::var(variable).ok())
+/// Prepares a login. If a further module can take its place, its keys or its ticket must be there
+/// now.
+fn open_login(
+    login: &oxkeeper_sasl::Login,
+    has_next: bool,
+    settings: &Settings,
+    properties: &Properties,
+) -> Result<Login, LoginError> {
+    let oxkeeper_sasl::Login::Kerberos(login) = login else { return Login::new(login, properties) };
+    if !settings.apply() {
+        return Err(match properties.get("java.security.krb5.conf") {
+            Some(file) => LoginError::Configuration(file.to_owned()),
+            None => LoginError::Kerberos(KerberosError::Library(
+                "java.security.krb5.realm comes too late, since this process has threads; read the \
+                 properties before they start, or name the realm in krb5.conf"
+                    .to_owned(),
+            )),
+        });
+    }
+    let login = settings.complete(login);
+    if has_next {
+        let checked = Kerberos::load().and_then(|kerberos| kerberos.checked_initiator(&login));
+        checked.map_err(LoginError::Kerberos)?;
+    }
+    Login::new(&oxkeeper_sasl::Login::Kerberos(login), properties)
 }

@@ -1,17 +1,17 @@
 //! Logins between servers (`quorum.auth.*`): what the JAAS file says about them.
 
-use crate::sasl::{check_kerberos_file, read_jaas};
+use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
 use crate::system::failure::Failure;
 use log::info;
 use oxkeeper_config::ensemble::LoginOptions;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
-use oxkeeper_kerberos::Kerberos;
+use oxkeeper_kerberos::{Kerberos, KerberosError};
 use oxkeeper_sasl::{
-    DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, KerberosLogin, Login,
-    Members, QuorumAcceptor, QuorumInitiator, Service, Users,
+    DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, Login, Members,
+    QuorumAcceptor, QuorumInitiator, Service,
 };
+use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
 
 /// The host in a service principal that stands for that of the dialled server.
 const ANY_HOST: &str = "_HOST";
@@ -25,16 +25,45 @@ pub struct Logins {
     initiator: Option<Initiator>,
 }
 
-/// How others log in here.
-enum Acceptor {
-    Digest(Arc<Users>),
-    Kerberos(oxkeeper_kerberos::Acceptor),
-}
-
 /// How this server logs in elsewhere.
 enum Initiator {
     Digest { user: String, password: String },
-    Kerberos { login: oxkeeper_kerberos::Initiator, service: String, host: String },
+    Kerberos { login: oxkeeper_kerberos::Initiator, target: ServicePrincipal },
+}
+
+/// `quorum.auth.kerberos.servicePrincipal`: the name under which the other members accept logins.
+struct ServicePrincipal {
+    service: String,
+    host: String,
+    realm: Option<String>,
+}
+
+impl ServicePrincipal {
+    fn parse(text: &str) -> Option<Self> {
+        let (name, realm) = text.split_once('@').unzip();
+        let (service, host) = name.unwrap_or(text).split_once('/')?;
+        let is_simple = |part: &str| !part.contains(['/', '@']);
+        (!service.is_empty() && is_simple(host) && realm.is_none_or(is_simple)).then(|| Self {
+            service: service.to_owned(),
+            host: host.to_owned(),
+            realm: realm.map(str::to_owned),
+        })
+    }
+}
+
+/// Why this server cannot log in by a module.
+enum InitiatorError {
+    NoUser,
+    Kerberos(KerberosError),
+}
+
+impl fmt::Display for InitiatorError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoUser => f.write_str("the login module needs username and password; add both"),
+            Self::Kerberos(error) => error.fmt(f),
+        }
+    }
 }
 
 impl Logins {
@@ -47,21 +76,17 @@ impl Logins {
         if !options.enabled {
             return Ok(None);
         }
-        let path = config.security.sasl.jaas_file.as_deref().ok_or_else(|| {
+        let path = &jaas_file(config).ok_or_else(|| {
             Failure::unexpected(
                 "quorum.auth.enableSasl=true needs a JAAS file: name it with \
                  -Djava.security.auth.login.config=FILE in SERVER_JVMFLAGS"
                     .to_owned(),
             )
         })?;
-        let file = Sections { path, file: read_jaas(config, path).map_err(Failure::unexpected)? };
+        let file =
+            Sections { config, path, file: read_jaas(config, path).map_err(Failure::unexpected)? };
         let acceptor = file.acceptor(&options.server_section)?;
         let initiator = file.initiator(&options.learner_section, &options.service_principal)?;
-        if matches!(acceptor, Acceptor::Kerberos(_))
-            || matches!(initiator, Initiator::Kerberos { .. })
-        {
-            check_kerberos_file(config)?;
-        }
         if matches!(acceptor, Acceptor::Digest(_)) || matches!(initiator, Initiator::Digest { .. })
         {
             match config.raw.0.get("zookeeper.fips-mode") {
@@ -123,7 +148,7 @@ impl Logins {
     ///
     /// # Errors
     /// Kerberos has no credentials for this server.
-    pub fn dial(&self, host: &str) -> Result<Option<QuorumInitiator>, String> {
+    pub fn dial(&self, host: &str) -> Result<Option<QuorumInitiator>, KerberosError> {
         let initiator: Box<dyn oxkeeper_sasl::Initiator> = match &self.initiator {
             None => return Ok(None),
             Some(Initiator::Digest { user, password }) => Box::new(DigestInitiator::new(
@@ -133,12 +158,14 @@ impl Logins {
                 Some(user),
                 oxkeeper_tls::random(),
             )),
-            Some(Initiator::Kerberos { login, service, host: configured }) => {
+            Some(Initiator::Kerberos { login, target }) => {
+                let ServicePrincipal { service, host: configured, realm } = target;
                 let host =
                     if configured == ANY_HOST { host.to_lowercase() } else { configured.clone() };
-                Box::new(GssInitiator::new(
-                    login.context(service, &host).map_err(|error| error.to_string())?,
-                ))
+                Box::new(GssInitiator::new(match realm {
+                    Some(realm) => login.context_of(&format!("{service}/{host}@{realm}"))?,
+                    None => login.context(service, &host)?,
+                }))
             }
         };
         Ok(Some(QuorumInitiator::new(initiator)))
@@ -147,84 +174,53 @@ impl Logins {
 
 /// The JAAS file, for messages with its name.
 struct Sections<'a> {
+    config: &'a ServerConfig,
     path: &'a Path,
     file: JaasFile,
 }
 
 impl Sections<'_> {
-    fn failure(&self, section: &str, reason: impl std::fmt::Display) -> Failure {
-        Failure::unexpected(format!(
-            "{}, section {section}, for logins between servers: {reason}",
-            self.path.display()
-        ))
-    }
-
-    fn login(&self, section: &str) -> Result<Login, Failure> {
-        let failure = |error| {
-            Failure::unexpected(format!(
-                "{}, for logins between servers: {error}",
-                self.path.display()
-            ))
-        };
-        self.file.login(section).map_err(failure)
+    fn open<T, E: fmt::Display>(
+        &self,
+        section: &str,
+        open: impl Fn(&Login) -> Result<T, E>,
+    ) -> Result<T, Failure> {
+        let path = self.path.display();
+        let logins = self.file.logins(section).map_err(|error| {
+            Failure::unexpected(format!("{path}, for logins between servers: {error}"))
+        })?;
+        let place = format!("{path}, section {section}, for logins between servers");
+        open_section(self.config, logins, &place, open)
     }
 
     fn acceptor(&self, section: &str) -> Result<Acceptor, Failure> {
-        match self.login(section)? {
-            Login::Digest(users) => Ok(Acceptor::Digest(Arc::new(users))),
-            Login::Kerberos(login) => {
-                let acceptor = Kerberos::load().and_then(|kerberos| kerberos.acceptor(&login));
-                acceptor.map(Acceptor::Kerberos).map_err(|error| self.failure(section, error))
-            }
-        }
+        self.open(section, |login| Acceptor::open(self.config, login))
     }
 
     fn initiator(&self, section: &str, service_principal: &str) -> Result<Initiator, Failure> {
-        match self.login(section)? {
+        let initiator = self.open(section, |login| match login {
             Login::Digest(users) => {
-                let (user, password) = users.own().ok_or_else(|| {
-                    self.failure(section, "the login module needs username and password; add both")
-                })?;
-                Ok(Initiator::Digest { user: user.to_owned(), password: password.to_owned() })
+                let (user, password) = users.own().ok_or(InitiatorError::NoUser)?;
+                Ok(Some(Initiator::Digest { user: user.to_owned(), password: password.to_owned() }))
             }
             Login::Kerberos(login) => {
-                let parts = service_principal
-                    .split_once('/')
-                    .filter(|(service, host)| !service.is_empty() && !host.contains(['/', '@']));
-                let Some((service, host)) = parts else {
-                    let message = format!(
-                        "quorum.auth.kerberos.servicePrincipal={service_principal} is wrong; \
-                         allowed: service/host, or service/{ANY_HOST} for the host of each member"
-                    );
-                    return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
+                let Some(target) = ServicePrincipal::parse(service_principal) else {
+                    return Ok(None);
                 };
-                let login = open_initiator(&login).map_err(|error| self.failure(section, error))?;
-                Ok(Initiator::Kerberos {
-                    login,
-                    service: service.to_owned(),
-                    host: host.to_owned(),
-                })
+                let login = kerberos_settings(self.config).complete(login);
+                Kerberos::load()
+                    .and_then(|kerberos| kerberos.checked_initiator(&login))
+                    .map(|login| Some(Initiator::Kerberos { login, target }))
+                    .map_err(InitiatorError::Kerberos)
             }
-        }
-    }
-}
-
-/// Prepares for logging in to others, and looks for the keys or the ticket that this takes. The
-/// library itself would miss them only when the first server is dialled. No KDC is asked, so
-/// members may start before it.
-fn open_initiator(login: &KerberosLogin) -> Result<oxkeeper_kerberos::Initiator, String> {
-    let kerberos = Kerberos::load().map_err(|error| error.to_string())?;
-    let initiator = kerberos.initiator(login).map_err(|error| error.to_string())?;
-    if login.keytab.is_some() {
-        kerberos.acceptor(login).map_err(|error| error.to_string())?;
-    } else {
-        initiator.context_of("any/host").map_err(|error| {
-            let cache = login
-                .ticket_cache
-                .as_ref()
-                .map_or_else(String::new, |cache| format!("ticketCache={cache}: "));
-            format!("{cache}{error}; get a ticket with kinit, or use a keytab")
         })?;
+        initiator.ok_or_else(|| Failure {
+            exit_code: EXIT_INVALID_INVOCATION,
+            message: format!(
+                "quorum.auth.kerberos.servicePrincipal={service_principal} is wrong; allowed: \
+                 service/host, or service/{ANY_HOST} for the host of each member, with or without \
+                 @REALM"
+            ),
+        })
     }
-    Ok(initiator)
 }
