@@ -64,7 +64,10 @@ impl Pattern {
     pub fn new(source: &str) -> Result<Self, PatternError> {
         let (translated, names) = translation::translate(source)?;
         let compile = |text: &str| {
-            let built = RegexBuilder::new(text).backtrack_limit(MOST_BACKTRACKS).build();
+            let built = RegexBuilder::new(text)
+                .backtrack_limit(MOST_BACKTRACKS)
+                .backref_fold(Some(|c| c.to_ascii_lowercase()))
+                .build();
             built.map_err(|_| PatternError::Unsupported(source.to_owned()))
         };
         Ok(Self {

@@ -15,6 +15,9 @@ fn expressions_mean_what_they_mean_in_java() {
         (r"[\p{Alpha}&&[^b]]", "abc", "x", "xbx"),
         ("a*+a", "aa", "x", "aa"),
         (r"(?<=a)(?<c>.)\k<c>", "abbcc", "${c}$10", "abb0cc"),
+        (r"(?i)(.)\1", "aA\u{e4}\u{c4}", "x", "x\u{e4}\u{c4}"),
+        (r"\R{2}", "\r\n", "x", "\r\n"),
+        (r"\R\n", "\r\n", "x", "x"),
         (r"\<", "<a", "x", "xa"),
     ] {
         let replaced = Pattern::new(source).unwrap().replace(text, to, true);

@@ -276,8 +276,11 @@ impl Parser<'_> {
 
     /// Lets the engine ignore case if all of Unicode is meant. [`Self::range`] does it for ASCII.
     fn folded(&self, atom: String) -> String {
-        let is_folded = self.has('i') && (self.has('u') || self.has('U'));
-        if is_folded { format!("(?i:{atom})") } else { atom }
+        if self.folds_unicode() { format!("(?i:{atom})") } else { atom }
+    }
+
+    fn folds_unicode(&self) -> bool {
+        self.has('i') && (self.has('u') || self.has('U'))
     }
 
     fn literal(&self, c: char) -> String {
@@ -347,7 +350,9 @@ impl Parser<'_> {
     /// Reads what follows a backslash outside of brackets.
     fn escaped_atom(&mut self, from: usize) -> Translated {
         let group = if self.skip("R") {
-            return Ok(format!(r"(?:\r\n|[{VERTICAL}])"));
+            // Where it is repeated, Java never splits CR LF.
+            let kind = if matches!(self.peek(), Some('*' | '+' | '?' | '{')) { '>' } else { ':' };
+            return Ok(format!(r"(?{kind}\r\n|[{VERTICAL}])"));
         } else if ["G", "X", "b{g}"].into_iter().any(|name| self.skip(name)) {
             return Err(self.unsupported(from));
         } else if self.skip("k<") {
@@ -370,7 +375,8 @@ impl Parser<'_> {
                 Escape::Class(class) => class,
             });
         };
-        if group > self.names.len() {
+        // The engine has one way to ignore case in all references, and that is ASCII's.
+        if group > self.names.len() || self.folds_unicode() {
             return Err(self.unsupported(from));
         }
         Ok(format!(r"(?{}:\{group})", if self.has('i') { "i" } else { "" }))
