@@ -4,6 +4,7 @@
 use crate::der::{self, Reader};
 use crate::pbe::{self, Failure, Password};
 use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
+use oxkeeper_proto::java_string;
 
 const CERTIFICATE: u32 = 0;
 const PRIVATE_KEY: u32 = 1;
@@ -42,7 +43,7 @@ fn open(bytes: &[u8], password: &str) -> Result<Found, Failure> {
 
 fn read_entry(mut entry: Reader<'_>, password: &str, found: &mut Found) -> Result<(), Failure> {
     let kind = entry.number()?;
-    let alias = String::from_utf8_lossy(entry.expect(der::UTF8_STRING)?).into_owned();
+    let alias = java_string::decode(entry.expect(der::UTF8_STRING)?).into_owned();
     // Two dates.
     (0..2).try_for_each(|_| entry.next().map(drop))?;
     let value = entry.octets()?;

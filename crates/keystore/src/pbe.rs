@@ -102,13 +102,16 @@ fn wide(text: &str) -> Vec<u8> {
     text.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect()
 }
 
+/// [`pkcs12_key`] with one hash function.
+type Pkcs12Key = fn(u8, &[u8], &[u8], u32, usize) -> Vec<u8>;
+
 /// A hash function, with what is built on it.
 struct Hash {
     /// The object identifiers of the function and of its HMAC.
     names: [&'static str; 2],
     length: fn() -> usize,
     pbkdf2: fn(&[u8], &[u8], u32, usize) -> Vec<u8>,
-    pkcs12_key: fn(u8, &[u8], &[u8], u32, usize) -> Vec<u8>,
+    pkcs12_key: Pkcs12Key,
     is_signed: fn(&[u8], &[u8], &[u8]) -> bool,
 }
 

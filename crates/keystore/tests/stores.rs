@@ -184,7 +184,7 @@ fn pem_files_are_read_however_they_are_saved() {
         utf16(text, u16::to_be_bytes),
         [&bytes[..key], &utf16(&text[key..], u16::to_le_bytes)].concat(),
     ] {
-        assert_eq!(open((name, &saved), ""), expected, "{}", String::from_utf8_lossy(&saved));
+        assert_eq!(open((name, &saved), ""), expected, "{}", saved.escape_ascii());
     }
     let reversed = [&bytes[authority..], &bytes[..authority]].concat();
     assert_eq!(open((name, &reversed), "").keys, expected.keys);

@@ -2,6 +2,7 @@
 //! their grammar, that of the JDK's `ConfigFile`; `section` says what the modules mean.
 
 use oxkeeper_java_text::saved;
+use oxkeeper_proto::java_string;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -237,7 +238,7 @@ fn percent_decoded(text: &str) -> String {
             None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
         }
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    java_string::decode(&bytes).into_owned()
 }
 
 /// A word of the file, as Java's `StreamTokenizer` finds them.
