@@ -1,0 +1,38 @@
+//! One JVM that answers for all tests of this file: `Readers.java`.
+
+use oxkeeper_compat_tests::subject::{Subject, class_path};
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::{LazyLock, Mutex};
+
+/// It ends with its input, which is when this process ends.
+static JAVA: LazyLock<Mutex<Child>> = LazyLock::new(|| {
+    let mut command = Command::new("java");
+    command
+        .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dknown=yes", "-Dempty="])
+        .arg("--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED")
+        .args(["-cp", &class_path(Subject::Java39)])
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/readers/Readers.java"));
+    Mutex::new(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java"))
+});
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns Java's answer, or its exception.
+pub fn ask(request: &[&str]) -> Result<Vec<String>, String> {
+    let mut java = JAVA.lock().expect("a JVM that answers");
+    let fields: Vec<String> = request.iter().map(|field| hex(field.as_bytes())).collect();
+    writeln!(java.stdin.as_mut().expect("piped"), "{}", fields.join(",")).expect("a request");
+    // Other lines are Java's log, and nothing follows an answer.
+    let mut lines =
+        BufReader::new(java.stdout.as_mut().expect("piped")).lines().map_while(Result::ok);
+    let line = lines.find(|line| line.starts_with('=')).expect("an answer");
+    let text = |field: &str| {
+        let byte = |at| u8::from_str_radix(&field[at..at + 2], 16).expect("hexadecimal");
+        String::from_utf8((0..field.len()).step_by(2).map(byte).collect()).expect("UTF-8")
+    };
+    let mut answer: Vec<String> = line[1..].split(',').map(text).collect();
+    if answer[0] == "refused" { Err(answer.remove(1)) } else { Ok(answer) }
+}
