@@ -6,7 +6,9 @@
 mod replies;
 mod security;
 
-pub use security::{certificate, digest_login, jaas, kerberos_token, key_store, quorum_login, tls};
+pub use security::{
+    certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules, tls,
+};
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_config as config;

@@ -1,12 +1,14 @@
 //! Decoders of what strangers send before they have logged in, and of the files behind logins.
 
 use crate::within;
-use oxkeeper_kerberos::Kerberos;
-use oxkeeper_keystore::{Certificate, is_name};
+use hmac::{Hmac, Mac};
+use oxkeeper_java_text::pattern::Pattern;
+use oxkeeper_kerberos::{Kerberos, Profile};
+use oxkeeper_keystore::{AlternativeId, Certificate, NameKind, is_name};
 use oxkeeper_sasl::{
     Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiative, Initiator, JaasFile,
-    KerberosLogin, Login, Members, Progress, QuorumAcceptor, QuorumInitiator, Refusal, Service,
-    Users, Verdict,
+    KerberosLogin, Login, Members, PrincipalRules, Progress, QuorumAcceptor, QuorumInitiator,
+    Refusal, Service, Unmapped, Users, Verdict,
 };
 use oxkeeper_tls::{Context, Family, FirstBytes, Options, Phase, PortMode, Side, first_bytes};
 use sha1::{Digest, Sha1};
@@ -56,10 +58,7 @@ pub fn tls(bytes: &[u8]) {
 /// A JAAS file. What was read is written in a plain form, and must mean the same.
 pub fn jaas(bytes: &[u8]) {
     let property = |name: &str| (name.len() < 4).then(|| "value".to_owned());
-    let text = String::from_utf8_lossy(bytes);
-    let Ok(file) = within(text.as_bytes(), 64, |_| JaasFile::parse(&text, &property)) else {
-        return;
-    };
+    let Ok(file) = within(bytes, 192, |bytes| JaasFile::read(bytes, &property)) else { return };
     for section in ["Server", "Client", "QuorumServer", "QuorumLearner", ""] {
         let Some(modules) = file.section(section) else { continue };
         let mut written = format!("{} {{\n", quoted(section));
@@ -92,12 +91,36 @@ fn quoted(text: &str) -> String {
     format!("\"{escaped}\"")
 }
 
-/// A JKS store with the right checksum, or a PEM store. PKCS12 is left out, since its keys take
-/// long to derive on purpose.
+/// Rules of `security.auth_to_local`. The input is also tried as one expression, and as its own
+/// text and replacement. Quoted, it must match itself.
+pub fn rules(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    if let Ok(rules) = PrincipalRules::parse(&text, "R", Unmapped::Refused) {
+        let _ = (rules.id("alice@R"), rules.id("zk/host.example@OTHER"));
+    }
+    if let Ok(pattern) = Pattern::new(&text) {
+        let _ = (pattern.matches(&text), pattern.replace(&text, &text, true));
+    }
+    if !text.contains(r"\E") {
+        let quoted = Pattern::new(&format!(r"\Q{text}\E")).expect("a quotation");
+        assert_eq!(quoted.matches(&text), Ok(true));
+    }
+}
+
+/// A `krb5.conf`, without the files that it includes.
+pub fn krb5_conf(bytes: &[u8]) {
+    let profile = within(bytes, 128, Profile::parse);
+    let _ = profile.library_default("default_realm");
+    assert!(profile.rewritten().is_none_or(|text| !text.contains('\r')));
+}
+
+/// A store of any format. JKS, JCEKS and BCFKS get the right checksum, so that their entries are
+/// read. Memory is measured only for JKS and PEM, whose structures are not copied from layer to
+/// layer.
 pub fn key_store(bytes: &[u8]) {
     const PASSWORD: &str = "changeit";
     let mut store = bytes.to_vec();
-    if bytes.starts_with(&[0xfe, 0xed, 0xfe, 0xed])
+    if (bytes.starts_with(&[0xfe, 0xed, 0xfe, 0xed]) || bytes.starts_with(&[0xce; 4]))
         && let Some((signed, checksum)) = store.split_last_chunk_mut::<20>()
     {
         let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -108,17 +131,36 @@ pub fn key_store(bytes: &[u8]) {
             .finalize()
             .into();
         let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, PASSWORD, None));
-    } else if bytes.first() != Some(&0x30) {
+    } else if bytes.first() == Some(&0x30) {
+        let _ = oxkeeper_keystore::read(&store, PASSWORD, None);
+        let _ = oxkeeper_keystore::read(&as_bcfks(&store), "", None);
+    } else {
         let _ = within(&store, 32, |store| oxkeeper_keystore::read(store, "", None));
     }
 }
 
+fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    [&[tag, 0x83], &(body.len() as u32).to_be_bytes()[1..], &body[..]].concat()
+}
+
+/// Puts the right MAC for the empty password under the content of a BCFKS store. Its key is one
+/// block of PBKDF2 with SHA-1, one iteration and no salt.
+fn as_bcfks(content: &[u8]) -> Vec<u8> {
+    const PBKDF2: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0c";
+    const HMAC_SHA1: &[u8] = b"\x06\x08\x2a\x86\x48\x86\xf7\x0d\x02\x07";
+    let mac = |key: &[u8], data: &[u8]| {
+        let keyed = Hmac::<Sha1>::new_from_slice(key).expect("any length");
+        keyed.chain_update(data).finalize().into_bytes().to_vec()
+    };
+    let purpose: Vec<u8> = "INTEGRITY_CHECK\0".encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let derivation = element(0x30, &[PBKDF2, &element(0x30, &[&[4, 0, 2, 1, 1, 2, 1, 20]])]);
+    let value = element(4, &[&mac(&mac(&purpose, &[0, 0, 0, 1]), content)]);
+    element(0x30, &[content, &element(0x30, &[&element(0x30, &[HMAC_SHA1]), &derivation, &value])])
+}
+
 /// A certificate that a peer shows, and one whose subject is the input.
 pub fn certificate(bytes: &[u8]) {
-    let element = |tag: u8, parts: &[&[u8]]| {
-        let body = parts.concat();
-        [&[tag, 0x83], &(body.len() as u32).to_be_bytes()[1..], &body[..]].concat()
-    };
     let (time, empty) = (element(23, &[b"260101000000Z"]), element(0x30, &[]));
     let dates = element(0x30, &[&time, &time]);
     let named =
@@ -133,6 +175,12 @@ pub fn certificate(bytes: &[u8]) {
             subject.contains("\\\r") || is_name(&subject),
             "no ACL could have the id {subject:?}"
         );
+        static ANY: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(".*").expect("a pattern"));
+        for kind in (0..=8).filter_map(NameKind::of_number) {
+            let choice =
+                AlternativeId { kind, matching: ANY.clone(), extracting: ANY.clone(), group: 0 };
+            assert_ne!(choice.of(&certificate).as_deref(), Ok(""));
+        }
         let _ = (certificate.names_host("localhost"), certificate.names_host("127.0.0.1"));
     }
     let _ = is_name(&String::from_utf8_lossy(bytes));

@@ -33,6 +33,8 @@ const TARGETS: &[(&str, u32, &[&str])] = &[
     ("election", 4096, &["crates/zab/tests/vectors"]),
     ("tls", 2048, &[]),
     ("jaas", 2048, &[]),
+    ("rules", 128, &[]),
+    ("krb5_conf", 1024, &[]),
     ("key_store", 4096, &["crates/keystore/tests/stores"]),
     ("certificate", 2048, &[]),
     ("digest_login", 1024, &[]),
