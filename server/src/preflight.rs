@@ -222,12 +222,12 @@ impl Ports {
 /// Passes the configuration of Kerberos that `-D` names on to the system's library, which is
 /// possible as long as there is one thread.
 pub(crate) fn use_kerberos_configuration(request: &Request) {
-    if let Some(file) = request.kerberos_configuration()
-        && !oxkeeper_kerberos::set_configuration(file.as_ref())
+    if !oxkeeper_kerberos::Settings::of(&|name| request.kerberos_property(name).map(str::to_owned))
+        .apply()
     {
         eprintln!(
-            "oxkeeper: java.security.krb5.conf={file} cannot be passed on; set the environment \
-             variable KRB5_CONFIG"
+            "oxkeeper: the properties java.security.krb5.* cannot be passed on; set the \
+             environment variable KRB5_CONFIG"
         );
     }
 }

@@ -324,7 +324,7 @@ fn what_is_missing_for_the_protection_stops_the_start() {
         (format!("{digest} user_a='pLanTed';"), "expected [option value]"),
         (
             format!("{digest} user_a=\"pLanTed\" passwort=\"pLanTed\";"),
-            "line 1, section QuorumServer: the login module \
+            "line 1, section QuorumLearner: the login module \
              org.apache.zookeeper.server.auth.DigestLoginModule has no such option",
         ),
         (format!("{kerberos} keytab=\"/k\";"), "has no option \"keytab\"; remove or correct it"),

@@ -178,11 +178,12 @@ impl Request {
         self.definition(&format!("zookeeper.{}", rows::ROOT_LOGGER.name))
     }
 
-    /// Returns the value of `-Djava.security.krb5.conf`. It becomes an environment variable, which
-    /// only a process with one thread may set.
+    /// Returns the value of one of the options `-Djava.security.krb5.*`. They become an environment
+    /// variable, which only a process with one thread may set.
     #[must_use]
-    pub fn kerberos_configuration(&self) -> Option<&str> {
-        self.definition(rows::KRB5_CONF.name)
+    pub fn kerberos_property(&self, name: &str) -> Option<&str> {
+        let names = [rows::KRB5_CONF.name, rows::KRB5_REALM.name, rows::KRB5_KDC.name];
+        self.definition(name).filter(|_| names.contains(&name))
     }
 
     fn definition(&self, key: &str) -> Option<&str> {

@@ -6,6 +6,7 @@
 //! in which [`Loader::build`] finds them.
 
 mod addresses;
+mod certificate_ids;
 mod limits;
 mod members;
 mod operator;

@@ -358,6 +358,8 @@ pub struct SecurityOptions {
     pub most_handshakes: Option<u32>,
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
+    /// ssl.x509.clientCertId*; `None`: the subject of a certificate is its identity.
+    pub x509_alternative: Option<oxkeeper_keystore::AlternativeId>,
     /// authProvider.*.
     pub providers: AuthProviders,
     /// ensembleAuthName.

@@ -53,6 +53,7 @@ macro_rules! options {
 
 mod access;
 mod admin;
+mod certificate_ids;
 mod client_tls;
 mod clients;
 mod common;
@@ -68,6 +69,7 @@ mod storage;
 
 pub(crate) use access::*;
 pub(crate) use admin::*;
+pub(crate) use certificate_ids::*;
 pub(crate) use client_tls::*;
 pub(crate) use clients::*;
 pub(crate) use common::*;
@@ -111,6 +113,7 @@ pub(crate) static SUBJECTS: &[Subject] = &[
     access::SUBJECT,
     sasl::SUBJECT,
     client_tls::SUBJECT,
+    certificate_ids::SUBJECT,
     quorum_security::SUBJECT,
     admin::SUBJECT,
     metrics::SUBJECT,

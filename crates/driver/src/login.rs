@@ -90,11 +90,6 @@ impl Login {
                 Mechanism::Digest { user: user.to_owned(), password: password.to_owned() }
             }
             oxkeeper_sasl::Login::Kerberos(login) => {
-                if let Some(file) = properties.get("java.security.krb5.conf")
-                    && !oxkeeper_kerberos::set_configuration(file.as_ref())
-                {
-                    return Err(LoginError::Configuration(file.to_owned()));
-                }
                 let tickets = Kerberos::load()
                     .and_then(|kerberos| kerberos.initiator(login))
                     .map_err(LoginError::Kerberos)?;

@@ -367,9 +367,11 @@ fn protection_that_is_asked_for_is_not_dropped() {
     let file = &temporary("");
     let text = "\u{feff}zookeeper.client.secure=true\r\n";
     let mut properties = Properties::default();
-    std::fs::write(file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
-        .unwrap();
-    assert!(properties.load_file(file).unwrap_err().to_string().contains("UTF-16"));
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for mixed in [[b"a=b\n", &utf16[..]].concat(), [&utf16[..], b"zookeeper.a=b\n"].concat()] {
+        std::fs::write(file, mixed).unwrap();
+        assert!(properties.load_file(file).unwrap_err().to_string().contains("UTF-16"));
+    }
     std::fs::write(file, text).unwrap();
     properties.load_file(file).unwrap();
     assert!(properties.is_true("zookeeper.client.secure", false));

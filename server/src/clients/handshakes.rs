@@ -366,14 +366,13 @@ impl Handshaker {
             }
         };
         stream.deregister(self.poll.registry()).map_err(|error| error.to_string())?;
-        let identities = match session.peer() {
-            Some(certificate) => {
-                let subject = certificate.subject();
-                info!("Authenticated Id '{subject}' for Scheme 'x509'");
-                self.x509.identities(&subject)
-            }
-            None => Vec::new(),
-        };
+        let identities = session
+            .peer()
+            .and_then(|peer| crate::sasl::identify(&self.x509, &peer))
+            .unwrap_or_default();
+        if let Some(identity) = identities.last() {
+            info!("Authenticated Id '{}' for Scheme 'x509'", identity.id);
+        }
         let established = session.into_records().map_err(|error| error.to_string())?;
         let stream = stream.protect(
             Box::new(established.records.by_frames()),

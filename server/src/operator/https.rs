@@ -6,7 +6,6 @@ use log::warn;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
 use oxkeeper_monitor::admin::http::TlsPort;
-use oxkeeper_sasl::X509Scheme;
 
 /// Returns what the AdminServer's port takes besides plain connections. Its stores are those of the
 /// links between servers, as in Java.
@@ -66,8 +65,7 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
         );
         return None;
     }
-    let super_user = config.raw.0.get("zookeeper.X509AuthenticationProvider.superUser").cloned();
-    Some(X509Scheme { super_user }.identities(&certificate.subject()))
+    crate::sasl::identify(&crate::sasl::x509_scheme(config), certificate)
 }
 
 /// Returns whether the AdminServer has the trust store of the port for clients.

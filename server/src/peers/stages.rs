@@ -259,7 +259,8 @@ impl Stages {
         host: &str,
         mut unsent: Vec<u8>,
     ) -> Result<(), String> {
-        let login = logins.map_or(Ok(None), |logins| logins.dial(host));
+        let login =
+            logins.map_or(Ok(None), |logins| logins.dial(host).map_err(|error| error.to_string()));
         self.is_login_refused = login.is_err();
         let Some(mut login) = login? else { return self.send(&mut unsent) };
         loop {

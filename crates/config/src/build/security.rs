@@ -18,6 +18,7 @@ impl Loader {
             .filter_map(|(_, value)| value.some_text())
             .collect();
         config.ensemble_names = self.get(rows::ENSEMBLE_AUTH_NAME).map(|names| names.join(","));
+        config.x509_alternative = self.certificate_id();
         config.providers = self.auth_providers();
         if config.takes_tls_clients() {
             let name = self.get(rows::TLS_AUTH_PROVIDER);
