@@ -10,6 +10,8 @@ mod certificate_ids;
 mod limits;
 mod members;
 mod operator;
+mod outline;
+mod paths;
 mod protection;
 mod security;
 mod sources;
@@ -30,9 +32,10 @@ use crate::value::Value;
 use crate::wishes::Wish;
 use crate::{
     ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties,
-    EnsembleConfig, Loaded, Notice, Secret, ServerConfig, rows,
+    EnsembleConfig, Loaded, Notice, Secret, ServerConfig, legible, rows,
 };
 
+pub use outline::{ClientPort, Outline, PortSource};
 pub(crate) use sources::is_quorum_key;
 
 /// Reads the configuration that a command line asks for. It reads files and resolves host names,
@@ -44,7 +47,19 @@ pub fn load(request: &Request) -> Result<Loaded, ConfigError> {
     let mut loader = Loader { notices: request.notices.clone(), ..Loader::default() };
     if let Source::File(path) = &request.source {
         loader.file.clone_from(path);
+        loader.verbatim.push(path.display().to_string());
     }
+    let config = read(&mut loader, request);
+    let legible = |message: &str| legible::message(message, &loader.verbatim);
+    let notices = loader.notices.iter();
+    let notices = notices.map(|notice| Notice { message: legible(&notice.message), ..*notice });
+    match config {
+        Ok(config) => Ok(Loaded { config, notices: notices.collect() }),
+        Err(error) => Err(ConfigError { message: legible(&error.message), ..error }),
+    }
+}
+
+fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigError> {
     let mut config_file = None;
     let mut initial_config = None;
     loader.add_definitions(request);
@@ -73,11 +88,11 @@ pub fn load(request: &Request) -> Result<Loaded, ConfigError> {
         Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {
             None => {
                 config.security.dropped = loader.dropped_wishes(request, &config);
-                Ok(Loaded { config, notices: loader.notices })
+                Ok(config)
             }
             Some(message) => refuse(EXIT_UNEXPECTED_ERROR, vec![message]),
         },
-        _ => refuse(EXIT_INVALID_INVOCATION, loader.problems),
+        _ => refuse(EXIT_INVALID_INVOCATION, std::mem::take(&mut loader.problems)),
     }
 }
 
@@ -140,6 +155,8 @@ struct Loader {
     wanted_protections: Vec<(String, String)>,
     /// The protection that zoo.cfg and the `-D` words ask for, also by keys without effect.
     wishes: Vec<Wish>,
+    /// Paths that messages show as they are, even if they look like misread UTF-8.
+    verbatim: Vec<String>,
     notices: Vec<Notice>,
     problems: Vec<String>,
 }

@@ -7,7 +7,8 @@
 //! | [`table`], [`value`] | all options, and the kinds of their values |
 //! | `rows`, `key` | the definition of each option, and the constants by which code names it |
 //! | `manual` | renders `docs/configuration.md` |
-//! | `build` | reads and checks the values: [`load`] |
+//! | `build` | reads and checks the values: [`load`]; [`Outline`] for scripts and tools |
+//! | `legible` | shows text of zoo.cfg that is not ASCII in messages |
 //! | `components` | the options of other crates, made from the configuration |
 //! | [`ensemble`], `operator` | the options of members, and those for operators |
 //! | `secrets` | what is shown as `***` |
@@ -29,6 +30,7 @@ pub mod ensemble;
 pub mod environment;
 pub mod four_letter;
 mod key;
+mod legible;
 mod manual;
 mod operator;
 mod rows;
@@ -43,7 +45,7 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-pub use build::load;
+pub use build::{ClientPort, Outline, PortSource, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
 pub use secrets::{is_secret, shown, shown_key};

@@ -56,7 +56,11 @@ Mistakes are handled as follows:
 - A value that Java silently reads as something else is read the same way, with a warning. For
   example, `skipACL=true` means `no`, because only `yes` enables it.
 - A space and `# a comment` after a number or a boolean is dropped with a warning; Java refuses it.
-  After a path it is dropped if only the path without it exists.
+  After a path it is dropped if only the path without it exists, or if only that directory has
+  `version-2` or `myid` in it. If both have, the path with the comment counts, as in Java, and a
+  warning names the other one.
+- A path that is not ASCII is read as ISO-8859-1, as in Java. It is read as UTF-8 if only that
+  directory has `version-2` or `myid` in it. Both cause a warning: write such paths with `\\uXXXX`.
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 

@@ -1,11 +1,8 @@
 //! Parses the text of each setting by its row, and applies the setters.
 
-use std::path::Path;
-
 use log::Level;
-use oxkeeper_java_text::properties;
 
-use super::{Loader, Origin, Setting};
+use super::{Loader, Setting};
 use crate::table::{self, OptionRow, Place, Protects, Reader, Status};
 use crate::value::{self, Kind, Value};
 use crate::{MemberOptions, Notice, ServerConfig, rows, shown};
@@ -47,38 +44,18 @@ impl Loader {
                 }
             };
         }
-        let head = value::before_comment(text);
-        let mut effective = text.as_str();
-        if row.kind == Kind::Path {
-            match head {
-                Some(head)
-                    if !head.is_empty()
-                        && !Path::new(effective).exists()
-                        && Path::new(head).exists() =>
-                {
-                    effective = head;
-                }
-                Some(_) if !Path::new(effective).exists() => self.warn(format!(
-                    "{origin}: {name}={effective}: a comment cannot stand behind a value; this is \
-                     a path with # in it"
-                )),
-                _ => {}
-            }
-        } else if let (Some(head), true) = (head, row.kind.tail_is_comment()) {
-            effective = head;
-        }
-        if effective.len() < text.len() {
+        let path = (row.kind == Kind::Path).then(|| self.read_path(origin, name, text));
+        let head = value::before_comment(text).filter(|_| row.kind.tail_is_comment());
+        if let Some(head) = head {
             self.warn(format!(
                 "{origin}: {name}={}: a comment cannot stand behind a value; read as {}",
                 shown(name, text),
-                shown(name, effective)
+                shown(name, head)
             ));
-            if let Some(property) = property {
-                self.raw.insert(property.clone(), effective.to_owned());
-            }
         }
-        if row.kind == Kind::Path {
-            self.judge_path(origin, name, effective);
+        let effective = path.as_deref().or(head).unwrap_or(text);
+        if let Some(property) = property.as_ref().filter(|_| effective != text) {
+            self.raw.insert(property.clone(), effective.to_owned());
         }
         let read = row.kind.parse(effective);
         if read.is_some() {
@@ -104,28 +81,6 @@ impl Loader {
             likely_cause(text)
         ));
         None
-    }
-
-    /// Warns of a path that probably names another place than its author meant. Java accepts any
-    /// text.
-    fn judge_path(&mut self, origin: &Origin, name: &str, path: &str) {
-        if path.starts_with(['"', '\'']) {
-            self.warn(format!(
-                "{origin}: {name}={path}: the quotes are a part of the path; leave them out"
-            ));
-        }
-        if path.starts_with('~') || path.contains('$') {
-            self.warn(format!(
-                "{origin}: {name}={path}: no shell reads this value, so ~ and $ are a part of the \
-                 path; write it out"
-            ));
-        }
-        if let Some(meant) = properties::as_utf8(path) {
-            self.warn(format!(
-                "{origin}: {name}={path}: the file is read as ISO-8859-1, as in Java, and this is \
-                 the path that counts; if {meant} is meant, write what is not ASCII as \\uXXXX"
-            ));
-        }
     }
 
     /// Reports options for protection that does not exist yet, and warns of other unsupported ones.

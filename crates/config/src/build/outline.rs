@@ -1,0 +1,149 @@
+//! What scripts and tools need of a zoo.cfg: the directories, and the port for clients.
+//!
+//! The file is read by the code that reads it for the server, so both find the same. But mistakes
+//! in other options do not matter here, and no host name is resolved: a server must be stopped,
+//! asked and backed up even while its configuration would not start another one.
+
+use std::path::{Path, PathBuf};
+
+use oxkeeper_zab::{Member, Sid};
+
+use super::Loader;
+use crate::{ConfigError, EffectiveProperties, legible, rows};
+
+/// The parts of a configuration that scripts and tools need.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outline {
+    /// dataDir.
+    pub data_dir: Option<PathBuf>,
+    /// dataLogDir, if it is set.
+    pub data_log_dir: Option<PathBuf>,
+    /// The number in `myid`.
+    pub my_id: Option<i64>,
+    /// Whether the server is a member of an ensemble.
+    pub is_member: bool,
+    /// Where the server takes clients: its plain port, or else the one for TLS.
+    pub client_port: Option<ClientPort>,
+    /// The properties that the file sets.
+    pub properties: EffectiveProperties,
+}
+
+/// A port for clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClientPort {
+    /// The host as it is written, without brackets; `None` if none is.
+    pub host: Option<String>,
+    /// The number of the port.
+    pub port: u16,
+    /// Where it is set.
+    pub source: PortSource,
+}
+
+/// Where a port for clients is set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortSource {
+    /// clientPort.
+    ClientPort,
+    /// The server's own `server.N` line in zoo.cfg.
+    StaticLine,
+    /// That line in the dynamic configuration.
+    DynamicLine,
+    /// secureClientPort.
+    SecureClientPort,
+}
+
+impl Outline {
+    /// Reads a zoo.cfg, and the files that it names.
+    ///
+    /// # Errors
+    /// The zoo.cfg itself cannot be read or parsed.
+    pub fn read(file: &Path) -> Result<Self, ConfigError> {
+        let mut loader = Loader { file: file.to_owned(), ..Loader::default() };
+        // With settings, the error is one of the dynamic file, which is read last.
+        if let Err(error) = loader.add_file(file)
+            && loader.settings.is_empty()
+        {
+            let verbatim = [file.display().to_string()];
+            return Err(ConfigError {
+                message: legible::message(&error.message, &verbatim),
+                ..error
+            });
+        }
+        loader.read_values();
+        let data_dir = loader.get(rows::DATA_DIR);
+        let my_id = data_dir.as_deref().and_then(|data_dir| loader.read_my_id(data_dir));
+        let servers = loader.quorum_lines.keys().filter(|key| rows::SERVERS.covers(key)).count();
+        let own = data_dir
+            .as_deref()
+            .zip(my_id)
+            .and_then(|(data_dir, my_id)| loader.port_of_own_line(data_dir, Sid(my_id)));
+        Ok(Self {
+            data_log_dir: loader.get(rows::DATA_LOG_DIR),
+            data_dir,
+            my_id,
+            is_member: servers > 1
+                || loader.is_written(rows::DYNAMIC_CONFIG_FILE)
+                || !loader.get(rows::STANDALONE_ENABLED),
+            client_port: loader.client_port(own),
+            properties: EffectiveProperties(loader.raw),
+        })
+    }
+}
+
+impl Loader {
+    fn client_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
+        let of_options = |port, address, source| {
+            let port: Option<i64> = self.get(port);
+            let host: Option<String> = self.get(address);
+            let host = host.as_deref().map(without_brackets);
+            Some(ClientPort { host, port: u16::try_from(port?).ok()?, source })
+        };
+        match of_options(rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS, PortSource::ClientPort) {
+            // The server listens only on the host of its line, if that names one.
+            Some(plain) => {
+                let of_line = own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
+                Some(ClientPort { host: plain.host.or(of_line), ..plain })
+            }
+            None => own.or_else(|| {
+                of_options(
+                    rows::SECURE_CLIENT_PORT,
+                    rows::SECURE_CLIENT_PORT_ADDRESS,
+                    PortSource::SecureClientPort,
+                )
+            }),
+        }
+    }
+
+    /// Returns the port on a server's own line. As at a start, the copy of the members beside the
+    /// history counts if it is later than the files.
+    fn port_of_own_line(&mut self, data_dir: &Path, me: Sid) -> Option<ClientPort> {
+        if self.get(rows::RECONFIG_ENABLED)
+            && let Some(files) = self.read_members()
+        {
+            let members = self.later_members(files, me, &self.file.clone(), data_dir);
+            if self.known.as_ref().is_some_and(|known| known.is_from_copy) {
+                let client = members.members.get(&me)?.client.clone()?;
+                let source = PortSource::DynamicLine;
+                return Some(ClientPort { host: Some(client.host), port: client.port, source });
+            }
+        }
+        let is_own = |key: &str| {
+            key.strip_prefix(rows::SERVERS.prefix()).is_some_and(|id| id.parse() == Ok(me.0))
+        };
+        let (_, (text, _)) = self.quorum_lines.iter().find(|(key, _)| is_own(key))?;
+        let port = Member::parse(me, text).ok()?.client?.port;
+        // `Member` has a wildcard where the line has no host, and `status` prints which it was.
+        let written = text.split(';').nth(1).and_then(|client| client.rsplit_once(':'));
+        let source = match self.dynamic_file {
+            Some(_) => PortSource::DynamicLine,
+            None => PortSource::StaticLine,
+        };
+        Some(ClientPort { host: written.map(|(host, _)| without_brackets(host)), port, source })
+    }
+}
+
+fn without_brackets(host: &str) -> String {
+    host.trim().trim_matches(['[', ']']).to_owned()
+}
