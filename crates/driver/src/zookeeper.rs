@@ -406,16 +406,8 @@ impl ZooKeeper {
         ttl_ms: i64,
         with_stat: bool,
     ) -> Answer<(String, Option<Stat>)> {
-        let acl = wire_acl(acl);
-        let acl = refs(&acl);
-        let body = self.call(&Operation::Create {
-            path: &wire_text(path),
-            data,
-            acl: Some(&acl),
-            mode,
-            ttl_ms,
-            with_stat,
-        })?;
+        let body =
+            with_create(path, data, acl, mode, ttl_ms, with_stat, |create| self.call(create))?;
         let (path, stat) = reply::created(&body)?;
         Ok((self.client_path(path), stat))
     }
@@ -430,6 +422,18 @@ impl ZooKeeper {
         ttl_ms: i64,
     ) -> Answer<String> {
         Ok(self.create_with(path, data, acl, mode, ttl_ms, false)?.0)
+    }
+
+    /// Submits the request of [`Self::create`] without waiting for the reply.
+    pub fn send_create(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        mode: CreateMode,
+        ttl_ms: i64,
+    ) -> Answer<Pending> {
+        with_create(path, data, acl, mode, ttl_ms, false, |create| self.send(create))
     }
 
     /// Creates a znode and returns its path and Stat (create2).
@@ -656,6 +660,27 @@ fn watcher(is_wanted: bool) -> Option<WatcherId> {
 fn data_of(body: &[u8]) -> Answer<(Option<Vec<u8>>, Stat)> {
     let (data, stat) = reply::data(body)?;
     Ok((data.map(<[u8]>::to_vec), stat))
+}
+
+/// Passes the operation that creates a znode to `submit`.
+fn with_create<T>(
+    path: &str,
+    data: Option<&[u8]>,
+    acl: &[Acl],
+    mode: CreateMode,
+    ttl_ms: i64,
+    with_stat: bool,
+    submit: impl FnOnce(&Operation<'_>) -> T,
+) -> T {
+    let (path, acl) = (wire_text(path), wire_acl(acl));
+    submit(&Operation::Create {
+        path: &path,
+        data,
+        acl: Some(&refs(&acl)),
+        mode,
+        ttl_ms,
+        with_stat,
+    })
 }
 
 /// The encoded fields of an ACL.
