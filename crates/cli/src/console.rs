@@ -1,11 +1,16 @@
 //! Writes to standard output and standard error from all threads, in order. If an event comes while
 //! the user edits a line, that line is drawn again below it.
+//!
+//! Data, ACLs and names are chosen by other clients, and a terminal would obey the escape sequences
+//! in them. So a stream that leads to a terminal gets [`text::harmless`] text. Files and pipes get
+//! the bytes unchanged, as from Java's client.
 
 use crate::text;
 use oxkeeper_driver::Event;
 use oxkeeper_java_text::system_text;
 use serde_json::{Value, json};
-use std::io::{BufWriter, ErrorKind, Stdout, Write};
+use std::borrow::Cow;
+use std::io::{BufWriter, ErrorKind, IsTerminal, Stdout, Write};
 use std::process;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
@@ -18,6 +23,7 @@ pub struct Console {
     pub prints_watches: AtomicBool,
     /// Whether to print JSON instead of text.
     pub is_json: bool,
+    prints_to_terminal: bool,
 }
 
 struct Streams {
@@ -33,11 +39,25 @@ impl Console {
     pub fn new(is_json: bool) -> Self {
         let streams =
             Streams { out: BufWriter::new(std::io::stdout()), editing: None, events: None };
-        Self { streams: Mutex::new(streams), prints_watches: AtomicBool::new(true), is_json }
+        Self {
+            streams: Mutex::new(streams),
+            prints_watches: AtomicBool::new(true),
+            is_json,
+            prints_to_terminal: std::io::stdout().is_terminal(),
+        }
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut Streams) -> T) -> T {
         work(&mut self.streams.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns bytes as they may go to standard output.
+    fn shown<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+        if self.prints_to_terminal {
+            text::harmless(&String::from_utf8_lossy(bytes)).into_bytes().into()
+        } else {
+            bytes.into()
+        }
     }
 
     /// Prints text without a newline. It may stay in a buffer until [`Self::flush`].
@@ -45,15 +65,15 @@ impl Console {
         self.bytes(text.as_bytes());
     }
 
-    /// Prints bytes as they are.
+    /// Prints bytes that need not be text.
     pub fn bytes(&self, bytes: &[u8]) {
-        self.with(|streams| ok_or_end(streams.out.write_all(bytes)));
+        self.with(|streams| ok_or_end(streams.out.write_all(&self.shown(bytes))));
     }
 
     /// Prints a line.
     pub fn line(&self, text: &str) {
         self.with(|streams| {
-            ok_or_end(streams.out.write_all(text.as_bytes()));
+            ok_or_end(streams.out.write_all(&self.shown(text.as_bytes())));
             ok_or_end(streams.out.write_all(b"\n"));
         });
     }
@@ -65,6 +85,8 @@ impl Console {
 
     /// Prints a line on standard error.
     pub fn error(&self, text: &str) {
+        let is_escaped = self.is_json || std::io::stderr().is_terminal();
+        let text = if is_escaped { Cow::Owned(text::harmless(text)) } else { Cow::Borrowed(text) };
         self.with(|streams| {
             ok_or_end(streams.out.flush());
             // Without standard error there is no way to report anything.
@@ -101,13 +123,15 @@ impl Console {
                 return;
             }
             let text = if self.is_json {
-                format!("{}\n", event_value(&event))
+                text::harmless(&format!("{}\n", event_value(&event)))
             } else {
                 format!("\nWATCHER::\n\n{}\n", text::event(&event))
             };
             let (before, after) =
                 streams.editing.as_ref().map_or_else(Default::default, Editing::around);
-            ok_or_end(streams.out.write_all(format!("{before}{text}{after}").as_bytes()));
+            ok_or_end(streams.out.write_all(
+                &[before.as_bytes(), &self.shown(text.as_bytes()), after.as_bytes()].concat(),
+            ));
             ok_or_end(streams.out.flush());
         });
     }

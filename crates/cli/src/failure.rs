@@ -1,5 +1,6 @@
 //! Errors with zkCli's messages and exit codes.
 
+use crate::path::PathError;
 use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
 
@@ -67,7 +68,7 @@ impl Failure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError {
     /// The path is invalid, and nothing was sent.
-    Path(String),
+    Path(PathError),
     /// The server has refused the request, or the connection was lost. With the path that Java's
     /// exception names.
     Keeper(ErrorCode, Option<String>),
@@ -82,7 +83,7 @@ impl CallError {
     /// Returns the message of Java's exception.
     pub fn text(&self) -> String {
         match self {
-            Self::Path(text) => text.clone(),
+            Self::Path(error) => error.to_string(),
             Self::Keeper(code, path) => {
                 let path = path.as_deref().filter(|path| !path.is_empty());
                 format!(
@@ -92,6 +93,12 @@ impl CallError {
                 )
             }
         }
+    }
+}
+
+impl From<PathError> for CallError {
+    fn from(error: PathError) -> Self {
+        Self::Path(error)
     }
 }
 

@@ -16,7 +16,7 @@ pub const OPTIONS: &str = "Options, before the command:
 \t-Dkey=value                 one such property
 \t--json                      print JSON in place of text
 \t--help                      this text
-Without a command: a shell. Its end is `quit`, Ctrl-D, or the end of the input.";
+Without a command: a shell. Its end is `quit`, `exit`, Ctrl-D, or the end of the input.";
 
 /// The parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,8 +104,8 @@ impl Invocation {
     /// The timeout is no number, or the client's properties are unreadable or unsupported.
     pub fn target(&self) -> Result<Target, Failure> {
         let security = self.security()?;
-        let timeout_ms = text::java_number(&self.timeout, 10)
-            .map_err(|message| Failure::uncaught("NumberFormatException", &message))?;
+        let timeout_ms =
+            text::java_number(&self.timeout, 10).map_err(text::NumberError::uncaught)?;
         Ok(Target {
             servers: self.servers.clone(),
             timeout_ms,

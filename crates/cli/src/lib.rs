@@ -10,6 +10,7 @@ mod ask;
 mod commands;
 mod console;
 mod failure;
+mod first_round;
 pub mod health;
 mod invocation;
 pub mod manual;
@@ -20,6 +21,8 @@ mod shell;
 mod text;
 mod tokens;
 mod top;
+
+pub use text::harmless;
 
 use console::Console;
 use invocation::Invocation;

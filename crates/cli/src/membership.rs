@@ -1,9 +1,82 @@
 //! Converts configurations of the ensemble for `config -c` and `reconfig -file`, by Java's rules
 //! and with its messages.
 
-use crate::text;
+use crate::text::{self, NumberError};
 use oxkeeper_java_text::properties::{self, trim};
+use std::fmt;
 use std::net::Ipv6Addr;
+
+/// What is wrong with a list of members. It is shown as Java's message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MembersError {
+    MalformedEscape,
+    UnknownKey(String),
+    Number(NumberError),
+    /// The value of a `server.N` line has too many or too few parts.
+    Form(String),
+    SeveralAddresses {
+        sid: i64,
+    },
+    SamePorts {
+        sid: i64,
+    },
+    /// A port is no number.
+    Port {
+        host: String,
+        port: String,
+    },
+    UnknownRole(String),
+    UnclosedBracket(String),
+    NoPortAfterBracket(String),
+    ObserversWithoutVoters,
+    ObserversWithoutQuorum,
+}
+
+impl fmt::Display for MembersError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::MalformedEscape => f.write_str("Malformed \\uxxxx encoding."),
+            Self::UnknownKey(key) => write!(f, "Unrecognised parameter: {key}"),
+            Self::Number(error) => error.fmt(f),
+            Self::Form(value) => write!(
+                f,
+                "{value} does not have the form server_config or server_config;client_config \
+                 where server_config is the pipe separated list of host:port:port or \
+                 host:port:port:type and client_config is port or host:port"
+            ),
+            Self::SeveralAddresses { sid } => write!(
+                f,
+                "Multiple address feature is disabled, but multiple addresses were specified for \
+                 sid {sid}"
+            ),
+            Self::SamePorts { sid } => write!(
+                f,
+                "Client and election port must be different! Please update the configuration file \
+                 on server.{sid}"
+            ),
+            Self::Port { host, port } => write!(f, "Address unresolved: {host}:{port}"),
+            Self::UnknownRole(role) => write!(f, "Unrecognised peertype: {role}"),
+            Self::UnclosedBracket(text) => {
+                write!(f, "{text} starts with '[' but has no matching ']:'")
+            }
+            Self::NoPortAfterBracket(text) => write!(f, "{text} doesn't have a port after colon"),
+            Self::ObserversWithoutVoters => {
+                f.write_str("Observers w/o participants is an invalid configuration")
+            }
+            Self::ObserversWithoutQuorum => {
+                f.write_str("Observers w/o quorum is an invalid configuration")
+            }
+        }
+    }
+}
+
+impl std::error::Error for MembersError {}
+
+impl From<NumberError> for MembersError {
+    fn from(error: NumberError) -> Self {
+        Self::Number(error)
+    }
+}
 
 /// The value of a `server.N` line.
 struct Member {
@@ -16,14 +89,8 @@ struct Member {
 
 impl Member {
     /// Parses the value of a `server.N` line.
-    fn parse(number: i64, value: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!(
-                "{value} does not have the form server_config or server_config;client_config \
-                 where server_config is the pipe separated list of host:port:port or \
-                 host:port:port:type and client_config is port or host:port"
-            )
-        };
+    fn parse(number: i64, value: &str) -> Result<Self, MembersError> {
+        let wrong = || MembersError::Form(value.to_owned());
         let parts = text::java_split(value, ';');
         let [server, client @ ..] = &parts[..] else { return Err(wrong()) };
         let client = match client {
@@ -31,10 +98,7 @@ impl Member {
             _ => None,
         };
         if server.contains('|') {
-            return Err(format!(
-                "Multiple address feature is disabled, but multiple addresses were specified for \
-                 sid {number}"
-            ));
+            return Err(MembersError::SeveralAddresses { sid: number });
         }
         let fields = host_and_rest(server)?;
         if parts.len() > 2 || !(3..=4).contains(&fields.len()) {
@@ -42,19 +106,16 @@ impl Member {
         }
         let port = |text: &str| {
             text::java_number(text, 10)
-                .map_err(|_| format!("Address unresolved: {}:{text}", fields[0]))
+                .map_err(|_| MembersError::Port { host: fields[0].clone(), port: text.to_owned() })
         };
         let (quorum_port, election_port) = (port(&fields[1])?, port(&fields[2])?);
         if quorum_port == election_port {
-            return Err(format!(
-                "Client and election port must be different! Please update the configuration file \
-                 on server.{number}"
-            ));
+            return Err(MembersError::SamePorts { sid: number });
         }
         let is_observer = match fields.get(3).map(|role| trim(role).to_lowercase()).as_deref() {
             None | Some("participant") => false,
             Some("observer") => true,
-            Some(_) => return Err(format!("Unrecognised peertype: {}", fields[3])),
+            Some(_) => return Err(MembersError::UnknownRole(fields[3].clone())),
         };
         Ok(Self { host: shown_host(&fields[0]), quorum_port, election_port, is_observer, client })
     }
@@ -76,7 +137,10 @@ impl Member {
     }
 }
 
-fn parse_client(text: &str, wrong: impl Fn() -> String) -> Result<(String, i32), String> {
+fn parse_client(
+    text: &str,
+    wrong: impl Fn() -> MembersError,
+) -> Result<(String, i32), MembersError> {
     let fields = host_and_rest(text)?;
     let (host, port) = match &fields[..] {
         [port] => ("0.0.0.0", port),
@@ -84,18 +148,18 @@ fn parse_client(text: &str, wrong: impl Fn() -> String) -> Result<(String, i32),
         _ => return Err(wrong()),
     };
     // Java prints another variable here, which is still null.
-    let port =
-        text::java_number(port, 10).map_err(|_| format!("Address unresolved: null:{port}"))?;
+    let port = text::java_number(port, 10)
+        .map_err(|_| MembersError::Port { host: "null".to_owned(), port: port.clone() })?;
     Ok((shown_host(host), port))
 }
 
 /// Splits a text at its colons. The host may be in brackets.
-fn host_and_rest(text: &str) -> Result<Vec<String>, String> {
+fn host_and_rest(text: &str) -> Result<Vec<String>, MembersError> {
     let Some(bracketed) = text.strip_prefix('[') else {
         return Ok(text::java_split(text, ':').into_iter().map(str::to_owned).collect());
     };
     let Some((host, rest)) = bracketed.split_once(']') else {
-        return Err(format!("{text} starts with '[' but has no matching ']:'"));
+        return Err(MembersError::UnclosedBracket(text.to_owned()));
     };
     let mut fields = vec![host.to_owned()];
     match rest.char_indices().nth(1) {
@@ -103,7 +167,7 @@ fn host_and_rest(text: &str) -> Result<Vec<String>, String> {
             fields.extend(text::java_split(&rest[at..], ':').into_iter().map(str::to_owned))
         }
         None if rest.is_empty() => {}
-        None => return Err(format!("{text} doesn't have a port after colon")),
+        None => return Err(MembersError::NoPortAfterBracket(text.to_owned())),
     }
     Ok(fields)
 }
@@ -161,9 +225,9 @@ fn java_hash(key: &str) -> usize {
 /// write them.
 ///
 /// # Errors
-/// Java's message.
-pub fn from_file(file: &[u8]) -> Result<String, String> {
-    let entries = entries(file).map_err(|()| "Malformed \\uxxxx encoding.".to_owned())?;
+/// Java's client would refuse the file.
+pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
+    let entries = entries(file)?;
     let mut version = 0;
     let (mut members, mut groups, mut weights) = (Vec::new(), Vec::new(), Vec::new());
     let number = |key: &str| {
@@ -180,16 +244,16 @@ pub fn from_file(file: &[u8]) -> Result<String, String> {
         } else if key == "version" {
             version = text::java_number(&value, 16)?;
         } else {
-            return Err(format!("Unrecognised parameter: {key}"));
+            return Err(MembersError::UnknownKey(key));
         }
     }
     let observers = members.iter().filter(|(_, member)| member.is_observer).count();
     match members.len() - observers {
         0 if observers > 0 => {
-            return Err("Observers w/o participants is an invalid configuration".to_owned());
+            return Err(MembersError::ObserversWithoutVoters);
         }
         1 if observers > 0 => {
-            return Err("Observers w/o quorum is an invalid configuration".to_owned());
+            return Err(MembersError::ObserversWithoutQuorum);
         }
         _ => {}
     }
@@ -205,9 +269,9 @@ pub fn from_file(file: &[u8]) -> Result<String, String> {
 }
 
 /// Parses properties, and trims keys and values. The last value of a key counts.
-fn entries(text: &[u8]) -> Result<Vec<(String, String)>, ()> {
+fn entries(text: &[u8]) -> Result<Vec<(String, String)>, MembersError> {
     let mut entries: Vec<(String, String)> = Vec::new();
-    for entry in properties::parse(text).map_err(|_| ())? {
+    for entry in properties::parse(text).map_err(|_| MembersError::MalformedEscape)? {
         let (key, value) = (trim(&entry.key).to_owned(), trim(&entry.value).to_owned());
         match entries.iter_mut().find(|(known, _)| *known == key) {
             Some((_, last)) => *last = value,
@@ -257,11 +321,12 @@ mod tests {
             ("server.1=a:1:2;x", "Address unresolved: null:x"),
             ("server.1=[::1", "[::1 starts with '[' but has no matching ']:'"),
         ] {
-            assert_eq!(from_file(file.as_bytes()), Err(message.to_owned()), "{file}");
+            assert_eq!(from_file(file.as_bytes()).unwrap_err().to_string(), message, "{file}");
         }
         assert!(
             from_file(b"server.1=a:1")
                 .unwrap_err()
+                .to_string()
                 .starts_with("a:1 does not have the form server_config")
         );
     }

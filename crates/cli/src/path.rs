@@ -1,10 +1,40 @@
 //! Validates paths as Java's client does, with its messages.
 
+use std::fmt;
+
+/// Why a path is invalid. It is shown as Java's message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PathError {
+    /// The path is empty.
+    Empty,
+    /// It does not begin with a slash.
+    Relative,
+    /// It ends with a slash.
+    TrailingSlash,
+    /// It has an invalid component or character at this position, counted in UTF-16 units.
+    Invalid { path: String, at: usize, reason: &'static str },
+}
+
+impl fmt::Display for PathError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty => f.write_str("Path length must be > 0"),
+            Self::Relative => f.write_str("Path must start with / character"),
+            Self::TrailingSlash => f.write_str("Path must not end with / character"),
+            Self::Invalid { path, at, reason } => {
+                write!(f, "Invalid path string \"{path}\" caused by {reason} @{at}")
+            }
+        }
+    }
+}
+
+impl std::error::Error for PathError {}
+
 /// Validates a path. With `is_sequential` the server will append a number.
 ///
 /// # Errors
-/// Java's message. It counts positions in UTF-16 units.
-pub fn validate(path: &str, is_sequential: bool) -> Result<(), String> {
+/// Java's client would refuse the path.
+pub fn validate(path: &str, is_sequential: bool) -> Result<(), PathError> {
     let numbered;
     let path = if is_sequential {
         numbered = format!("{path}1");
@@ -13,21 +43,19 @@ pub fn validate(path: &str, is_sequential: bool) -> Result<(), String> {
         path
     };
     if path.is_empty() {
-        return Err("Path length must be > 0".to_owned());
+        return Err(PathError::Empty);
     }
     if !path.starts_with('/') {
-        return Err("Path must start with / character".to_owned());
+        return Err(PathError::Relative);
     }
     if path.len() == 1 {
         return Ok(());
     }
     if path.ends_with('/') {
-        return Err("Path must not end with / character".to_owned());
+        return Err(PathError::TrailingSlash);
     }
     match fault(path) {
-        Some((at, reason)) => {
-            Err(format!("Invalid path string \"{path}\" caused by {reason} @{at}"))
-        }
+        Some((at, reason)) => Err(PathError::Invalid { path: path.to_owned(), at, reason }),
         None => Ok(()),
     }
 }
@@ -82,7 +110,7 @@ mod tests {
             ("/ü\u{1f}", "Invalid path string \"/ü\u{1f}\" caused by invalid character @2"),
             ("/\u{10000}", "Invalid path string \"/\u{10000}\" caused by invalid character @1"),
         ] {
-            assert_eq!(validate(bad, false), Err(text.to_owned()), "{bad:?}");
+            assert_eq!(validate(bad, false).unwrap_err().to_string(), text, "{bad:?}");
         }
         for sequential in ["/a/", "/a/.", "/a"] {
             assert_eq!(validate(sequential, true), Ok(()), "{sequential:?}");

@@ -1,22 +1,21 @@
-//! A session with the calls of Java's class `ZooKeeper`. It validates paths, and its errors contain
-//! the path that Java's exceptions name.
+//! A session whose calls fail as those of Java's class `ZooKeeper` do: it validates paths, and its
+//! errors contain the path that Java's exceptions name.
+//!
+//! Commands make the driver's calls through [`Session::call`]. Only a call in which Java's client
+//! differs from the driver has a method here.
 
 use crate::console::Console;
 use crate::failure::{CallError, Failure};
-use crate::{ask, path, text};
+use crate::first_round::FirstRound;
+use crate::{path, text};
 use oxkeeper_driver::client::{
-    AddWatchMode, CreateMode, Level, Operation, State, SubmitError, TableKind, WatchesToRemove,
-    reply, wire_text,
+    CreateMode, Operation, State, SubmitError, TableKind, WatchesToRemove, reply, wire_text,
 };
-use oxkeeper_driver::{
-    Acl, Builder, Error, Event, Identity, Pending, Properties, Security, ZooKeeper,
-};
+use oxkeeper_driver::{Acl, Builder, Error, Event, Pending, Properties, Security, ZooKeeper};
 use oxkeeper_proto::records::{DeleteRequest, GetEphemeralsRequest, Stat};
 use oxkeeper_proto::{ErrorCode, OpCode, Record};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// The result of a call.
@@ -44,8 +43,7 @@ pub struct Session {
     zk: ZooKeeper,
     console: Arc<Console>,
     is_closed: AtomicBool,
-    /// Whether there was a connection at any time.
-    has_connected: Arc<AtomicBool>,
+    first_round: Arc<FirstRound>,
 }
 
 impl Session {
@@ -55,43 +53,25 @@ impl Session {
     /// The connect string is invalid, or there is no connection in time.
     pub fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
         check_servers(&target.servers)?;
-        let (listener, reporter) = (console.clone(), console.clone());
-        let has_connected = Arc::new(AtomicBool::new(false));
-        let (connecting, reporting) = (has_connected.clone(), has_connected.clone());
-        let mut reported = BTreeSet::new();
-        let (opened, opening) = channel();
+        let first_round = Arc::new(FirstRound::new(console.clone()));
+        let (listener, states, log) = (console.clone(), first_round.clone(), first_round.clone());
         let zk = Builder::new(&target.servers, target.timeout_ms)
             .map_err(|error| Failure::uncaught("IllegalArgumentException", &error.to_string()))?
             .can_be_read_only(target.can_be_read_only)
             .security(target.security.clone())
             .on_event(move |event| {
                 let state = event.state;
-                connecting.fetch_or(state.is_connected(), Ordering::Relaxed);
                 listener.event(event);
-                if state.is_connected() || state.is_over() {
-                    // The receiver exists only until the session is open.
-                    let _ = opened.send(state);
-                }
+                states.note_state(state);
             })
-            .on_log(move |level, line| {
-                // Explains why there is no connection. After the first one, the log would disturb
-                // the user's output.
-                if level <= Level::Warn
-                    && !reporting.load(Ordering::Relaxed)
-                    && let Some(reason) = reason(line)
-                    && reported.insert(reason.clone())
-                {
-                    reporter.error(&format!("oxkeeper cli: {reason}"));
-                }
-            })
+            .on_log(move |level, line| log.note_log(level, line))
             .start()
             .map_err(|error| Failure::refused(format!("no connection can be made: {error}")))?;
         let session =
-            Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), has_connected };
+            Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), first_round };
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
         // The event is printed before this returns.
-        if target.waits_for_connection && !opening.recv_timeout(wait).is_ok_and(State::is_connected)
-        {
+        if target.waits_for_connection && !session.first_round.wait_for_connection(wait) {
             session.close();
             let loss = CallError::Keeper(ErrorCode::CONNECTION_LOSS, None).text();
             let exception = "org.apache.zookeeper.KeeperException$ConnectionLossException";
@@ -123,10 +103,30 @@ impl Session {
         }
     }
 
-    /// Creates a znode, and returns its path.
+    /// Validates a path, and makes a call of the driver for it.
     ///
     /// # Errors
     /// All calls fail with a [`CallError`].
+    pub fn call<T>(
+        &self,
+        path: &str,
+        call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
+    ) -> Answer<T> {
+        check(path)?;
+        self.call_unchecked(path, call)
+    }
+
+    /// Makes a call of the driver. Errors contain `path`, unless it is empty.
+    pub fn call_unchecked<T>(
+        &self,
+        path: &str,
+        call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
+    ) -> Answer<T> {
+        let lost = Error::Code(ErrorCode::CONNECTION_LOSS);
+        if self.first_round.wait() { call(&self.zk) } else { Err(lost) }.map_err(self.at(path))
+    }
+
+    /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
     pub fn create(
         &self,
         path: &str,
@@ -135,87 +135,49 @@ impl Session {
         mode: CreateMode,
         ttl_ms: i64,
     ) -> Answer<String> {
-        path::validate(path, mode.is_sequential()).map_err(CallError::Path)?;
+        path::validate(path, mode.is_sequential())?;
         check_acl(acl)?;
-        self.zk.create(path, data, acl, mode, ttl_ms).map_err(self.at(path))
+        self.call_unchecked(path, |zk| zk.create(path, data, acl, mode, ttl_ms))
     }
 
     /// Deletes a znode.
     pub fn delete(&self, path: &str, version: i32) -> Answer<()> {
-        check(path)?;
-        if path == "/" {
-            // As in Java this means the server's root, without the chroot. The server refuses to
-            // delete it.
-            let mut body = Vec::new();
-            DeleteRequest { path: Some(path.into()), version }.write(&mut body);
-            return self
-                .zk
-                .call(&Operation::Raw { op: OpCode::DELETE, body: &body, watch: None })
-                .map(drop)
-                .map_err(self.at(path));
+        if path != "/" {
+            return self.call(path, |zk| zk.delete(path, version));
         }
-        self.zk.delete(path, version).map_err(self.at(path))
-    }
-
-    /// Returns the Stat of a znode, if it exists.
-    pub fn exists(&self, path: &str, watch: bool) -> Answer<Option<Stat>> {
-        check(path)?;
-        self.zk.exists(path, watch).map_err(self.at(path))
-    }
-
-    /// Returns data and Stat of a znode.
-    pub fn get(&self, path: &str, watch: bool) -> Answer<(Option<Vec<u8>>, Stat)> {
-        check(path)?;
-        self.zk.get(path, watch).map_err(self.at(path))
-    }
-
-    /// Returns the configuration of the ensemble.
-    pub fn get_config(&self, watch: bool) -> Answer<(Option<Vec<u8>>, Stat)> {
-        self.zk.get_config(watch).map_err(self.at(oxkeeper_proto::path::CONFIG))
-    }
-
-    /// Sets the data of a znode.
-    pub fn set(&self, path: &str, data: &[u8], version: i32) -> Answer<Stat> {
-        check(path)?;
-        self.zk.set(path, Some(data), version).map_err(self.at(path))
-    }
-
-    /// Returns the ACL of a znode.
-    pub fn get_acl(&self, path: &str) -> Answer<(Vec<Acl>, Stat)> {
-        check(path)?;
-        self.zk.get_acl(path).map_err(self.at(path))
+        // As in Java this means the server's root, without the chroot. The server refuses to delete
+        // it.
+        let mut body = Vec::new();
+        DeleteRequest { path: Some(path.into()), version }.write(&mut body);
+        let operation = Operation::Raw { op: OpCode::DELETE, body: &body, watch: None };
+        self.call(path, |zk| zk.call(&operation)).map(drop)
     }
 
     /// Sets the ACL of a znode.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Answer<Stat> {
         check(path)?;
         check_acl(acl)?;
-        self.zk.set_acl(path, acl, version).map_err(self.at(path))
-    }
-
-    /// Returns the names of children, in the server's order, and the Stat.
-    pub fn children(&self, path: &str, watch: bool) -> Answer<(Vec<String>, Stat)> {
-        check(path)?;
-        self.zk.children(path, watch).map_err(self.at(path))
+        self.call_unchecked(path, |zk| zk.set_acl(path, acl, version))
     }
 
     /// Requests the names of children without waiting. [`Self::names`] decodes the reply.
     pub fn send_children(&self, path: &str, watch: bool) -> Answer<Pending> {
         let watch = watch.then_some(Default::default());
-        self.zk
-            .send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false })
-            .map_err(self.at(path))
+        self.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }, path)
     }
 
     /// Submits a request without waiting. Errors contain `path`.
     pub fn send(&self, operation: &Operation<'_>, path: &str) -> Answer<Pending> {
-        self.zk.send(operation).map_err(self.at(path))
+        self.call_unchecked(path, |zk| zk.send(operation))
     }
 
     /// Waits until the server has everything that was committed before. Returns the result code.
     pub fn sync(&self, path: &str) -> Answer<ErrorCode> {
-        check(path)?;
-        Ok(self.zk.sync(path).map_or_else(|error| self.java_code(error.code()), |_| ErrorCode::OK))
+        match self.call(path, |zk| zk.sync(path)) {
+            Ok(_) => Ok(ErrorCode::OK),
+            Err(CallError::Keeper(code, _)) => Ok(code),
+            Err(error) => Err(error),
+        }
     }
 
     /// Changes the configuration of the ensemble, and returns the new one.
@@ -227,17 +189,12 @@ impl Session {
         from_config: i64,
     ) -> Answer<(Option<Vec<u8>>, Stat)> {
         // Java's exception has an empty path here, not a null one.
-        self.zk.reconfig(joining, leaving, members, from_config).map_err(|error| {
-            match self.at("")(error) {
-                CallError::Keeper(code, None) => CallError::Keeper(code, Some(String::new())),
-                other => other,
-            }
+        let done =
+            self.call_unchecked("", |zk| zk.reconfig(joining, leaving, members, from_config));
+        done.map_err(|error| match error {
+            CallError::Keeper(code, None) => CallError::Keeper(code, Some(String::new())),
+            other => other,
         })
-    }
-
-    /// Returns the identities of this connection.
-    pub fn who_am_i(&self) -> Answer<Vec<Identity>> {
-        self.zk.who_am_i().map_err(self.at(""))
     }
 
     /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client,
@@ -251,23 +208,10 @@ impl Session {
         self.names(pending, "")
     }
 
-    /// Returns the number of descendants of a znode.
-    pub fn all_children_number(&self, path: &str) -> Answer<i32> {
-        check(path)?;
-        self.zk.all_children_number(path).map_err(self.at(path))
-    }
-
-    /// Adds a persistent watch.
-    pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Answer<()> {
-        check(path)?;
-        self.zk.add_watch(path, mode).map_err(self.at(path))
-    }
-
     /// Removes watches, and reports the events that Java's client creates for them. With `is_local`
     /// the client removes them even if the server does not answer.
     pub fn remove_watches(&self, path: &str, which: WatchesToRemove, is_local: bool) -> Answer<()> {
-        check(path)?;
-        let tables = self.zk.remove_watches(path, which, is_local).map_err(self.at(path))?;
+        let tables = self.call(path, |zk| zk.remove_watches(path, which, is_local))?;
         if tables.is_empty() {
             return Err(CallError::Keeper(ErrorCode::NO_WATCHER, Some(path.to_owned())));
         }
@@ -319,7 +263,7 @@ impl Session {
 
     /// Returns what Java's client reports where the driver has a code of the C client.
     fn java_code(&self, code: ErrorCode) -> ErrorCode {
-        java_code(code, self.has_connected.load(Ordering::Relaxed), self.state())
+        java_code(code, self.first_round.has_connected(), self.state())
     }
 }
 
@@ -347,7 +291,7 @@ pub fn sort(names: &mut [String]) {
 }
 
 fn check(path: &str) -> Answer<()> {
-    path::validate(path, false).map_err(CallError::Path)
+    Ok(path::validate(path, false)?)
 }
 
 /// Refuses an empty ACL. Java's client does not send it either, and its exception has no path.
@@ -355,31 +299,14 @@ fn check_acl(acl: &[Acl]) -> Answer<()> {
     if acl.is_empty() { Err(CallError::Keeper(ErrorCode::INVALID_ACL, None)) } else { Ok(()) }
 }
 
-/// Returns the reason for a failed connection from a line of the client's log, if the line has one.
-fn reason(line: &str) -> Option<String> {
-    if line.starts_with("Delaying connection") {
-        return None;
-    }
-    // `Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): ...`
-    let socket = line.strip_prefix("Socket ").and_then(|rest| rest.split_once(" zk retcode="));
-    let system = socket
-        .and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
-    Some(match system {
-        // The connection was made, and ended without a session.
-        Some((server, "Success" | "Host is down")) => ask::why_no_session(server),
-        Some((server, text)) => format!("{server}: {text}"),
-        None => line.to_owned(),
-    })
-}
-
 /// Refuses the connect strings that Java's constructor refuses, with its messages.
 fn check_servers(servers: &str) -> Result<(), Failure> {
     let (hosts, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
     let refuse = |message: &str| Err(Failure::uncaught("IllegalArgumentException", message));
     if chroot.len() > 1
-        && let Err(message) = path::validate(chroot, false)
+        && let Err(error) = path::validate(chroot, false)
     {
-        return refuse(&message);
+        return refuse(&error.to_string());
     }
     let mut is_empty = true;
     for entry in hosts.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
@@ -394,7 +321,7 @@ fn check_servers(servers: &str) -> Result<(), Failure> {
         match text::java_number::<i32>(port, 10) {
             Ok(number) if u16::try_from(number).is_ok() => {}
             Ok(number) => return refuse(&format!("port out of range:{number}")),
-            Err(message) => return Err(Failure::uncaught("NumberFormatException", &message)),
+            Err(error) => return Err(error.uncaught()),
         }
     }
     if is_empty { refuse("A HostProvider may not be empty!") } else { Ok(()) }
@@ -436,20 +363,6 @@ mod tests {
             (ErrorCode::NO_NODE, true, State::Connected, ErrorCode::NO_NODE),
         ] {
             assert_eq!(java_code(code, has_connected, state), expected, "{code:?}");
-        }
-    }
-
-    #[test]
-    fn reasons_are_short() {
-        for (line, short) in [
-            (
-                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused",
-                Some("127.0.0.1:1: Connection refused"),
-            ),
-            ("could not resolve nobody.invalid:1", Some("could not resolve nobody.invalid:1")),
-            ("Delaying connection after exhaustively trying all servers [127.0.0.1:1]", None),
-        ] {
-            assert_eq!(reason(line).as_deref(), short);
         }
     }
 

@@ -1,5 +1,6 @@
-//! Reads and runs commands until `quit` or the end of the input. On a terminal there is a line
-//! editor that completes commands and paths. A single command from the command line runs here, too.
+//! Reads and runs commands until `quit`, `exit` or the end of the input. On a terminal there is a
+//! line editor that completes commands and paths. A single command from the command line runs here,
+//! too.
 
 use crate::commands::{self, Context};
 use crate::console::{Console, Editing};
@@ -232,7 +233,7 @@ impl Shell {
                 self.console.error(&commands::java_usage());
                 return Err(Failure::unknown_command(name));
             }
-            "quit" => {
+            "quit" | "exit" => {
                 current(&self.session).close();
                 return Ok(ControlFlow::Break(()));
             }
@@ -374,8 +375,11 @@ impl PathHelper {
         if !session.state().is_connected() {
             return Vec::new();
         }
-        let Ok((mut names, _)) = session.children(parent, false) else { return Vec::new() };
-        names.retain(|name| name.starts_with(prefix));
+        let Ok((mut names, _)) = session.call(parent, |zk| zk.children(parent, false)) else {
+            return Vec::new();
+        };
+        // The editor prints them itself. Servers refuse control characters in paths.
+        names.retain(|name| name.starts_with(prefix) && !name.contains(char::is_control));
         sort(&mut names);
         names
             .into_iter()

@@ -5,7 +5,7 @@ use oxkeeper_driver::{Acl, Event, client::State};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 /// Formats a Stat as eleven lines, without the last newline.
 pub fn stat(stat: &Stat, zone: &Zone) -> String {
@@ -81,20 +81,40 @@ pub fn java_split(text: &str, separator: char) -> Vec<&str> {
     pieces
 }
 
+/// A text that is no number of the wanted range. It is shown as the message of Java's exception.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NumberError {
+    text: String,
+    radix: u32,
+}
+
+impl NumberError {
+    /// Returns the failure of a command in which zkCli does not catch the exception.
+    pub fn uncaught(self) -> Failure {
+        Failure::uncaught("NumberFormatException", &self.to_string())
+    }
+}
+
+impl fmt::Display for NumberError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "For input string: \"{}\"", self.text)?;
+        if self.radix == 10 { Ok(()) } else { write!(f, " under radix {}", self.radix) }
+    }
+}
+
+impl std::error::Error for NumberError {}
+
 /// Parses a number as Java's `parseInt` and `parseLong` do.
 ///
 /// # Errors
-/// The exception's message.
-pub fn java_number<T: TryFrom<i128>>(text: &str, radix: u32) -> Result<T, String> {
+/// The text is no number, or not one of this type.
+pub fn java_number<T: TryFrom<i128>>(text: &str, radix: u32) -> Result<T, NumberError> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let is_number = !digits.is_empty() && digits.chars().all(|c| c.is_digit(radix));
     let parsed = if is_number { i128::from_str_radix(text, radix).ok() } else { None };
-    parsed.and_then(|number| T::try_from(number).ok()).ok_or_else(|| number_complaint(text, radix))
-}
-
-fn number_complaint(text: &str, radix: u32) -> String {
-    let under = if radix == 10 { String::new() } else { format!(" under radix {radix}") };
-    format!("For input string: \"{text}\"{under}")
+    parsed
+        .and_then(|number| T::try_from(number).ok())
+        .ok_or_else(|| NumberError { text: text.to_owned(), radix })
 }
 
 /// Returns the version given as an option, or -1 for any.
@@ -102,10 +122,7 @@ fn number_complaint(text: &str, radix: u32) -> String {
 /// # Errors
 /// Java's exception, which zkCli does not catch.
 pub fn version(text: Option<&str>) -> Result<i32, Failure> {
-    text.map_or(Ok(-1), |text| {
-        java_number(text, 10)
-            .map_err(|message| Failure::uncaught("NumberFormatException", &message))
-    })
+    text.map_or(Ok(-1), |text| java_number(text, 10).map_err(NumberError::uncaught))
 }
 
 /// Parses a number as Java's `Integer.decode` does: decimal, hexadecimal after `0x` or `#`, octal
@@ -132,7 +149,7 @@ pub fn decode_number(text: &str) -> Result<i32, Failure> {
         return Err(complain("Sign character in wrong position"));
     }
     let signed = if text.starts_with('-') { format!("-{digits}") } else { digits.to_owned() };
-    java_number(&signed, radix).map_err(|message| complain(&message))
+    java_number(&signed, radix).map_err(NumberError::uncaught)
 }
 
 /// Decodes data as text, as Java does.
@@ -140,12 +157,14 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     oxkeeper_proto::java_string::decode(bytes)
 }
 
-/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line feeds and
+/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line ends and
 /// tabs stay, and JSON keeps its meaning.
+#[must_use]
 pub fn harmless(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() && !matches!(character, '\n' | '\t') {
+    for (at, character) in text.char_indices() {
+        let is_layout = matches!(character, '\n' | '\t') || text[at..].starts_with("\r\n");
+        if character.is_control() && !is_layout {
             shown += &format!("\\u{:04x}", u32::from(character));
         } else {
             shown.push(character);
@@ -325,7 +344,7 @@ mod tests {
             (" 1", 10, "For input string: \" 1\""),
             ("g", 16, "For input string: \"g\" under radix 16"),
         ] {
-            assert_eq!(java_number::<i32>(text, radix), Err(complaint.to_owned()));
+            assert_eq!(java_number::<i32>(text, radix).unwrap_err().to_string(), complaint);
         }
         for (text, number) in
             [("10", 10), ("0x10", 16), ("#a", 10), ("010", 8), ("-0x1", -1), ("0", 0)]
@@ -335,6 +354,14 @@ mod tests {
         for text in ["", "x", "0x", "08", "--1"] {
             assert!(decode_number(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn only_line_ends_and_tabs_reach_a_terminal() {
+        assert_eq!(
+            harmless("ü\t\x1b[2J\u{9b}\x7f\rx\r\n\n"),
+            "ü\t\\u001b[2J\\u009b\\u007f\\u000dx\r\n\n"
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
 use crate::text;
-use oxkeeper_driver::Acl;
+use oxkeeper_driver::{Acl, ZooKeeper};
 use serde_json::{Value, json};
 
 /// Parses an ACL. Invalid parts are left out, and reported on standard error.
@@ -21,7 +21,7 @@ pub(super) fn value(acl: &[Acl]) -> Value {
 
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
-    let (acl, stat) = context.session.get_acl(path)?;
+    let (acl, stat) = context.session.call(path, |zk| zk.get_acl(path))?;
     let stat = arguments.given.has("s").then_some(&stat);
     let text = || {
         let mut lines: Vec<String> = acl.iter().map(text::acl_entry).collect();
@@ -66,7 +66,7 @@ pub(super) fn add_auth(context: &Context<'_>, arguments: Arguments) -> Result<()
 
 pub(super) fn who_am_i(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {
     // zkCli ignores errors of this call.
-    let identities = context.session.who_am_i().unwrap_or_default();
+    let identities = context.session.call_unchecked("", ZooKeeper::who_am_i).unwrap_or_default();
     let text = || {
         let lines: Vec<String> = identities
             .iter()

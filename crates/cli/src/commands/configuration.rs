@@ -4,11 +4,13 @@ use super::{Arguments, Context};
 use crate::failure::Failure;
 use crate::{membership, text};
 use oxkeeper_java_text::system_text;
+use oxkeeper_proto::path::CONFIG;
 use serde_json::json;
 use std::fs;
 
 pub(super) fn config(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (data, stat) = context.session.get_config(arguments.given.has("w"))?;
+    let (data, stat) =
+        context.session.call(CONFIG, |zk| zk.get_config(arguments.given.has("w")))?;
     let stat = arguments.given.has("s").then_some(&stat);
     let data = text::data(data.as_deref().unwrap_or(b"null"));
     let shown = if arguments.given.has("c") {
@@ -71,5 +73,5 @@ fn read_members(file: &str) -> Result<String, Failure> {
     let complain = |message: &str| Failure::refused(format!("Error processing {file}{message}"));
     let bytes =
         fs::read(file).map_err(|error| complain(&format!("{file} ({})", system_text(&error))))?;
-    membership::from_file(&bytes).map_err(|message| complain(&message))
+    membership::from_file(&bytes).map_err(|error| complain(&error.to_string()))
 }

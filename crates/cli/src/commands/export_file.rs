@@ -6,15 +6,18 @@
 //! accepted.
 
 use super::acl;
+use super::json_objects::{LONGEST_OBJECT_BYTES, Objects, ReadError};
 use super::read::data_member;
 use crate::failure::Failure;
-use crate::{path, text};
-use base64::Engine;
+use crate::path::{self, PathError};
+use crate::text;
 use base64::engine::general_purpose::STANDARD;
+use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
 use oxkeeper_java_text::system_text;
-use serde_json::{Deserializer, Map, Value, json};
-use std::io::{self, BufRead, BufReader, Read};
+use serde_json::{Map, Value, json};
+use std::fmt;
+use std::io::Read;
 
 /// Name and version of the format in the first line.
 const FORMAT: &str = "oxkeeper-export";
@@ -24,8 +27,40 @@ const CONTAINER_OWNER: i64 = i64::MIN;
 /// Highest byte in the `ephemeralOwner` of a TTL znode. The lowest five bytes are its time to live.
 const TTL_MARK: u64 = 0xff;
 const TTL_MASK: i64 = 0xff_ffff_ffff;
-/// Number of lines from which a value counts as unfinished.
-const MOST_LINES_OF_A_VALUE: usize = 1000;
+/// Length of the longest first line. It is far less than a znode may take, so that a large JSON
+/// file of another kind is refused early.
+const LONGEST_HEADER_BYTES: usize = 2 << 20;
+
+/// What is wrong with the line of a znode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeError {
+    /// There is no member with this name and the right type.
+    Missing(&'static str),
+    Path(PathError),
+    Base64(DecodeError),
+    /// The data are there twice, or are no text.
+    Data,
+    Acl,
+    /// The member with this name has no number of its range.
+    Number(&'static str, Value),
+}
+
+impl fmt::Display for NodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing(name) => write!(f, "no \"{name}\""),
+            Self::Path(error) => error.fmt(f),
+            Self::Base64(error) => write!(f, "\"dataBase64\": {error}"),
+            Self::Data => f.write_str("\"data\" and \"dataBase64\": one of them, as text"),
+            Self::Acl => {
+                f.write_str("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")
+            }
+            Self::Number(name, value) => write!(f, "\"{name}\" of {value}"),
+        }
+    }
+}
+
+impl std::error::Error for NodeError {}
 
 /// The kind of a znode, which its `ephemeralOwner` encodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,30 +114,37 @@ impl Node {
         if self.next_sequence > 0 {
             object.insert("nextSequence".to_owned(), self.next_sequence.into());
         }
-        Value::Object(object).to_string()
+        text::harmless(&Value::Object(object).to_string())
     }
 
-    /// Parses a line. The error describes what is invalid.
-    pub fn parse(value: &Value) -> Result<Self, String> {
-        let path = value["path"].as_str().ok_or("no \"path\"")?.to_owned();
+    /// Returns an id of the ACL whose hash the server has masked. It does so for a client that may
+    /// read a znode, but lacks the permission ADMIN.
+    pub fn masked_id(&self) -> Option<&str> {
+        let is_masked = |entry: &&Acl| entry.scheme == "digest" && entry.id.ends_with(":x");
+        self.acl.iter().find(is_masked).map(|entry| entry.id.as_str())
+    }
+
+    /// Parses a line.
+    pub fn parse(value: &Value) -> Result<Self, NodeError> {
+        let path = value["path"].as_str().ok_or(NodeError::Missing("path"))?.to_owned();
         if !path.is_empty() {
-            path::validate(&path, false)?;
+            path::validate(&path, false).map_err(NodeError::Path)?;
         }
         let data = match (&value["data"], &value["dataBase64"]) {
             (Value::String(text), Value::Null) => Some(text.as_bytes().to_vec()),
             (Value::Null, Value::String(encoded)) => {
-                Some(STANDARD.decode(encoded).map_err(|error| format!("\"dataBase64\": {error}"))?)
+                Some(STANDARD.decode(encoded).map_err(NodeError::Base64)?)
             }
             (Value::Null, Value::Null) => None,
-            _ => return Err("\"data\" and \"dataBase64\": one of them, as text".to_owned()),
+            _ => return Err(NodeError::Data),
         };
-        let entries = value["acl"].as_array().ok_or("no \"acl\"")?;
+        let entries = value["acl"].as_array().ok_or(NodeError::Missing("acl"))?;
         let acl = entries
             .iter()
             .map(acl_entry)
             .collect::<Option<Vec<Acl>>>()
             .filter(|acl| !acl.is_empty());
-        let acl = acl.ok_or("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")?;
+        let acl = acl.ok_or(NodeError::Acl)?;
         let kind = match &value["ttlMs"] {
             Value::Null if value["container"] == true => Kind::Container,
             Value::Null if !value["ephemeral"].is_null() => {
@@ -115,7 +157,7 @@ impl Node {
             Value::Null => Kind::Persistent,
             ttl_ms => match ttl_ms.as_i64() {
                 Some(ttl_ms) if (1..=TTL_MASK).contains(&ttl_ms) => Kind::Ttl(ttl_ms),
-                _ => return Err(format!("\"ttlMs\" of {ttl_ms}")),
+                _ => return Err(NodeError::Number("ttlMs", ttl_ms.clone())),
             },
         };
         let next_sequence = match &value["nextSequence"] {
@@ -123,7 +165,7 @@ impl Node {
             number => number
                 .as_u64()
                 .and_then(|number| u32::try_from(number).ok())
-                .ok_or(format!("\"nextSequence\" of {number}"))?,
+                .ok_or_else(|| NodeError::Number("nextSequence", number.clone()))?,
         };
         Ok(Self { path, data, acl, kind, next_sequence })
     }
@@ -157,17 +199,25 @@ pub fn read_nodes(
     source: impl Read,
     mut each: impl FnMut(Node) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut has_header = false;
+    let unreadable = |error| match error {
+        ReadError::Io(error) => {
+            Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))
+        }
+        ReadError::Invalid(line, fault) => {
+            Failure::refused(format!("{name}, line {line}: {fault}"))
+        }
+    };
+    let mut objects = Objects::new(source).map_err(unreadable)?;
+    let (line, header) =
+        objects.next(LONGEST_HEADER_BYTES).map_err(unreadable)?.unwrap_or((1, Value::Null));
+    if header["format"] != FORMAT || header["version"] != FORMAT_VERSION {
+        return Err(Failure::refused(format!("{name}, line {line}: {}", no_export())));
+    }
     let mut count = 0u64;
     let mut is_whole = false;
-    read_values(name, source, &mut |line, value| {
+    while let Some((line, value)) = objects.next(LONGEST_OBJECT_BYTES).map_err(unreadable)? {
         let wrong = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
-        if !has_header {
-            if value["format"] != FORMAT || value["version"] != FORMAT_VERSION {
-                return Err(wrong(no_export()));
-            }
-            has_header = true;
-        } else if is_whole {
+        if is_whole {
             return Err(wrong("something follows the end".to_owned()));
         } else if let Some(end) = value.get("end") {
             if *end != count {
@@ -178,13 +228,11 @@ pub fn read_nodes(
             }
             is_whole = true;
         } else {
-            each(Node::parse(&value).map_err(wrong)?)?;
+            let node = Node::parse(&value).map_err(|error| wrong(error.to_string()))?;
+            drop(value);
+            each(node)?;
             count += 1;
         }
-        Ok(())
-    })?;
-    if !has_header {
-        return Err(Failure::refused(format!("{name}, line 1: {}", no_export())));
     }
     if is_whole {
         Ok(())
@@ -200,84 +248,11 @@ fn no_export() -> String {
     )
 }
 
-/// Reads JSON values one after the other, each with the line on which it begins. One that is cut
-/// off at the end is left out.
-fn read_values(
-    name: &str,
-    source: impl Read,
-    each: &mut dyn FnMut(usize, Value) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let cannot =
-        |error: io::Error| Failure::refused(format!("Cannot read {name}: {}", system_text(&error)));
-    let mut lines = BufReader::new(decoded(source).map_err(cannot)?);
-    // Lines of an unfinished value, and the number of the first one.
-    let (mut text, mut first) = (String::new(), 0);
-    let mut bytes = Vec::new();
-    for number in 1.. {
-        bytes.clear();
-        if lines.read_until(b'\n', &mut bytes).map_err(cannot)? == 0 {
-            break;
-        }
-        let wrong =
-            |line: usize, reason: &str| Failure::refused(format!("{name}, line {line}: {reason}"));
-        let line = std::str::from_utf8(&bytes)
-            .map_err(|_| wrong(number, "no UTF-8: save the file in that encoding"))?;
-        if text.is_empty() {
-            if line.trim().is_empty() || is_of_console(line) {
-                continue;
-            }
-            first = number;
-        }
-        text.push_str(line);
-        let mut values = Deserializer::from_str(&text).into_iter::<Value>();
-        let rest = loop {
-            match values.next() {
-                None => break text.len(),
-                Some(Ok(value)) => each(first, value)?,
-                Some(Err(error)) if error.is_eof() && number - first < MOST_LINES_OF_A_VALUE => {
-                    break values.byte_offset();
-                }
-                Some(Err(error)) => return Err(wrong(first, &format!("no JSON: {error}"))),
-            }
-        };
-        text.drain(..rest);
-    }
-    Ok(())
-}
-
-/// Converts the file to UTF-8, and removes a byte order mark.
-fn decoded<'a>(mut source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut first = Vec::new();
-    source.by_ref().take(3).read_to_end(&mut first)?;
-    let unit: fn([u8; 2]) -> u16 = match first.as_slice() {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            let begin = if first == [0xef, 0xbb, 0xbf] { Vec::new() } else { first };
-            return Ok(Box::new(io::Cursor::new(begin).chain(source)));
-        }
-    };
-    let mut bytes = first.split_off(2);
-    source.read_to_end(&mut bytes)?;
-    let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    let text = text.map_err(|_| {
-        io::Error::new(io::ErrorKind::InvalidData, "it begins as UTF-16 and is none")
-    })?;
-    Ok(Box::new(io::Cursor::new(text)))
-}
-
-/// Returns whether a line is other output of the client, which may be in the same file.
-fn is_of_console(line: &str) -> bool {
-    ["Connecting to ", "WATCHER::", "WatchedEvent ", "Welcome to ZooKeeper!", "JLine support is "]
-        .iter()
-        .any(|begin| line.starts_with(begin))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use fastrand::Rng;
+    use std::io;
 
     #[test]
     fn owners_tell_the_kind() {
@@ -325,7 +300,7 @@ mod tests {
             (format!(r#"{{"path":"","ttlMs":"1",{acl}}}"#), "\"ttlMs\" of \"1\""),
             (format!(r#"{{"path":"","nextSequence":-1,{acl}}}"#), "\"nextSequence\" of -1"),
         ] {
-            let error = parse(&line).expect_err(&line);
+            let error = parse(&line).expect_err(&line).to_string();
             assert!(error.contains(reason), "{line}: {error}");
         }
     }

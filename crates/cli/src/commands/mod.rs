@@ -4,6 +4,7 @@
 mod acl;
 mod configuration;
 mod export_file;
+mod json_objects;
 mod quota;
 mod read;
 mod sequences;
@@ -242,6 +243,7 @@ const fn command(
 /// Names and arguments of the commands that the shell runs itself, and what they do.
 pub const BUILT_IN: &[(&str, &str, &str)] = &[
     ("connect", "host:port", "Open a session with other servers"),
+    ("exit", "", "Close the session and end, as quit does"),
     ("history", "", "Print the last commands with their numbers"),
     ("printwatches", "on|off", "Print events of watches, or do not"),
     ("quit", "", "Close the session and end"),
@@ -257,6 +259,7 @@ const GET: &[CliOption] = &[
     flag("x", "Output data in hexdump format"),
 ];
 const VALUE: CliOption = flag("value", "Print the data alone and unchanged, for scripts and files");
+const MASKED: CliOption = flag("m", "Accept ACLs with masked hashes, which no password matches");
 const SET: &[CliOption] = &[
     flag("s", "Print znode stats additionally"),
     value("v", "Set with an expected version"),
@@ -490,8 +493,8 @@ pub const OURS: &[Command] = &[
         ..command(
             "export",
             "Write a subtree as JSON",
-            "[-e] path [file]",
-            &[flag("e", "Include ephemeral znodes, which an import leaves out")],
+            "[-e] [-m] path [file]",
+            &[flag("e", "Include ephemeral znodes, which an import leaves out"), MASKED],
             Arity::Least(2),
             subtree::export,
         )
@@ -501,9 +504,10 @@ pub const OURS: &[Command] = &[
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-n] [-s] file path",
+            "[-f] [-m] [-n] [-s] file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
+                MASKED,
                 flag("n", "Open every znode to the world instead of restoring its ACL"),
                 flag(
                     "s",
@@ -575,6 +579,8 @@ pub fn names() -> Vec<&'static str> {
 pub fn java_usage() -> String {
     let mut rows: Vec<(&str, &str)> =
         BUILT_IN.iter().map(|(name, arguments, _)| (*name, *arguments)).collect();
+    // ZooKeeper has this command from 3.10 on.
+    rows.retain(|(name, _)| *name != "exit");
     rows.extend(JAVA.iter().map(|command| (command.name, command.arguments)));
     rows.sort_unstable();
     let lines: Vec<String> =
@@ -591,6 +597,7 @@ pub fn help() -> String {
         .iter()
         .map(|command| format!("\n\t{} {}", command.name, command.arguments))
         .chain([
+            "\n\texit ".to_owned(),
             "\n\tget --value path".to_owned(),
             "\n\thelp ".to_owned(),
             format!("\n\ttop {}", crate::top::ARGUMENTS),

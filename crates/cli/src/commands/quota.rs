@@ -44,8 +44,11 @@ impl Numbers {
                     "Index 1 out of bounds for length 1",
                 ));
             };
-            numbers
-                .insert(key.to_owned(), text::java_number(number, 10).map_err(Failure::refused)?);
+            numbers.insert(
+                key.to_owned(),
+                text::java_number(number, 10)
+                    .map_err(|error| Failure::refused(error.to_string()))?,
+            );
         }
         Ok(Self(numbers))
     }
@@ -125,7 +128,7 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
 
 fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), Failure> {
     let session = context.session;
-    if session.exists(path, false)?.is_none() {
+    if session.call(path, |zk| zk.exists(path, false))?.is_none() {
         return Err(Failure::refused(format!("{path} does not exist.")));
     }
     refuse_quota_below(context, path)?;
@@ -135,25 +138,25 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
             Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
             _ => Ok(()),
         };
-    if session.exists(QUOTA, false)?.is_none() {
+    if session.call(QUOTA, |zk| zk.exists(QUOTA, false))?.is_none() {
         create_if_missing(SYSTEM)?;
         create_if_missing(QUOTA)?;
     }
     let mut at = QUOTA.to_owned();
     for name in text::java_split(path, '/').into_iter().skip(1) {
         at = format!("{at}/{name}");
-        if session.exists(&at, false)?.is_none() {
+        if session.call(&at, |zk| zk.exists(&at, false))?.is_none() {
             create_if_missing(&at)?;
         }
     }
     let (limits_path, statistics_path) = (format!("{at}/{LIMITS}"), format!("{at}/{STATISTICS}"));
     let read = |path: &str| {
         session
-            .get(path, false)
+            .call(path, |zk| zk.get(path, false))
             .map_err(Failure::from)
             .and_then(|(data, _)| Numbers::parse(&data.unwrap_or_default()))
     };
-    if session.exists(&limits_path, false)?.is_none() {
+    if session.call(&limits_path, |zk| zk.exists(&limits_path, false))?.is_none() {
         let create = |path: &str, numbers: &Numbers| {
             session.create(
                 path,
@@ -174,7 +177,8 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &Numbers) -> Result<(), 
             }
         }
         warn(context, &limits, &read(&statistics_path)?);
-        session.set(&limits_path, limits.text().as_bytes(), -1)?;
+        session
+            .call(&limits_path, |zk| zk.set(&limits_path, Some(limits.text().as_bytes()), -1))?;
     }
     if context.console.is_json {
         context.console.value(&json!({"path": path, "quota": read(&limits_path)?.value()}));
@@ -204,12 +208,12 @@ fn warn(context: &Context<'_>, limits: &Numbers, counted: &Numbers) {
 fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> {
     let own = quota_path(path);
     path::validate(&own, false).map_err(CallError::Path)?;
-    if context.session.exists(&own, false)?.is_none() {
+    if context.session.call(&own, |zk| zk.exists(&own, false))?.is_none() {
         return Ok(());
     }
     walk::visit(context.session, &own, false, &mut |quota| match context
         .session
-        .children(quota, false)
+        .call(quota, |zk| zk.children(quota, false))
     {
         Ok((children, _)) if quota != own && children.iter().any(|child| child == LIMITS) => {
             Err(Failure::refused(format!(
@@ -227,7 +231,8 @@ fn refuse_quota_above(context: &Context<'_>, path: &str) -> Result<(), Failure> 
     let mut above = String::new();
     for name in names.iter().take(names.len().saturating_sub(1)).skip(1) {
         above = format!("{above}/{name}");
-        match context.session.children(&quota_path(&above), false) {
+        let quota_above = quota_path(&above);
+        match context.session.call(&quota_above, |zk| zk.children(&quota_above, false)) {
             Err(error) if error.is(ErrorCode::NO_NODE) => return Ok(()),
             Err(error) => return Err(error.into()),
             Ok((children, _)) if children.is_empty() => return Ok(()),
@@ -246,7 +251,7 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
     let path = arguments.operand(1);
     let limits_path = format!("{}/{LIMITS}", quota_path(path));
     context.console.error(&format!("absolute path is {limits_path}"));
-    let read = |path: &str| match context.session.get(path, false) {
+    let read = |path: &str| match context.session.call(path, |zk| zk.get(path, false)) {
         Ok((data, _)) => Numbers::parse(&data.unwrap_or_default()).map(Some),
         Err(error) if error.is(ErrorCode::NO_NODE) => Ok(None),
         Err(error) => Err(error.into()),
@@ -289,11 +294,11 @@ fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Res
     let session = context.session;
     let own = quota_path(path);
     let limits_path = format!("{own}/{LIMITS}");
-    if session.exists(&limits_path, false)?.is_none() {
+    if session.call(&limits_path, |zk| zk.exists(&limits_path, false))?.is_none() {
         context.console.line(&format!("Quota does not exist for {path}"));
         return Ok(());
     }
-    let (data, _) = session.get(&limits_path, false)?;
+    let (data, _) = session.call(&limits_path, |zk| zk.get(&limits_path, false))?;
     let mut limits = Numbers::parse(&data.unwrap_or_default())?;
     let chosen: Vec<&str> = OPTIONS
         .iter()
@@ -302,15 +307,16 @@ fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Res
         .collect();
     if !chosen.is_empty() {
         chosen.iter().for_each(|key| limits.set(key, -1));
-        session.set(&limits_path, limits.text().as_bytes(), -1)?;
+        session
+            .call(&limits_path, |zk| zk.set(&limits_path, Some(limits.text().as_bytes()), -1))?;
         return Ok(());
     }
-    for child in session.children(&own, false)?.0 {
+    for child in session.call(&own, |zk| zk.children(&own, false))?.0 {
         session.delete(&format!("{own}/{child}"), -1)?;
     }
     // Delete parents that have become empty.
     let mut at = own.as_str();
-    while at != QUOTA && session.children(at, false)?.0.is_empty() {
+    while at != QUOTA && session.call(at, |zk| zk.children(at, false))?.0.is_empty() {
         session.delete(at, -1)?;
         at = at.rsplit_once('/').map_or(QUOTA, |(parent, _)| parent);
     }

@@ -27,7 +27,7 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
             Ok(())
         });
     }
-    let (mut children, stat) = context.session.children(path, watch)?;
+    let (mut children, stat) = context.session.call(path, |zk| zk.children(path, watch))?;
     sort(&mut children);
     let stat = arguments.given.has("s").then_some(&stat);
     let text = || {
@@ -45,7 +45,7 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
 pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "get [-s] [-w] path")?;
     let path = arguments.operand(1);
-    let (data, stat) = context.session.get(path, arguments.given.has("w"))?;
+    let (data, stat) = context.session.call(path, |zk| zk.get(path, arguments.given.has("w")))?;
     if arguments.has_switch("value") {
         let bytes = data.unwrap_or_default();
         context.console.bytes(&if arguments.given.has("b") {
@@ -93,7 +93,7 @@ pub(super) fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str
 pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     arguments.retain_old_watch_form(context, "stat [-w] path")?;
     let path = arguments.operand(1);
-    let found = context.session.exists(path, arguments.given.has("w"))?;
+    let found = context.session.call(path, |zk| zk.exists(path, arguments.given.has("w")))?;
     let stat = found.ok_or_else(|| CallError::Keeper(ErrorCode::NO_NODE, Some(path.to_owned())))?;
     context.say(|| context.stat_text(&stat), || context.object(json!({"path": path}), Some(&stat)));
     Ok(())
@@ -104,7 +104,7 @@ pub(super) fn all_children_number(
     arguments: Arguments,
 ) -> Result<(), Failure> {
     let path = arguments.operand(1);
-    let number = context.session.all_children_number(path)?;
+    let number = context.session.call(path, |zk| zk.all_children_number(path))?;
     context.say(|| number.to_string(), || json!({"path": path, "number": number}));
     Ok(())
 }

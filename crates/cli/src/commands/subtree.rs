@@ -22,6 +22,8 @@ use std::path::{Path, PathBuf};
 
 /// Number of znodes with requests in flight.
 const WINDOW: usize = 256;
+/// Data from this length on are near the default limit of a request.
+const LARGE_BYTES: usize = 1_000_000;
 /// Exit code of an import that could not restore all counters of sequential znodes.
 const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
 /// Number of parents to name in the message about them.
@@ -38,7 +40,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
     walk::depth_first(context.session, root, depth, &mut |branch| {
         count += 1;
         let stat = if arguments.given.has("s") {
-            context.session.exists(&branch.path, false)?
+            context.session.call(&branch.path, |zk| zk.exists(&branch.path, false))?
         } else {
             None
         };
@@ -48,7 +50,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
                 above.iter().for_each(|is_last| line += if *is_last { "    " } else { "│   " });
                 line += if *is_last { "└── " } else { "├── " };
             }
-            line += &branch.name;
+            line += &text::harmless(&branch.name);
             if let Some(stat) = &stat {
                 line += &format!(
                     "  ({} bytes, version {}{})",
@@ -97,6 +99,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         context,
         root,
         with_ephemerals: arguments.given.has("e"),
+        accepts_masked: arguments.given.has("m"),
         in_flight: VecDeque::new(),
         count: 0,
         out: &mut *out,
@@ -180,7 +183,7 @@ struct Lines<'a>(&'a Context<'a>);
 
 impl Write for Lines<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.console.print(&text::harmless(&text::data(bytes)));
+        self.0.console.bytes(bytes);
         Ok(bytes.len())
     }
 
@@ -194,6 +197,7 @@ struct Exporter<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     with_ephemerals: bool,
+    accepts_masked: bool,
     in_flight: VecDeque<(String, Pending, Pending)>,
     count: u64,
     out: &'a mut dyn Write,
@@ -245,6 +249,13 @@ impl Exporter<'_> {
             kind,
             next_sequence,
         };
+        if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
+            return Err(Failure::refused(text::harmless(&format!(
+                "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
+                 the permission ADMIN, and an import of this ACL would lock that user out. Log in \
+                 with `addauth` before `export`, or accept such ACLs with `export -m`"
+            ))));
+        }
         self.count += 1;
         self.line(node.line())
     }
@@ -263,9 +274,11 @@ fn cannot(what: &str, file: &str, error: &io::Error) -> Failure {
 pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let (name, root) = (arguments.operand(1), arguments.operand(2));
     path::validate(root, false).map_err(CallError::Path)?;
+    let accepts_masked = arguments.given.has("m") || arguments.given.has("n");
+    let check = |node: &Node| if accepts_masked { Ok(()) } else { refuse_masked(name, node) };
     if name != "-" {
         // Read the whole file first, so that nothing is imported from a damaged one.
-        read_nodes(name, |_| Ok(()))?;
+        read_nodes(name, |node| check(&node))?;
     }
     let mut importer = Importer {
         context,
@@ -276,10 +289,8 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         outcome: Outcome::default(),
         sequences: Sequences::default(),
     };
-    read_nodes(name, |node| importer.node(node))?;
-    while !importer.in_flight.is_empty() {
-        importer.take()?;
-    }
+    read_nodes(name, |node| check(&node).and_then(|()| importer.add(node)))?;
+    importer.take_all()?;
     let Outcome { created, replaced, skipped } = importer.outcome;
     let most = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
     let behind = importer.sequences.restore(context, most)?;
@@ -289,6 +300,19 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         || json!({"path": root, "created": created, "replaced": replaced, "skipped": skipped, "sequencesBehind": paths}),
     );
     if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
+}
+
+/// Refuses an ACL that would lock out a user. Exports of earlier releases may have them.
+fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
+    match node.masked_id() {
+        Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
+            "{name}: the ACL of \"{}\" has digest:{id}, whose hash was masked in the export, so \
+             that no password matches it. Export again with the permission ADMIN, open all znodes \
+             with `import -n`, or accept such ACLs with `import -m`",
+            node.path
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn numbers_begin_anew(behind: &[Behind]) -> Failure {
@@ -343,6 +367,33 @@ struct Importer<'a> {
 }
 
 impl Importer<'_> {
+    /// Imports a znode. A large one is sent alone: a server closes the connection at a request that
+    /// is too long for it, and all requests in flight then fail alike.
+    fn add(&mut self, node: Node) -> Result<(), Failure> {
+        let bytes = node.data.as_ref().map_or(0, Vec::len);
+        if bytes < LARGE_BYTES {
+            return self.node(node);
+        }
+        self.take_all()?;
+        let mut done = self.node(node).and_then(|()| self.take_all());
+        if let Err(Failure::Refused { message, error: Some((code, _)), .. }) = &mut done
+            && *code == ErrorCode::CONNECTION_LOSS
+        {
+            *message += &format!(
+                ". This znode has {bytes} bytes, and a server closes the connection at a request \
+                 that is longer than its jute.maxbuffer, by default 1048575"
+            );
+        }
+        done
+    }
+
+    fn take_all(&mut self) -> Result<(), Failure> {
+        while !self.in_flight.is_empty() {
+            self.take()?;
+        }
+        Ok(())
+    }
+
     /// Requests the creation of a znode. The requests of a session are carried out in order, so
     /// that parents exist before their children.
     fn node(&mut self, node: Node) -> Result<(), Failure> {
@@ -369,26 +420,9 @@ impl Importer<'_> {
             return if self.replaces { self.replace(&path, &node) } else { Ok(()) };
         }
         let acl = self.acl(&node);
-        let acl = wire_acl(&acl);
-        let pending = self.context.session.send(
-            &Operation::Create {
-                path: &wire_text(&path),
-                data: node.data.as_deref(),
-                acl: Some(
-                    &acl.iter()
-                        .map(|(perms, scheme, id)| oxkeeper_driver::client::AclRef {
-                            perms: *perms,
-                            scheme,
-                            id,
-                        })
-                        .collect::<Vec<_>>(),
-                ),
-                mode,
-                ttl_ms,
-                with_stat: false,
-            },
-            &path,
-        )?;
+        let pending = self.context.session.call_unchecked(&path, |zk| {
+            zk.send_create(&path, node.data.as_deref(), &acl, mode, ttl_ms)
+        })?;
         self.in_flight.push_back((path, node, pending));
         Ok(())
     }
@@ -410,18 +444,11 @@ impl Importer<'_> {
     }
 
     fn replace(&mut self, path: &str, node: &Node) -> Result<(), Failure> {
-        self.context.session.set(path, node.data.as_deref().unwrap_or_default(), -1)?;
+        self.context
+            .session
+            .call(path, |zk| zk.set(path, Some(node.data.as_deref().unwrap_or_default()), -1))?;
         self.context.session.set_acl(path, &self.acl(node), -1)?;
         self.outcome.replaced += 1;
         Ok(())
     }
-}
-
-/// Encodes an ACL.
-fn wire_acl(acl: &[Acl]) -> Vec<(i32, Vec<u8>, Vec<u8>)> {
-    acl.iter()
-        .map(|entry| {
-            (entry.perms, wire_text(&entry.scheme).into_owned(), wire_text(&entry.id).into_owned())
-        })
-        .collect()
 }

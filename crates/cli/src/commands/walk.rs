@@ -56,7 +56,7 @@ pub fn visit(
     watch: bool,
     visit: &mut dyn FnMut(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    session.get(root, watch)?;
+    session.call(root, |zk| zk.get(root, watch))?;
     visit(root)?;
     let mut levels = vec![Questions::new([root.to_owned()])];
     while let Some(level) = levels.last_mut() {
@@ -115,7 +115,7 @@ pub fn depth_first(
     visit: &mut dyn FnMut(&Branch) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let top = Branch { path: root.to_owned(), name: root.to_owned(), is_last: Vec::new() };
-    let mut names = session.children(root, false)?.0;
+    let mut names = session.call(root, |zk| zk.children(root, false))?.0;
     sort(&mut names);
     visit(&top)?;
     let mut levels = vec![Level::new(&top, names)];

@@ -20,10 +20,11 @@ pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(
         Some("PERSISTENT") => AddWatchMode::Persistent,
         Some(_) => return Err(arguments.usage()),
     };
-    context.session.add_watch(arguments.operand(1), mode).map_err(|error| match error {
+    let path = arguments.operand(1);
+    context.session.call(path, |zk| zk.add_watch(path, mode)).map_err(|error| match error {
         // zkCli does not catch this exception.
-        crate::failure::CallError::Path(message) => {
-            Failure::uncaught("IllegalArgumentException", &message)
+        crate::failure::CallError::Path(error) => {
+            Failure::uncaught("IllegalArgumentException", &error.to_string())
         }
         error => error.into(),
     })
@@ -64,10 +65,13 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
     }
     let (sender, events) = channel();
     context.console.events_to(Some(sender));
-    let outcome = context.session.add_watch(path, mode).map_err(Failure::from).and_then(|()| {
-        let reporter = Reporter { context, path, has_data: arguments.given.has("d") };
-        reporter.run(&events, count)
-    });
+    let outcome =
+        context.session.call(path, |zk| zk.add_watch(path, mode)).map_err(Failure::from).and_then(
+            |()| {
+                let reporter = Reporter { context, path, has_data: arguments.given.has("d") };
+                reporter.run(&events, count)
+            },
+        );
     context.console.events_to(None);
     let which = if mode == AddWatchMode::Persistent {
         WatchesToRemove::Persistent
@@ -140,11 +144,15 @@ impl Reporter<'_> {
         let date = JavaDate { epoch_ms: now_ms, zone: self.context.zone };
         // 1 is NodeCreated, 3 NodeDataChanged.
         let data = match event.kind {
-            1 | 3 if self.has_data => match self.context.session.get(&event.path, false) {
-                Ok((data, _)) => Some(data),
-                Err(error) if error.is(ErrorCode::NO_NODE) || error.is(ErrorCode::NO_AUTH) => None,
-                Err(error) => return Err(error.into()),
-            },
+            1 | 3 if self.has_data => {
+                match self.context.session.call(&event.path, |zk| zk.get(&event.path, false)) {
+                    Ok((data, _)) => Some(data),
+                    Err(error) if error.is(ErrorCode::NO_NODE) || error.is(ErrorCode::NO_AUTH) => {
+                        None
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
             _ => None,
         };
         if console.is_json {
@@ -160,7 +168,8 @@ impl Reporter<'_> {
         } else {
             let zxid =
                 if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
-            console.line(&format!("{date} {} {}{zxid}", text::event_type(event.kind), event.path));
+            let (kind, path) = (text::event_type(event.kind), text::harmless(&event.path));
+            console.line(&format!("{date} {kind} {path}{zxid}"));
             if let Some(data) = data {
                 console.line(&text::harmless(&text::data(data.as_deref().unwrap_or(b"null"))));
             }

@@ -75,7 +75,7 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let data =
         if arguments.given.has("b") { decode_base64(data)? } else { data.as_bytes().to_vec() };
     let version = text::version(arguments.given.value("v"))?;
-    let stat = context.session.set(path, &data, version)?;
+    let stat = context.session.call(path, |zk| zk.set(path, Some(&data), version))?;
     if context.console.is_json {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
     } else if arguments.given.has("s") {

@@ -1,11 +1,12 @@
 //! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the
 //! busiest paths and clients.
 //!
-//! `question` asks the servers, `picture` formats the answers, and this module handles time, keys
-//! and the terminal. No session is needed.
+//! `question` asks the servers, `picture` formats the answers with `table`, and this module
+//! handles time, keys and the terminal. No session is needed.
 
 mod picture;
 mod question;
+mod table;
 
 use crate::ask::{self, AdminPort};
 use crate::failure::Failure;
@@ -39,8 +40,8 @@ pub const OPTIONS: OptionTable = OptionTable::free(&[
 /// many as the option `-n` says. `properties` say how AdminServers are reached that take TLS alone.
 ///
 /// # Errors
-/// The options are invalid, the terminal cannot be set up, or no server answers while pictures are
-/// printed.
+/// The options are invalid, the terminal cannot be set up, no server answers while pictures are
+/// printed, or none serves in the last of them.
 pub fn run(
     servers: &str,
     tokens: &[String],
@@ -105,7 +106,7 @@ fn print_pictures(
         }
         let picture = Picture {
             servers,
-            width: usize::MAX,
+            width: printed_width(),
             height: usize::MAX,
             interval,
             has_colours: false,
@@ -123,7 +124,22 @@ fn print_pictures(
         }
         printed += 1;
     }
-    Ok(())
+    let serves =
+        |server: &Server| server.answer.as_ref().is_ok_and(|answer| answer.outage.is_none());
+    if printed == 0 || servers.iter().any(serves) {
+        Ok(())
+    } else {
+        Err(Failure::refused("top: no server serves"))
+    }
+}
+
+/// Returns the width of printed pictures: that of the terminal, or else what `COLUMNS` says. A file
+/// or a pipe has no limit.
+fn printed_width() -> usize {
+    let of_terminal = tcgetwinsize(std::io::stdout()).ok().map(|size| usize::from(size.ws_col));
+    let of_variable = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|width| *width > 0);
+    let default = if of_terminal.is_some() { 80 } else { usize::MAX };
+    of_terminal.filter(|width| *width > 0).or_else(of_variable).unwrap_or(default)
 }
 
 /// Returns the reasons if no server answers.

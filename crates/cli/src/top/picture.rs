@@ -1,6 +1,7 @@
 //! Formats the answers of the servers as lines of text that fit into the window.
 
 use super::question::{Answer, Busy, Client, Server};
+use super::table::{Column, Table, cut, shortened, wrapped};
 use crate::health;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,62 +26,59 @@ const RED: &str = "\x1b[31m";
 const YELLOW: &str = "\x1b[33m";
 const PLAIN: &str = "\x1b[0m";
 
-/// Columns of the table of servers: title and width. The first column is aligned left, the others
-/// right.
-const SERVER_COLUMNS: &[(&str, usize)] = &[
-    ("SERVER", 22),
-    ("ROLE", 10),
-    ("REQ/S", 8),
-    ("SENT/S", 8),
-    ("LAT avg", 8),
-    ("max ms", 7),
-    ("QUEUED", 7),
-    ("CLIENTS", 8),
-    ("WATCHES", 8),
-    ("ZNODES", 9),
-    ("DATA", 8),
-    ("EPHEM", 7),
-    ("IN SYNC", 8),
-    ("ANSWER", 8),
-    ("ZXID", 14),
-    ("VERSION", 10),
+const SERVER_COLUMNS: &[Column] = &[
+    ("SERVER", 0),
+    ("ROLE", 0),
+    ("REQ/S", 0),
+    ("SENT/S", 9),
+    ("LAT avg", 0),
+    ("max ms", 4),
+    ("QUEUED", 3),
+    ("CLIENTS", 1),
+    ("WATCHES", 5),
+    ("ZNODES", 2),
+    ("DATA", 7),
+    ("EPHEM", 8),
+    ("IN SYNC", 0),
+    ("ANSWER", 10),
+    ("ZXID", 6),
+    ("VERSION", 11),
 ];
 
-const CLIENT_COLUMNS: &[(&str, usize)] = &[
-    ("CLIENT", 22),
-    ("REQ/S", 10),
-    ("QUEUED", 8),
-    ("LAT avg", 8),
-    ("max ms", 7),
-    ("LAST", 6),
-    ("SESSION", 20),
-    ("SERVER", 24),
+const CLIENT_COLUMNS: &[Column] = &[
+    ("CLIENT", 0),
+    ("REQ/S", 0),
+    ("QUEUED", 2),
+    ("LAT avg", 4),
+    ("max ms", 5),
+    ("LAST", 3),
+    ("SESSION", 0),
+    ("SERVER", 1),
 ];
 
-const PATH_COLUMNS: &[(&str, usize)] = &[("PATH", 60), ("READ/S", 10), ("WRITE/S", 10)];
+const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
+
+/// Lines that the further columns of servers leave for paths and clients.
+const LEAST_LINES_BELOW: usize = 8;
 
 impl Picture<'_> {
     /// Returns the lines of the picture.
     pub fn lines(&self) -> Vec<String> {
-        let mut lines = vec![
-            self.headline(),
-            String::new(),
-            self.styled(
-                BOLD,
-                row(SERVER_COLUMNS, SERVER_COLUMNS.iter().map(|(title, _)| (*title).to_owned())),
-            ),
-        ];
-        lines.extend(self.servers.iter().map(|server| self.server(server)));
-        let findings = self.findings();
-        if !findings.is_empty() {
-            lines.push(String::new());
-            lines.extend(findings);
+        let mut lines = self.paragraph(BOLD, &self.headline());
+        let mut parts = self.server_parts().into_iter();
+        lines.extend(parts.next().unwrap_or_default());
+        let advice = self.advice().into_iter().map(|line| self.styled(YELLOW, &line)).collect();
+        let texts: Vec<String> = [self.findings(), advice]
+            .into_iter()
+            .filter(|text: &Vec<String>| !text.is_empty())
+            .flat_map(|text| std::iter::once(String::new()).chain(text))
+            .collect();
+        for part in parts {
+            if lines.len() + part.len() + texts.len() + LEAST_LINES_BELOW <= self.height {
+                lines.extend(part);
+            }
         }
-        let advice = self.advice();
-        if !advice.is_empty() {
-            lines.push(String::new());
-            lines.extend(advice.into_iter().map(|line| self.styled(YELLOW, line)));
-        }
+        lines.extend(texts);
         // Without a terminal, the twenty busiest are printed.
         let is_paper = self.height == usize::MAX;
         let clients = self.busiest_clients();
@@ -93,15 +91,10 @@ impl Picture<'_> {
             lines.extend(self.table(PATH_COLUMNS, paths.iter().take(room).map(path_row)));
         }
         let room = if is_paper { 20 } else { self.height.saturating_sub(lines.len() + 2) };
-        lines.extend(
-            self.table(
-                CLIENT_COLUMNS,
-                clients
-                    .into_iter()
-                    .take(room)
-                    .map(|(rate, client, server)| client_row(rate, client, server)),
-            ),
-        );
+        let rows = clients.into_iter().take(room).map(|(rate, client, server)| {
+            client_row(rate, client, shortened(server, self.width / 4))
+        });
+        lines.extend(self.table(CLIENT_COLUMNS, rows));
         lines.truncate(self.height);
         lines
     }
@@ -116,60 +109,53 @@ impl Picture<'_> {
             .filter_map(|server| Some(server.change.as_ref()?.received_rate))
             .fold(0.0, |sum, rate| sum + rate);
         let clients: u64 = answers.iter().map(|answer| answer.connections).sum();
+        let idle = match answers.iter().filter(|answer| answer.outage.is_some()).count() {
+            0 => String::new(),
+            count => format!(", {count} not serving"),
+        };
         let leader = self
             .servers
             .iter()
             .find(|server| server.answer.as_ref().is_ok_and(|answer| answer.role == "leader"));
         let leader = leader.map(|server| format!(", leader {}", server.name)).unwrap_or_default();
         let quit = if self.has_colours { ", q quits" } else { "" };
-        let text = format!(
-            "{} of {} servers answer{leader}, {clients} clients, {} requests/s, every {:.1} \
+        format!(
+            "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
              s{quit}",
             answers.len(),
             self.servers.len(),
             short(rate),
             self.interval.as_secs_f64()
-        );
-        self.styled(BOLD, text)
+        )
     }
 
-    fn server(&self, server: &Server) -> String {
-        let answer = match &server.answer {
-            Ok(answer) => answer,
-            Err(reason) => {
-                return self
-                    .styled(RED, format!("{:<22}{:>10}  {reason}", server.name, "no answer"));
+    /// Returns the table of servers in parts, each with an empty line before it. The first part
+    /// also says why a server has no figures.
+    fn server_parts(&self) -> Vec<Vec<String>> {
+        let rows = self.servers.iter().map(|server| match &server.answer {
+            Ok(answer) if answer.outage.is_none() => server_row(server, answer),
+            _ => vec![server.name.clone()],
+        });
+        let table = Table { columns: SERVER_COLUMNS, rows: rows.collect() };
+        let mut parts = Vec::new();
+        for part in table.parts(self.width) {
+            let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
+            for (server, line) in self.servers.iter().zip(&part[1..]) {
+                let reason = match &server.answer {
+                    Ok(Answer { outage: Some(reason), .. }) => reason.clone(),
+                    Err(reason) => format!("no answer  {reason}"),
+                    Ok(answer) => {
+                        lines.push(self.styled(style_of(&answer.role), line));
+                        continue;
+                    }
+                };
+                if parts.is_empty() {
+                    lines.extend(self.paragraph(RED, &format!("{line}  {reason}")));
+                }
             }
-        };
-        let rate = |of: fn(&super::question::Change) -> f64| {
-            server.change.as_ref().map_or("-".to_owned(), |change| short(of(change)))
-        };
-        let optional =
-            |number: Option<u64>| number.map_or("-".to_owned(), |number| short(number as f64));
-        let cells = [
-            server.name.clone(),
-            answer.role.clone(),
-            rate(|change| change.received_rate),
-            rate(|change| change.sent_rate),
-            answer.latency[1].clone(),
-            answer.latency[2].clone(),
-            short(answer.outstanding as f64),
-            short(answer.connections as f64),
-            optional(answer.watches),
-            short(answer.znodes as f64),
-            optional(answer.data_bytes),
-            optional(answer.ephemerals),
-            answer.followers.map_or("-".to_owned(), |(all, synced)| format!("{synced}/{all}")),
-            format!("{:.1} ms", answer.answered_in.as_secs_f64() * 1000.0),
-            answer.zxid.clone(),
-            answer.version.clone(),
-        ];
-        let style = match answer.role.as_str() {
-            "leader" | "standalone" => GREEN,
-            "read-only" => YELLOW,
-            _ => "",
-        };
-        self.styled(style, row(SERVER_COLUMNS, cells.into_iter()))
+            parts.push(lines);
+        }
+        parts
     }
 
     /// Says what is wrong, since when, and what to do.
@@ -187,7 +173,7 @@ impl Picture<'_> {
                 "warning" => YELLOW,
                 _ => "",
             };
-            wrapped(&text, self.width).into_iter().map(move |line| self.styled(style, line))
+            self.paragraph(style, &text)
         });
         lines.collect()
     }
@@ -217,10 +203,11 @@ impl Picture<'_> {
         texts.flat_map(|text| wrapped(&text, self.width)).collect()
     }
 
-    fn table(&self, columns: &[(&str, usize)], rows: impl Iterator<Item = String>) -> Vec<String> {
-        let titles = row(columns, columns.iter().map(|(title, _)| (*title).to_owned()));
-        let mut lines = vec![String::new(), self.styled(BOLD, titles)];
-        lines.extend(rows.map(|row| self.styled("", row)));
+    /// Returns an empty line and a table, with the columns that fit.
+    fn table(&self, columns: &[Column], rows: impl Iterator<Item = Vec<String>>) -> Vec<String> {
+        let part = Table { columns, rows: rows.collect() }.parts(self.width).swap_remove(0);
+        let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
+        lines.extend(part[1..].iter().map(|row| self.styled("", row)));
         lines
     }
 
@@ -272,12 +259,16 @@ impl Picture<'_> {
         clients
     }
 
+    /// Formats a text in a style, in as many lines as it needs.
+    fn paragraph(&self, style: &str, text: &str) -> Vec<String> {
+        wrapped(text, self.width).iter().map(|line| self.styled(style, line)).collect()
+    }
+
     /// Formats a line in a style, and cuts it to the width. Control characters are replaced, since
     /// servers send the text.
-    fn styled(&self, style: &str, text: String) -> String {
-        let text: String =
-            text.chars().map(|c| if c.is_control() { '.' } else { c }).take(self.width).collect();
-        let text = text.trim_end();
+    fn styled(&self, style: &str, text: &str) -> String {
+        let text: String = text.chars().map(|c| if c.is_control() { '.' } else { c }).collect();
+        let text = cut(&text, self.width).trim_end();
         if self.has_colours && !style.is_empty() {
             format!("{style}{text}{PLAIN}")
         } else {
@@ -286,49 +277,67 @@ impl Picture<'_> {
     }
 }
 
-/// Breaks a text into lines at blanks. A longer word has a line of its own.
-fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= width => {
-                *line += &format!(" {word}")
-            }
-            _ => lines.push(word.to_owned()),
-        }
+fn style_of(role: &str) -> &'static str {
+    match role {
+        "leader" | "standalone" => GREEN,
+        "read-only" => YELLOW,
+        _ => "",
     }
-    lines
 }
 
-fn path_row(busy: &Busy) -> String {
-    row(PATH_COLUMNS, [busy.path.clone(), short(busy.reads), short(busy.writes)].into_iter())
+fn server_row(server: &Server, answer: &Answer) -> Vec<String> {
+    let rate = |of: fn(&super::question::Change) -> f64| {
+        server.change.as_ref().map_or("-".to_owned(), |change| short(of(change)))
+    };
+    let optional =
+        |number: Option<u64>| number.map_or("-".to_owned(), |number| short(number as f64));
+    vec![
+        server.name.clone(),
+        answer.role.clone(),
+        rate(|change| change.received_rate),
+        rate(|change| change.sent_rate),
+        latency(&answer.latency[1]),
+        latency(&answer.latency[2]),
+        short(answer.outstanding as f64),
+        short(answer.connections as f64),
+        optional(answer.watches),
+        short(answer.znodes as f64),
+        optional(answer.data_bytes),
+        optional(answer.ephemerals),
+        answer.followers.map_or("-".to_owned(), |(all, synced)| format!("{synced}/{all}")),
+        format!("{:.1} ms", answer.answered_in.as_secs_f64() * 1000.0),
+        answer.zxid.clone(),
+        answer.version.clone(),
+    ]
 }
 
-fn client_row(rate: Option<f64>, client: &Client, server: &str) -> String {
-    let cells = [
+fn path_row(busy: &Busy) -> Vec<String> {
+    vec![busy.path.clone(), short(busy.reads), short(busy.writes)]
+}
+
+fn client_row(rate: Option<f64>, client: &Client, server: String) -> Vec<String> {
+    vec![
         client.address.clone(),
         rate.map_or("-".to_owned(), short),
         client.queued.to_string(),
-        client.average_latency.clone(),
-        client.maximum_latency.clone(),
+        latency(&client.average_latency),
+        latency(&client.maximum_latency),
         client.last_operation.clone(),
         client.session.clone(),
-        server.to_owned(),
-    ];
-    row(CLIENT_COLUMNS, cells.into_iter())
+        server,
+    ]
 }
 
-fn row(columns: &[(&str, usize)], cells: impl Iterator<Item = String>) -> String {
-    let mut line = String::new();
-    for (at, ((_, width), cell)) in columns.iter().zip(cells).enumerate() {
-        if at == 0 {
-            line += &format!("{cell:<width$}");
-        } else {
-            // There is always a blank between two cells.
-            line += &format!(" {cell:>0$}", width - 1);
-        }
+/// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
+/// unit of their own.
+fn latency(printed_ms: &str) -> String {
+    match printed_ms.parse::<f64>() {
+        Err(_) => "-".to_owned(),
+        Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
+        Ok(ms) if ms < 10_000.0 => short(ms),
+        Ok(ms) if ms < 120_000.0 => format!("{:.0} s", ms / 1000.0),
+        Ok(ms) => format!("{:.0} min", ms / 60_000.0),
     }
-    line
 }
 
 /// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
@@ -358,20 +367,53 @@ mod tests {
             sent_rate: 0.5,
             clients: [("127.0.0.1:5000".to_owned(), 7.0)].into(),
         };
-        vec![
-            Server {
-                name: "a:2181".to_owned(),
-                admin: admin(),
-                answer: Ok(answer()),
-                change: Some(change),
-            },
-            Server {
-                name: "b:2181".to_owned(),
-                admin: admin(),
-                answer: Err("Connection refused".to_owned()),
-                change: None,
-            },
-        ]
+        let mut servers = ["a:2181", "b:2181"].map(|name| Server::new(name.to_owned(), admin()));
+        (servers[0].answer, servers[0].change) = (Ok(answer()), Some(change));
+        servers[1].answer = Err("Connection refused".to_owned());
+        servers.into()
+    }
+
+    #[test]
+    fn a_window_of_80_columns_loses_nothing_important() {
+        let mut servers = servers();
+        let reason = "not serving: no quorum: servers 1 and 2 are missing, and 3 of 5 are needed";
+        let mut outage = Answer::default();
+        outage.outage = Some(reason.to_owned());
+        servers[1].answer = Ok(outage);
+        for name in ["10.0.0.1:2181", "zk-0.zk-members.a-long-namespace.svc.cluster.local:2181"] {
+            name.clone_into(&mut servers[0].name);
+            let answer = servers[0].answer.as_mut().expect("an answer");
+            answer.clients[0].session = "0x100000a2b3c0001".to_owned();
+            answer.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
+            answer.paths[0].path = "/目录".repeat(40);
+            let interval = Duration::from_secs(2);
+            let picture =
+                Picture { servers: &servers, width: 80, height: 40, interval, has_colours: false };
+            let lines = picture.lines();
+            assert!(lines.iter().all(|line| cut(line, 80) == line), "{lines:#?}");
+            let text = lines.join(" ");
+            let titles = SERVER_COLUMNS.iter().map(|(title, _)| *title);
+            for wanted in
+                titles.chain([reason, "1 not serving", "0x100000a2b3c0001", "12  ", "1/2"])
+            {
+                assert!(text.contains(wanted), "{wanted}: {lines:#?}");
+            }
+        }
+    }
+
+    #[test]
+    fn latencies_are_for_people() {
+        for (printed, shown) in [
+            ("0.0", "0"),
+            ("1.0E-4", "<0.1"),
+            ("0.2567", "0.3"),
+            ("12.3456", "12"),
+            ("15200", "15 s"),
+            ("1.2E6", "20 min"),
+            ("", "-"),
+        ] {
+            assert_eq!(latency(printed), shown);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! computes rates from two answers.
 
 use crate::ask::{self, AdminPort, AdminServer, word};
-use crate::health::Finding;
+use crate::health::{Finding, Health};
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -22,6 +22,9 @@ pub struct Server {
     pub answer: Result<Answer, String>,
     /// Rates between the last two answers.
     pub change: Option<Change>,
+    /// Words that it does not allow or know. Servers log each word, so these are not sent again
+    /// until it has been unreachable, as it is during a restart with another configuration.
+    unanswered: Vec<&'static str>,
 }
 
 /// The combined answers to several words. Optional values are missing if the server does not allow
@@ -29,6 +32,8 @@ pub struct Server {
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     at: Option<Instant>,
+    /// Why the server does not serve. Its figures are then missing.
+    pub outage: Option<String>,
     /// `leader`, `follower`, `observer`, `standalone` or `read-only`
     pub role: String,
     /// Version up to the first hyphen.
@@ -49,8 +54,6 @@ pub struct Answer {
     pub znodes: u64,
     /// Number of watches.
     pub watches: Option<u64>,
-    /// Number of watched paths.
-    pub watched_paths: Option<u64>,
     /// Number of ephemeral znodes.
     pub ephemerals: Option<u64>,
     /// Size of all data.
@@ -125,7 +128,13 @@ pub fn servers(list: &str) -> Vec<String> {
 impl Server {
     /// Creates a server without an answer.
     pub fn new(name: String, admin: AdminPort) -> Self {
-        Self { name, admin, answer: Err("not asked yet".to_owned()), change: None }
+        Self {
+            name,
+            admin,
+            answer: Err("not asked yet".to_owned()),
+            change: None,
+            unanswered: Vec::new(),
+        }
     }
 }
 
@@ -134,9 +143,13 @@ pub fn ask_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
             scope.spawn(|| {
-                let answer = ask(&server.name, &server.admin).map_err(|error| system_text(&error));
+                let answer = ask(&server.name, &server.admin, &mut server.unanswered)
+                    .map_err(|error| system_text(&error));
+                if answer.is_err() {
+                    server.unanswered.clear();
+                }
                 server.change = match (&server.answer, &answer) {
-                    (Ok(before), Ok(after)) => change(before, after),
+                    (Ok(before), Ok(after)) if before.outage.is_none() => change(before, after),
                     _ => None,
                 };
                 server.answer = answer;
@@ -145,23 +158,30 @@ pub fn ask_all(servers: &mut [Server]) {
     });
 }
 
-fn ask(name: &str, admin: &AdminPort) -> io::Result<Answer> {
+fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io::Result<Answer> {
     let begin = Instant::now();
     let srvr = word(name, "srvr")?;
     let mut answer = Answer { at: Some(begin), answered_in: begin.elapsed(), ..Answer::default() };
     answer.read_srvr(&srvr);
+    let is_ours = answer.version.ends_with(OURS);
     if answer.role.is_empty() {
         if !srvr.contains(ask::NOT_SERVING) {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
-        return Err(io::Error::other(
-            ask::health(name)
-                .map_or_else(|| "is up, has no leader".to_owned(), |health| health.summary),
-        ));
+        // A server that does not serve does not tell its version, so it may not know the word.
+        answer.outage = Some("not serving: it is up, but has no leader".to_owned());
+        if !unanswered.contains(&"hlth") {
+            match word(name, "hlth").map(|text| Health::read(&text)) {
+                Ok(Some(health)) => {
+                    (answer.outage, answer.findings) = (Some(health.summary), health.findings)
+                }
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
+                Ok(None) | Err(_) => unanswered.push("hlth"),
+            }
+        }
+        return Ok(answer);
     }
-    if answer.version.ends_with(OURS)
-        && let Some(health) = ask::health(name)
-    {
+    if is_ours && let Some(health) = ask::health(name) {
         answer.findings = health.findings;
     }
     let words = [
@@ -170,24 +190,33 @@ fn ask(name: &str, admin: &AdminPort) -> io::Result<Answer> {
         ("wchs", Answer::read_wchs),
         ("busy", Answer::read_busy),
     ];
+    // Java's servers do not know `busy`, and take it for the length of a message. `wchs` adds
+    // nothing to `mntr`, and is more work for the server.
+    let is_needed = |four: &str, answer: &Answer| match four {
+        "busy" => is_ours,
+        "wchs" => answer.watches.is_none(),
+        _ => true,
+    };
     for (four, read) in words {
-        // Java's servers do not know this word, and take it for the length of a message.
-        if four == "busy" && !answer.version.ends_with(OURS) {
+        if !is_needed(four, &answer) {
             continue;
         }
-        let text = word(name, four)?;
-        if text.contains("is not executed because") {
-            answer.refused.push(four)
-        } else {
-            read(&mut answer, &text)
+        if !unanswered.contains(&four) {
+            let text = word(name, four)?;
+            if !text.starts_with(&format!("{four} is not executed because")) {
+                read(&mut answer, &text);
+                continue;
+            }
+            unanswered.push(four);
         }
+        answer.refused.push(four);
     }
     if !answer.refused.is_empty()
         && let Ok(admin) = AdminServer::of(name, admin)
     {
-        let refused = std::mem::take(&mut answer.refused);
-        answer.refused =
-            refused.into_iter().filter(|four| answer.read_admin(&admin, four).is_err()).collect();
+        let mut refused = std::mem::take(&mut answer.refused);
+        refused.retain(|four| is_needed(four, &answer) && answer.read_admin(&admin, four).is_err());
+        answer.refused = refused;
     }
     Ok(answer)
 }
@@ -236,7 +265,6 @@ impl Answer {
             "wchs" => {
                 let told = admin.command("watch_summary")?;
                 self.watches = told["num_total_watches"].as_u64();
-                self.watched_paths = told["num_paths"].as_u64();
             }
             _ => {
                 let told = admin.json("/api/overview")?;
@@ -287,8 +315,6 @@ impl Answer {
         for line in text.lines() {
             if let Some(total) = line.strip_prefix("Total watches:") {
                 self.watches = Some(number(total));
-            } else if let Some((_, paths)) = line.split_once(" connections watching ") {
-                self.watched_paths = Some(number(paths.trim_end_matches(" paths")));
             }
         }
     }
@@ -414,10 +440,7 @@ pub(super) mod tests {
             (answer.received, answer.sent, answer.connections, answer.outstanding, answer.znodes),
             (100, 90, 2, 1, 5)
         );
-        assert_eq!(
-            (answer.watches, answer.watched_paths, answer.ephemerals),
-            (Some(9), Some(4), Some(7))
-        );
+        assert_eq!((answer.watches, answer.ephemerals), (Some(9), Some(7)));
         assert_eq!((answer.data_bytes, answer.followers), (Some(99), Some((2, 1))));
         let mut decimals = Answer::default();
         decimals.read_mntr(
@@ -469,6 +492,41 @@ pub(super) mod tests {
     fn lists_of_servers() {
         assert_eq!(servers("a, b:5,[::1],[::1]:7,/x"), ["a:2181", "b:5", "[::1]:2181", "[::1]:7"]);
         assert!(servers("").is_empty());
+    }
+
+    #[test]
+    fn a_word_without_an_answer_is_sent_once() {
+        use std::io::{Read, Write};
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        for (srvr, expected) in [
+            (SRVR, &["srvr", "hlth", "mntr", "cons", "wchs", "busy", "srvr", "hlth"][..]),
+            (not_serving, &["srvr", "hlth", "srvr"]),
+        ] {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+            let name = listener.local_addr().expect("bound").to_string();
+            let (sender, asked) = std::sync::mpsc::channel();
+            std::thread::spawn(move || {
+                for mut stream in listener.incoming().flatten() {
+                    let mut word = String::new();
+                    stream.read_to_string(&mut word).expect("a word");
+                    let answer = match word.as_str() {
+                        "srvr" => srvr.to_owned(),
+                        "hlth" if srvr == SRVR => r#"{"verdict":"well"}"#.to_owned(),
+                        "hlth" => String::new(),
+                        _ => format!("{word} is not executed because it is not in the whitelist."),
+                    };
+                    sender.send(word).expect("the test waits");
+                    stream.write_all(answer.as_bytes()).expect("an open connection");
+                }
+            });
+            let admin = AdminPort { port: 0, security: oxkeeper_driver::Security::default() };
+            let mut servers = [Server::new(name, admin)];
+            ask_all(&mut servers);
+            ask_all(&mut servers);
+            assert_eq!(asked.try_iter().collect::<Vec<_>>(), expected);
+            let answer = servers[0].answer.as_ref().expect("an answer");
+            assert_eq!(answer.outage.is_some(), srvr == not_serving);
+        }
     }
 
     #[test]

@@ -1,0 +1,245 @@
+//! Reads the JSON objects of an export one after the other, in bounded memory.
+//!
+//! The file may be any file that a user has named by mistake, such as a preallocated log or an
+//! image without a single line break. So the end of each object is found here, byte by byte and
+//! within limits, before `serde_json` gets to see it.
+
+use serde_json::Value;
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::{self, BufReader, Bytes, Read};
+
+/// Length of the longest object. It holds a znode of 96 MiB in base64.
+pub const LONGEST_OBJECT_BYTES: usize = 128 << 20;
+/// The most bytes of an object that are outside of strings and no white space. Each of them can
+/// become hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
+const MOST_STRUCTURE_BYTES: usize = 1 << 20;
+/// Length of the longest line between two objects.
+const LONGEST_OTHER_LINE_BYTES: usize = 64 << 10;
+
+/// Why a file is no sequence of objects.
+#[derive(Debug)]
+pub enum ReadError {
+    /// The file cannot be read.
+    Io(io::Error),
+    /// The fault, and the line on which its object begins.
+    Invalid(usize, Fault),
+}
+
+/// What is wrong with an object.
+#[derive(Debug)]
+pub enum Fault {
+    NoObject,
+    NoUtf8,
+    NoJson(serde_json::Error),
+    TooLong,
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoObject => f.write_str("no JSON object: is this a file that `export` wrote?"),
+            Self::NoUtf8 => f.write_str("no UTF-8: save the file in that encoding"),
+            Self::NoJson(error) => write!(f, "no JSON: {error}"),
+            Self::TooLong => write!(
+                f,
+                "too long: is this a file that `export` wrote? A znode may take {} MiB of it",
+                LONGEST_OBJECT_BYTES >> 20
+            ),
+        }
+    }
+}
+
+/// The objects of a file in UTF-8 or UTF-16.
+pub struct Objects<'a> {
+    bytes: Bytes<BufReader<Box<dyn Read + 'a>>>,
+    line: usize,
+}
+
+impl<'a> Objects<'a> {
+    /// Finds the encoding by the byte order mark, if there is one.
+    pub fn new(mut source: impl Read + 'a) -> Result<Self, ReadError> {
+        let mut first = Vec::new();
+        source.by_ref().take(3).read_to_end(&mut first).map_err(ReadError::Io)?;
+        let (mark_bytes, unit): (usize, Option<Unit>) = match first.as_slice() {
+            [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
+            [0xfe, 0xff, ..] => (2, Some(u16::from_be_bytes)),
+            [0xef, 0xbb, 0xbf] => (3, None),
+            _ => (0, None),
+        };
+        let source = io::Cursor::new(first.split_off(mark_bytes)).chain(source);
+        let source: Box<dyn Read + 'a> = match unit {
+            Some(unit) => Box::new(Utf16 { source, unit, decoded: VecDeque::new() }),
+            None => Box::new(source),
+        };
+        Ok(Self { bytes: BufReader::new(source).bytes(), line: 1 })
+    }
+
+    /// Returns the next object with the line on which it begins, or `None` at the end. An object
+    /// that is cut off at the end of the file is left out.
+    pub fn next(&mut self, longest_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+        while let Some(byte) = self.byte()? {
+            match byte {
+                b'{' => return self.object(longest_bytes),
+                _ if byte.is_ascii_whitespace() => {}
+                _ => self.skip_line_of_console(byte)?,
+            }
+        }
+        Ok(None)
+    }
+
+    fn byte(&mut self) -> Result<Option<u8>, ReadError> {
+        let byte = self.bytes.next().transpose().map_err(ReadError::Io)?;
+        self.line += usize::from(byte == Some(b'\n'));
+        Ok(byte)
+    }
+
+    /// Reads an object whose opening brace has been read.
+    fn object(&mut self, longest_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+        let line = self.line;
+        let mut text = vec![b'{'];
+        let (mut depth, mut structure_bytes) = (1usize, 0);
+        let (mut is_in_string, mut is_escaped, mut is_too_long) = (false, false, false);
+        while depth > 0 && !is_too_long {
+            let Some(byte) = self.byte()? else { break };
+            text.push(byte);
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'"' => is_in_string = !is_in_string,
+                b'\\' if is_in_string => is_escaped = true,
+                // The parser will refuse it, and say why.
+                ..b' ' if is_in_string || !byte.is_ascii_whitespace() => break,
+                b'{' if !is_in_string => depth += 1,
+                b'}' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            structure_bytes += usize::from(!is_in_string && !byte.is_ascii_whitespace());
+            is_too_long = text.len() >= longest_bytes || structure_bytes > MOST_STRUCTURE_BYTES;
+        }
+        let fault = if depth > 0 {
+            // A mistake such as a missing brace is the better explanation.
+            match serde_json::from_slice::<Value>(&text) {
+                Err(error) if !error.is_eof() => Fault::NoJson(error),
+                _ if is_too_long => Fault::TooLong,
+                _ => return Ok(None),
+            }
+        } else {
+            match std::str::from_utf8(&text).map(serde_json::from_str) {
+                Ok(Ok(value)) => return Ok(Some((line, value))),
+                Ok(Err(error)) => Fault::NoJson(error),
+                Err(_) => Fault::NoUtf8,
+            }
+        };
+        Err(ReadError::Invalid(line, fault))
+    }
+
+    /// Skips other output of the client, which may have been redirected into the same file.
+    fn skip_line_of_console(&mut self, first: u8) -> Result<(), ReadError> {
+        const BEGINNINGS: [&str; 5] = [
+            "Connecting to ",
+            "WATCHER::",
+            "WatchedEvent ",
+            "Welcome to ZooKeeper!",
+            "JLine support is ",
+        ];
+        let line = self.line;
+        let mut text = vec![first];
+        while text.len() < LONGEST_OTHER_LINE_BYTES
+            && let Some(byte) = self.byte()?.filter(|byte| *byte != b'\n')
+        {
+            text.push(byte);
+        }
+        if BEGINNINGS.iter().any(|beginning| text.starts_with(beginning.as_bytes())) {
+            Ok(())
+        } else {
+            Err(ReadError::Invalid(line, Fault::NoObject))
+        }
+    }
+}
+
+/// Makes a unit of UTF-16 of two bytes in the file's order.
+type Unit = fn([u8; 2]) -> u16;
+
+/// Converts UTF-16 to UTF-8, a piece at a time.
+struct Utf16<R> {
+    source: R,
+    unit: Unit,
+    decoded: VecDeque<u8>,
+}
+
+impl<R: Read> Utf16<R> {
+    fn units(&mut self, count: u64) -> io::Result<Vec<u16>> {
+        let mut bytes = Vec::new();
+        self.source.by_ref().take(2 * count).read_to_end(&mut bytes)?;
+        let unit = |pair: &[u8]| (self.unit)([pair[0], pair.get(1).copied().unwrap_or(0)]);
+        Ok(bytes.chunks(2).map(unit).collect())
+    }
+}
+
+impl<R: Read> Read for Utf16<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.decoded.is_empty() {
+            let mut units = self.units(4096)?;
+            // A piece must not end between the two halves of a surrogate pair.
+            if units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
+                units.extend(self.units(1)?);
+            }
+            let text = String::from_utf16(&units).map_err(|_| {
+                io::Error::new(io::ErrorKind::InvalidData, "it begins as UTF-16 and is none")
+            })?;
+            self.decoded = text.into_bytes().into();
+        }
+        self.decoded.read(into)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Repeats a text for ever.
+    struct Endless(std::iter::Cycle<std::str::Bytes<'static>>);
+
+    impl Read for Endless {
+        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+            into.iter_mut().zip(&mut self.0).for_each(|(place, byte)| *place = byte);
+            Ok(into.len())
+        }
+    }
+
+    #[test]
+    fn input_without_an_end_is_refused() {
+        for (beginning, repeated, reason) in [
+            (&b""[..], "\0", "no JSON object"),
+            (b"", "[0],", "no JSON object"),
+            (b"Connecting to ", "x", "no JSON object"),
+            (b"\xff\xfe", "a\0", "no JSON object"),
+            (b"{", "\0", "no JSON: "),
+            (b"{\"data\":\"", "\0", "no JSON: "),
+            (b"{\"data\":\"", "a", "too long"),
+            (b"{\"data\":", " \n", "too long"),
+            (b"{\"acl\":[", "0,", "too long"),
+            (b"{\"path\":\"\"\n", "{\"path\":\"\"}\n", "no JSON: "),
+        ] {
+            let source = beginning.chain(Endless(repeated.bytes().cycle()));
+            match Objects::new(source).and_then(|mut objects| objects.next(2 << 20)) {
+                Err(ReadError::Invalid(1, fault)) => {
+                    assert!(fault.to_string().starts_with(reason), "{repeated:?}: {fault}");
+                }
+                other => panic!("{repeated:?}: {other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn utf16_is_decoded_across_pieces() {
+        for padding in ["", "a"] {
+            let data = format!("{padding}{}", "𝄞".repeat(5000));
+            let text = format!("\u{feff}{{\"data\":\"{data}\"}}");
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            let mut objects = Objects::new(bytes.as_slice()).unwrap();
+            let (_, object) = objects.next(LONGEST_OBJECT_BYTES).unwrap().unwrap();
+            assert_eq!(object["data"], data);
+        }
+    }
+}

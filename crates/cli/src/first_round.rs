@@ -1,0 +1,146 @@
+//! The first round of a session's attempts to connect, in which it tries each address once.
+//!
+//! The client fails its waiting requests whenever one attempt fails, as ZooKeeper's clients do. A
+//! single command would thus fail at random while one server of its list is down. So requests wait
+//! here until the round is over. The reasons why attempts failed are reported only if none
+//! succeeded.
+
+use crate::ask;
+use crate::console::Console;
+use oxkeeper_driver::client::{Level, State};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How the client's log line begins when all addresses have failed.
+const ALL_HAVE_FAILED: &str = "Delaying connection";
+
+/// Follows the events and the log of a session until it has a connection.
+pub struct FirstRound {
+    progress: Mutex<Progress>,
+    changed: Condvar,
+    console: Arc<Console>,
+}
+
+#[derive(Default)]
+struct Progress {
+    has_connected: bool,
+    /// Whether the session is over.
+    has_ended: bool,
+    /// Whether each address has failed once.
+    have_all_failed: bool,
+    /// The log lines of failed attempts that have not been reported yet.
+    unreported: Vec<String>,
+    reported: BTreeSet<String>,
+}
+
+impl FirstRound {
+    /// Creates the state of a session that has not tried yet.
+    pub fn new(console: Arc<Console>) -> Self {
+        Self { progress: Mutex::default(), changed: Condvar::new(), console }
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether there was a connection at any time.
+    pub fn has_connected(&self) -> bool {
+        self.progress().has_connected
+    }
+
+    /// Notes the state of an event.
+    pub fn note_state(&self, state: State) {
+        let mut progress = self.progress();
+        progress.has_connected |= state.is_connected();
+        progress.has_ended |= state.is_over();
+        self.changed.notify_all();
+    }
+
+    /// Notes a line of the client's log. After the first connection it would disturb the user's
+    /// output, and is dropped.
+    pub fn note_log(&self, level: Level, line: &str) {
+        let mut progress = self.progress();
+        if level > Level::Warn || progress.has_connected {
+            return;
+        }
+        if line.starts_with(ALL_HAVE_FAILED) {
+            self.report(&mut progress);
+            progress.have_all_failed = true;
+            self.changed.notify_all();
+            return;
+        }
+        progress.unreported.push(line.to_owned());
+        // Other lines concern certificates or the login, which no other server will mend.
+        if !line.starts_with("Socket ") && !line.starts_with("could not resolve ") {
+            self.report(&mut progress);
+        }
+    }
+
+    /// Waits for the end of the round. Returns false if it ends during the wait without a
+    /// connection. A request that comes later makes the client try again.
+    pub fn wait(&self) -> bool {
+        let progress = self.progress();
+        if progress.have_all_failed {
+            return true;
+        }
+        let is_open = |progress: &mut Progress| {
+            !progress.has_connected && !progress.has_ended && !progress.have_all_failed
+        };
+        let progress = self.changed.wait_while(progress, is_open);
+        let progress = progress.unwrap_or_else(PoisonError::into_inner);
+        progress.has_connected || progress.has_ended
+    }
+
+    /// Waits for a connection, through any number of rounds. Returns whether there is one.
+    pub fn wait_for_connection(&self, at_most: Duration) -> bool {
+        let is_open = |progress: &mut Progress| !progress.has_connected && !progress.has_ended;
+        let waited = self.changed.wait_timeout_while(self.progress(), at_most, is_open);
+        let (mut progress, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if !progress.has_connected {
+            self.report(&mut progress);
+        }
+        progress.has_connected
+    }
+
+    fn report(&self, progress: &mut Progress) {
+        for line in std::mem::take(&mut progress.unreported) {
+            let reason = reason(&line);
+            if progress.reported.insert(reason.clone()) {
+                self.console.error(&format!("oxkeeper cli: {reason}"));
+            }
+        }
+    }
+}
+
+/// Returns the reason for a failed connection from a line of the client's log.
+fn reason(line: &str) -> String {
+    // `Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): ...`
+    let socket = line.strip_prefix("Socket ").and_then(|rest| rest.split_once(" zk retcode="));
+    let system = socket
+        .and_then(|(server, rest)| Some((server, rest.split_once('(')?.1.split_once(')')?.0)));
+    match system {
+        // The connection was made, and ended without a session.
+        Some((server, "Success" | "Host is down")) => ask::why_no_session(server),
+        Some((server, text)) => format!("{server}: {text}"),
+        None => line.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reasons_are_short() {
+        for (line, short) in [
+            (
+                "Socket 127.0.0.1:1 zk retcode=-4, errno=111(Connection refused): server refused",
+                "127.0.0.1:1: Connection refused",
+            ),
+            ("could not resolve nobody.invalid:1", "could not resolve nobody.invalid:1"),
+        ] {
+            assert_eq!(reason(line), short);
+        }
+    }
+}
