@@ -853,3 +853,145 @@ fn lines_are_edited_on_a_terminal() {
     input.write_all(b"\x04").expect("type");
     assert_eq!(child.wait_for_exit().code(), Some(1));
 }
+
+#[test]
+fn one_command_tries_every_server() {
+    let server = server(Subject::Oxkeeper);
+    // Accepts connections and closes them, as a member without a leader does.
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let closing = listener.local_addr().expect("bound");
+    thread::spawn(move || listener.incoming().for_each(drop));
+    let dead = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let failing = format!("{},{closing},{}", dead[0], dead[1]);
+    let ask = |list: &str, words: &[&str]| {
+        let output = Cli::Ours.command().args(["-server", list]).args(words).output().expect("cli");
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    // The order is random: a client that gives up at the first failure passes once in a million.
+    for words in [&["ls", "/"][..], &["export", "/"]].repeat(5) {
+        let list = format!("{failing},{}", host_port(&server));
+        assert_eq!(ask(&list, words), (Some(0), String::new()), "{words:?}");
+    }
+    let (code, errors) = ask(&failing, &["ls", "/"]);
+    assert_eq!(code, Some(1));
+    for address in failing.split(',') {
+        assert!(errors.contains(&format!("oxkeeper cli: {address}")), "{errors}");
+    }
+    assert!(errors.ends_with("KeeperErrorCode = ConnectionLoss for /\n"), "{errors}");
+}
+
+fn shell(server: &Server, script: &str) -> Printed {
+    let mut command = Cli::Ours.command();
+    command.args(["-server", &host_port(server)]);
+    run_script(command, script, &host_port(server))
+}
+
+#[test]
+fn exit_ends_the_shell_and_its_session() {
+    let server = server(Subject::Oxkeeper);
+    assert_eq!(shell(&server, "create -e /before\nexit\ncreate /after\n").code, Some(0));
+    assert_eq!(run(&server, &["ls", "/"]).out.last().map(String::as_str), Some("[zookeeper]"));
+}
+
+#[test]
+fn masked_hashes_are_neither_exported_nor_imported() {
+    for subject in [Subject::Oxkeeper, Subject::Java39] {
+        let server = server(subject);
+        let directory = TemporaryDirectory::new();
+        let file = directory.path.join("export").display().to_string();
+        let login = "addauth digest alice:wonder";
+        let made = shell(&server, &format!("{login}\ncreate /a v auth::cdrwa,world:anyone:r\n"));
+        assert_eq!(made.code, Some(0), "{made:?}");
+        let refuses = |words: &[&str]| {
+            let printed = run(&server, words);
+            assert!(
+                printed.code == Some(1) && printed.err[0].contains("digest:alice:x"),
+                "{printed:?}"
+            );
+        };
+        refuses(&["export", "/a", &file]);
+        assert!(!Path::new(&file).exists());
+        assert_eq!(run(&server, &["export", "-m", "/a", &file]).code, Some(0));
+        refuses(&["import", &file, "/copy"]);
+        assert_eq!(run(&server, &["stat", "/copy"]).code, Some(1));
+        assert_eq!(run(&server, &["import", "-n", &file, "/open"]).code, Some(0));
+        assert_eq!(run(&server, &["import", "-m", &file, "/locked"]).code, Some(0));
+        let whole = format!("{login}\nexport /a {file}\nimport {file} /copy\nset /copy w\n");
+        let printed = shell(&server, &whole);
+        assert!(printed.code == Some(0) && printed.err.is_empty(), "{subject}: {printed:?}");
+    }
+}
+
+#[test]
+fn an_import_names_the_znode_that_is_too_long() {
+    let server = server(Subject::Oxkeeper);
+    let directory = TemporaryDirectory::new();
+    let file = directory.path.join("export");
+    let acl = r#""acl":[{"scheme":"world","id":"anyone","perms":"cdrwa"}]"#;
+    let text = format!(
+        r#"{{"format":"oxkeeper-export","version":1}} {{"path":"",{acl}}} {{"path":"/large","data":"{}",{acl}}} {{"end":2}}"#,
+        "x".repeat(1 << 20)
+    );
+    fs::write(&file, text).expect("a file");
+    let printed = run(&server, &["import", &file.display().to_string(), "/i"]);
+    assert_eq!(printed.code, Some(1));
+    assert!(printed.err[0].contains("for /i/large. This znode has 1048576 bytes"), "{printed:?}");
+}
+
+#[test]
+fn escape_sequences_of_clients_reach_pipes_and_no_terminal() {
+    let server = server(Subject::Oxkeeper);
+    let sequences = "\x1b]0;title\x07\u{9b}2J";
+    let acl = format!("world:anyone:cdrwa,digest:{}:hash:r", sequences.replace(';', ""));
+    assert_eq!(run(&server, &["create", "/e", sequences, &acl]).code, Some(0));
+    let cli = format!("cli -server {}", host_port(&server));
+    let log = format!("txnlog {}/version-2/log.1", server.data_directory().display());
+    for (arguments, is_raw_in_a_pipe) in [
+        (format!("{cli} get /e"), true),
+        (format!("{cli} get --value /e"), true),
+        (format!("{cli} getAcl /e"), true),
+        (format!("{cli} --json get /e"), false),
+        (format!("{cli} export /e"), false),
+        (log, true),
+    ] {
+        let line = format!("{} {arguments}", oxkeeper_program().display());
+        let text = |command: &mut Command| {
+            let output = command.stdin(Stdio::null()).output().expect("it runs");
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        let is_raw = |text: &str| text.contains(['\x1b', '\x07', '\u{9b}']);
+        let shown = text(Command::new("script").args(["--quiet", "--command", &line, "/dev/null"]));
+        assert!(!is_raw(&shown) && shown.contains("title\\u0007\\u009b2J"), "{line}: {shown:?}");
+        let piped = text(Command::new("sh").args(["-c", &line]));
+        assert_eq!(is_raw(&piped), is_raw_in_a_pipe, "{line}: {piped:?}");
+    }
+}
+
+#[test]
+fn a_refused_word_fails_and_top_leaves_no_line_in_the_log() {
+    let server =
+        Server::start(Subject::Oxkeeper, &Options::usual().line("4lw.commands.whitelist", "srvr"));
+    let address = host_port(&server);
+    let ours = |words: &[&str]| {
+        let output = Command::new(oxkeeper_program())
+            .args(words)
+            .env("COLUMNS", "80")
+            .output()
+            .expect("it runs");
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+    };
+    let (code, text) =
+        ours(&["cli", "-server", &address, "top", "-b", "-a", &free_port().to_string()]);
+    assert!(code == Some(0) && text.contains("VERSION"), "{text}");
+    assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    assert!(!server.log().contains("command from"), "{}", server.log());
+    for (word, expected, part) in [
+        ("srvr", 0, "Mode: standalone"),
+        ("cons", 1, "add it to 4lw.commands.whitelist"),
+        ("what", 1, "does not know the word what"),
+    ] {
+        let (code, text) = ours(&["4lw", word, &address]);
+        assert!(code == Some(expected) && text.contains(part), "{word}: {code:?} {text}");
+    }
+}

@@ -445,6 +445,34 @@ fn logins_are_demanded_beside_an_existing_configuration() {
 }
 
 #[test]
+fn a_mounted_configuration_is_read_as_the_server_reads_it() {
+    let container = Protected::new();
+    for directory in ["conf", "elsewhere"] {
+        fs::create_dir_all(container.path(directory)).expect("a directory");
+        must(Command::new("chmod").args(["777", &container.path(directory)]));
+    }
+    let member =
+        format!("server.7=127.0.0.1:{}:{};{}\n", free_port(), free_port(), container.plain);
+    fs::write(container.path("conf/dynamic"), member).expect("writable");
+    let lines = format!(
+        "dataDir: {} # 目录\ninitLimit=5\nsyncLimit=2\nstandaloneEnabled=false\n\
+         admin.enableServer=false\ndynamicConfigFile={}\n",
+        container.path("elsewhere"),
+        container.path("conf/dynamic")
+    );
+    fs::write(container.path("conf/zoo.cfg"), lines).expect("writable");
+    let mut command = container.command(&["docker-entrypoint.sh"]);
+    let mut child = ChildGuard::spawn(
+        command.env("ZOO_MY_ID", "7").stdout(Stdio::null()).stderr(Stdio::null()),
+    );
+    Wait::USUAL.every(Duration::from_millis(100)).for_ok("a leader", || {
+        let status = container.text(&["zkServer.sh", "status"]);
+        assert!(child.is_running(), "the container has ended: {status}");
+        if status.contains("Mode: leader") { Ok(()) } else { Err(status) }
+    });
+}
+
+#[test]
 fn variables_protect_a_container() {
     let container = Protected::new();
     let (plain, secured) =

@@ -7,15 +7,15 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, serves,
     target_directory, workspace,
 };
-use oxkeeper_compat_tests::tools::{Outcome, first_difference, run};
-use oxkeeper_testkit::{Wait, wait_until};
+use oxkeeper_compat_tests::tools::{Outcome, first_difference, run, run_ours};
+use oxkeeper_testkit::{ChildGuard, Wait, wait_until};
 
 /// Returns the directories of the original scripts, the newest last.
 fn originals() -> Vec<PathBuf> {
@@ -197,9 +197,17 @@ impl Report {
     }
 }
 
-/// Removes script name and line from bash's own messages.
+/// Removes bash's own messages, and those about a missing zoo.cfg: the original has one for each
+/// `grep` and `mkdir`, and ours has one of the program.
 fn without_shell(text: &str) -> String {
-    text.lines().filter(|line| !line.contains(": line ")).map(|line| format!("{line}\n")).collect()
+    let is_of_missing_file = |line: &str| {
+        let is_of_reader = line.starts_with("grep: ")
+            || line.starts_with("mkdir: ")
+            || line.contains(".cfg cannot be read: ");
+        is_of_reader && line.contains("No such file or directory")
+    };
+    let lines = text.lines().filter(|line| !line.contains(": line ") && !is_of_missing_file(line));
+    lines.map(|line| format!("{line}\n")).collect()
 }
 
 #[test]
@@ -343,6 +351,8 @@ fn compare_arguments(originals: &Path) {
     for (arguments, variables) in cases {
         report.same(&places, "zkServer.sh", arguments, variables);
     }
+    let missing = places[1].script("zkServer.sh", &["status", "missing.cfg"], &[]);
+    assert_eq!(missing.errors.matches("missing.cfg cannot be read").count(), 1, "{missing:?}");
     // The original announces JMX; our script adds a line that there is none.
     let port = [("JMXPORT", "9999"), ("JMXHOSTNAME", "h")];
     let [theirs, ours] = [0, 1].map(|side| places[side].script("zkServer.sh", &["stop"], &port));
@@ -403,7 +413,8 @@ fn a_server_in_the_foreground_accepts_properties_and_ignores_jvm_flags() {
     assert_eq!(program, fs::canonicalize(oxkeeper_program()).expect("there"));
 }
 
-/// Two servers on one machine, as in tutorials: ids 0 and 1, a configuration each.
+/// Two servers on one machine, as in tutorials: ids 0 and 1, a configuration each, and comments
+/// behind values.
 #[test]
 fn two_servers_on_one_machine_elect_and_report_their_roles() {
     let directory = TemporaryDirectory::new();
@@ -418,8 +429,8 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
         // `echo 0 > myid`
         fs::write(data.join("myid"), format!("{id}\n")).expect("writable");
         let text = format!(
-            "tickTime=500\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={port}\nadmin.\
-             enableServer=false\nforceSync=no\n{members}",
+            "tickTime=500\ninitLimit=10\nsyncLimit=5\ndataDir={} # 新建个目录\n\
+             clientPort={port} # 注意端口\nadmin.enableServer=false\nforceSync=no\n{members}",
             data.display()
         );
         fs::write(place.home.join(format!("conf/zoo_{id}.cfg")), text).expect("writable");
@@ -456,10 +467,57 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
         }
         Err(format!("{roles:?}"))
     });
+    let log = place.output_file();
+    for port in clients {
+        assert!(log.contains(&format!("clientPort={port} # 注意端口: a comment")), "{log}");
+    }
+    let names = fs::read_dir(&place.home).expect("a directory").flatten();
+    let names: Vec<_> = names.map(|entry| entry.file_name()).collect();
+    assert!(names.iter().all(|name| !name.to_string_lossy().contains('#')), "{names:?}");
     // One of two servers is no quorum and reports that it does not serve.
     assert!(script("stop", 0).output.contains("STOPPED"));
     POLL.until("the loss of the quorum", || script("status", 1).code != Some(0));
     assert!(script("stop", 1).output.contains("STOPPED"));
+}
+
+/// ZooKeeper's script, and ours of earlier releases, keep the process id in a directory that has
+/// the comment in its name.
+#[test]
+fn a_server_of_an_earlier_script_is_found_and_its_data_are_served() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("it's ours"));
+    let other = place.home.join("other");
+    fs::rename(place.home.join("conf"), &other).expect("writable");
+    let text = fs::read_to_string(other.join("zoo.cfg")).expect("written");
+    let text = text.replace("/data\n", "/data # the data\n");
+    fs::write(other.join("zoo.cfg"), text).expect("writable");
+    let mut command = Command::new(oxkeeper_program());
+    let mut earlier = ChildGuard::spawn(command.arg(other.join("zoo.cfg")).stderr(Stdio::null()));
+    place.wait_until_serving();
+    let address = format!("127.0.0.1:{}", place.port);
+    let cli = |command| run_ours(&["cli", "-server", &address, command, "/precious"], &place.home);
+    assert_eq!(cli("create").code, Some(0));
+    let former = place.home.join("data # the data");
+    fs::create_dir(&former).expect("writable");
+    fs::write(former.join("zookeeper_server.pid"), earlier.id().to_string()).expect("writable");
+
+    let script = |name: &str, words: &[&str]| {
+        place.script(name, &[&["--config", "other"], words].concat(), &[])
+    };
+    let second = script("zkServer.sh", &["start"]);
+    assert!(second.output.contains("already running"), "{second:?}");
+    let restarted = script("zkServer.sh", &["restart"]);
+    assert!(
+        restarted.output.contains("STOPPED") && restarted.output.contains("STARTED"),
+        "{restarted:?}"
+    );
+    earlier.wait_for_exit();
+    place.wait_until_serving();
+    assert!(place.process_id().is_some());
+    assert_eq!(cli("stat").code, Some(0));
+    let cleaned = script("zkCleanup.sh", &["-n", "3"]);
+    assert_eq!((cleaned.code, cleaned.errors.as_str()), (Some(0), ""), "{cleaned:?}");
+    assert_eq!(fs::read_dir(&former).expect("a directory").count(), 0);
 }
 
 #[test]

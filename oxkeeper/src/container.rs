@@ -10,11 +10,11 @@
 mod protection;
 mod variables;
 
+use crate::locate::{self, Destination};
 use crate::{ended, security, words};
-use oxkeeper_config::environment;
+use oxkeeper_config::{Outline, environment};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Properties;
-use oxkeeper_java_text::properties;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -139,6 +139,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     };
     let data = value("ZOO_DATA_DIR", "/data");
     let is_server = Path::new(&arguments[0]).file_name().is_some_and(|name| name == "zkServer.sh");
+    let starts = is_server && arguments.get(1).is_some_and(|word| word == "start-foreground");
     let mut command = Command::new(&arguments[0]);
     command.args(&arguments[1..]);
     let is_root = rustix::process::geteuid().is_root();
@@ -159,10 +160,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         let further =
             std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
-    } else if is_server
-        && arguments.get(1).is_some_and(|word| word == "start-foreground")
-        && protection::asks_for_logins(variable)
-    {
+    } else if starts && protection::asks_for_logins(variable) {
         add_logins(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
@@ -172,6 +170,9 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
             .unwrap_or_default();
         let my_id = variables::my_id(variable, host.trim().split('.').next().unwrap_or_default());
         write_once(&id_file, &format!("{my_id}\n"), is_server && is_root)?;
+    }
+    if starts && variables::names_my_id(variable) {
+        copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
     }
     for (name, _) in
         std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread))
@@ -185,6 +186,19 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     // This returns only if the command cannot be run.
     let error = command.exec();
     Err(Failure { exit_code: 127, message: format!("{}: {error}", arguments[0]) })
+}
+
+/// Gives a member its number if zoo.cfg has another dataDir than `ZOO_DATA_DIR`, and there is no
+/// `myid` in it. A directory that is missing is not made, since its volume may be missing.
+fn copy_my_id(id_file: &Path, zoo_cfg: &Path, is_given_away: bool) -> Result<(), Failure> {
+    // The server reports what is wrong with its configuration.
+    let outline = Outline::read(zoo_cfg).ok().filter(|outline| outline.is_member);
+    let data = outline.and_then(|outline| outline.data_dir);
+    let Some(data) = data.filter(|data| data.is_dir() && !data.join("myid").exists()) else {
+        return Ok(());
+    };
+    let my_id = fs::read_to_string(id_file).map_err(|error| Failure::of_file(id_file, &error))?;
+    write_once(&data.join("myid"), &my_id, is_given_away)
 }
 
 fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failure> {
@@ -228,13 +242,18 @@ fn give_away(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs the commands of zkServer.sh that make sense in a container.
-fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
-    let file = match arguments.get(1) {
+/// Returns the zoo.cfg that the arguments of zkServer.sh name.
+fn named_file(arguments: &[String], variable: Variable<'_>) -> PathBuf {
+    match arguments.get(1) {
         Some(path) if path.contains('/') => PathBuf::from(path),
         Some(name) => configuration_file(variable).with_file_name(name),
         None => configuration_file(variable),
-    };
+    }
+}
+
+/// Runs the commands of zkServer.sh that make sense in a container.
+fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
+    let file = named_file(arguments, variable);
     match arguments.first().map(String::as_str) {
         Some("start-foreground") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
@@ -257,7 +276,7 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
         }
         Some("status") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
-            ended(status(&file, variable))
+            ended(status(&file))
         }
         Some("version") => {
             crate::java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
@@ -309,47 +328,29 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 
 /// Sends four-letter words over TLS from now on. Settings that `CLIENT_JVMFLAGS` lacks are taken
 /// from the server, since one authority usually signs both certificates.
-fn ask_with_own_certificates(zoo_cfg: &str) -> Result<(), Failure> {
+fn ask_with_own_certificates(outline: &Outline) -> Result<(), Failure> {
     let mut own = Properties::default();
-    let entries = properties::parse(zoo_cfg.as_bytes()).unwrap_or_default();
-    let names = ["ssl.keyStore.", "ssl.trustStore."];
-    for entry in entries.iter().filter(|entry| names.iter().any(|name| entry.key.starts_with(name)))
-    {
-        own.define(&format!(
-            "zookeeper.{}={}",
-            properties::trim(&entry.key),
-            properties::trim(&entry.value)
-        ));
+    let stores = ["zookeeper.ssl.keyStore.", "zookeeper.ssl.trustStore."];
+    for (name, value) in &outline.properties.0 {
+        if stores.iter().any(|store| name.starts_with(store)) {
+            own.define(&format!("{name}={value}"));
+        }
     }
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
     security::set_for_words(all)
 }
 
-fn status(file: &Path, variable: Variable<'_>) -> Result<u8, Failure> {
-    let text = fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
-    let value = |key: &str| {
-        text.lines().rev().find_map(|line| {
-            line.trim().strip_prefix(key)?.trim_start().strip_prefix('=').map(str::trim)
-        })
-    };
-    let data = value("dataDir")
-        .map_or_else(|| variable("ZOO_DATA_DIR").unwrap_or_default(), str::to_owned);
-    let my_id = fs::read_to_string(Path::new(&data).join("myid")).unwrap_or_default();
-    let member = value(&format!("server.{}", my_id.trim()))
-        .and_then(|line| line.rsplit_once(';'))
-        .map(|(_, client)| client.trim());
-    let is_secure = value("clientPort").or(member).is_none();
-    let Some(client) = value("clientPort").or(member).or(value("secureClientPort")) else {
-        say!("Unable to find either secure or unsecure client port in any configs. Terminating.");
+fn status(file: &Path) -> Result<u8, Failure> {
+    // A probe fails with 1 whatever the reason is: Docker reserves the exit code 2.
+    let outline = locate::outline(file).map_err(|failure| Failure::unexpected(failure.message))?;
+    say!("{}", locate::search_report(Some(&outline)));
+    let Some(Destination { host, port, is_secure }) = Destination::of(&outline) else {
         return Ok(1);
     };
-    let (mut host, port) = words::address(client)?;
     if is_secure {
-        host = value("secureClientPortAddress").map_or(host, str::to_owned);
-        ask_with_own_certificates(&text)?;
+        ask_with_own_certificates(&outline)?;
     }
-    say!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.");
     let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS))
         .unwrap_or_default();
     match answer.lines().find(|line| line.contains("Mode")) {

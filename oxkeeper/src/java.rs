@@ -2,7 +2,7 @@
 //! this program in place of `java`. Flags of the JVM are ignored.
 
 use crate::calendar::Local;
-use crate::{ended, words};
+use crate::{ended, output, words};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{
@@ -12,7 +12,7 @@ use oxkeeper_datadir::{
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_monitor::version;
 use oxkeeper_proto::Zxid;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -77,11 +77,6 @@ pub fn digest(algorithm: &str, user_and_password: &str) -> Result<String, Failur
     Ok(algorithm.id_of(user_and_password.as_bytes()))
 }
 
-/// Buffered standard output. `flush` writes the rest.
-fn output() -> BufWriter<io::StdoutLock<'static>> {
-    BufWriter::with_capacity(64 << 10, io::stdout().lock())
-}
-
 fn print_help(usage: &str, options: &OptionTable) {
     say!("usage: {usage}\n{}", options.help().trim_end());
 }
@@ -117,7 +112,7 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
     };
     let path = Path::new(file);
     let calendar = Local::new();
-    let mut out = output();
+    let mut out = output::buffered();
     if let (true, Some(text)) = (parsed.has("c"), parsed.value("z")) {
         let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0);
         let zxid = zxid.ok_or_else(|| {
@@ -170,7 +165,7 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
 /// Prints a snapshot. Unlike Java's tool it also reports damage behind the znodes.
 pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
-    let mut out = output();
+    let mut out = output::buffered();
     if json {
         let now_ms = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -181,7 +176,7 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     }
     out.flush()?;
     if let Err(reason) = loaded.end {
-        eprintln!("{file}: what is shown cannot be trusted: {reason}");
+        writeln!(output::errors(), "{file}: what is shown cannot be trusted: {reason}")?;
     }
     Ok(())
 }
@@ -235,7 +230,7 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
 
 /// Compares two files.
 pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result<(), Failure> {
-    let mut out = output();
+    let mut out = output::buffered();
     let mut prepared = Vec::new();
     for file in files {
         let begun = Instant::now();
@@ -268,7 +263,7 @@ fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
 /// Sums up one file.
 pub fn summarise(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
-    let mut out = output();
+    let mut out = output::buffered();
     summary::print(&loaded, start, depth, &mut out)?;
     out.flush()?;
     Ok(())

@@ -12,7 +12,7 @@
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        let _ = writeln!(std::io::stdout(), $($text)*);
+        let _ = writeln!($crate::output::standard(), $($text)*);
     }};
 }
 
@@ -23,13 +23,16 @@ mod container;
 mod harness;
 mod java;
 mod load;
+mod locate;
 mod manual;
 mod members;
+mod output;
 mod preflight;
 mod security;
 mod words;
 
 use oxkeeper_datadir::Failure;
+use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -73,7 +76,8 @@ fn ended(result: Result<u8, Failure>) -> ExitCode {
         Ok(code) => ExitCode::from(code),
         Err(Failure { exit_code, message }) => {
             if !message.is_empty() {
-                eprintln!("{message}");
+                // Without standard error there is no way to report anything.
+                let _ = writeln!(output::errors(), "{message}");
             }
             ExitCode::from(exit_code)
         }

@@ -4,7 +4,6 @@
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_java_text::properties::{self, trim};
 
 /// What a server whose only port is secured asks for.
 pub const HINT: &str = "-Dzookeeper.client.secure=true with \
@@ -80,7 +79,9 @@ pub fn as_reached(
     ensemble: &EnsembleConfig,
 ) -> Result<(ServerConfig, EnsembleConfig), String> {
     let (mut config, mut ensemble) = (config.clone(), ensemble.clone());
-    let Some(port) = secured_port(&config) else { return Ok((config, ensemble)) };
+    let Some(secured) = config.security.secure_client_address else {
+        return Ok((config, ensemble));
+    };
     if !ensemble.takes_clients && !Security::of_process().has_tls() {
         let mut properties = Properties::default();
         config
@@ -96,15 +97,9 @@ pub fn as_reached(
     }
     if Security::of_process().has_tls() {
         ensemble.takes_clients = true;
-        config.clients.client_port = port;
+        config.clients.client_port = secured.port();
         // The ports on the lines of members are plain ones.
         ensemble.config.members.values_mut().for_each(|member| member.client = None);
     }
     Ok((config, ensemble))
-}
-
-fn secured_port(config: &ServerConfig) -> Option<u16> {
-    let entries = properties::parse(config.initial_config.as_ref()?.reveal().as_bytes()).ok()?;
-    let last = entries.iter().rev().find(|entry| trim(&entry.key) == "secureClientPort")?;
-    trim(&last.value).parse().ok()
 }

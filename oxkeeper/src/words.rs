@@ -48,8 +48,8 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
     let reason = match oxkeeper_driver::ask_host(&security, host, port, word, timeout) {
         // Java's TLS ports close plain connections without an answer.
         Ok(answer) if answer.is_empty() && !security.has_tls() => format!(
-            "{shown}: it closed the connection without an answer. If this is its \
-             secureClientPort, add {}",
+            "{shown}: it closed the connection without an answer. Either it does not know the \
+             word {word}, or this is its secureClientPort, which needs {}",
             security::HINT
         ),
         Ok(answer) => return Ok(answer),

@@ -13,14 +13,12 @@ else
   . "$ZOOBINDIR/zkEnv.sh"
 fi
 
-value_of() {
-  grep "^[[:space:]]*$1=" "$ZOOCFG" | sed -e 's/.*=//'
-}
-ZOODATADIR="$(value_of dataDir)"
-ZOODATALOGDIR="$(value_of dataLogDir)"
+# Only the program reads zoo.cfg. This sets dataDir and dataLogDir.
+located="$("$OXKEEPER" locate -- "$ZOOCFG")" || exit 1
+eval "$located"
 
-if [ -z "$ZOODATALOGDIR" ]; then
-  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$ZOODATADIR" $*
+if [ -z "$dataLogDir" ]; then
+  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$dataDir" $*
 else
-  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$ZOODATALOGDIR" "$ZOODATADIR" $*
+  exec "$OXKEEPER" $JVMFLAGS org.apache.zookeeper.server.PurgeTxnLog "$dataLogDir" "$dataDir" $*
 fi

@@ -7,6 +7,12 @@ ZOOBIN="${BASH_SOURCE-$0}"
 ZOOBIN="$(dirname "$ZOOBIN")"
 ZOOBINDIR="$(cd "$ZOOBIN" && pwd)"
 
+# zkEnv.sh takes this option out of the arguments, and `restart` has to pass it on.
+config_option=()
+if [ "$#" -gt 1 ] && [ "$1" = "--config" ]; then
+  config_option=("$1" "$2")
+fi
+
 if [ -e "$ZOOBIN/../libexec/zkEnv.sh" ]; then
   . "$ZOOBINDIR/../libexec/zkEnv.sh"
 else
@@ -49,39 +55,53 @@ fi
 
 echo "Using config: $ZOOCFG" >&2
 
+# Ends a start that cannot succeed, with the output and the exit codes of the original: of the script, and of the server in the
+# foreground. Other commands go on.
+refuse_start() {
+  case "$1" in
+    start-foreground) exit 2 ;;
+    start)
+      echo "Starting zookeeper ... FAILED TO START"
+      exit 1
+      ;;
+  esac
+}
+
 if [ ! -f "$ZOOCFG" ] && { [ "$1" = "start" ] || [ "$1" = "start-foreground" ]; }; then
   echo "$ZOOCFG does not exist: copy zoo_sample.cfg there and edit it, or name another file" >&2
-  # Output and exit codes of the original: of the script, and of the server in the foreground.
-  [ "$1" = "start-foreground" ] && exit 2
-  echo "Starting zookeeper ... FAILED TO START"
-  exit 1
+  refuse_start "$1"
 fi
 
-# The last piece behind `=` of the lines that begin with a key, whatever follows the key.
-value_of() {
-  grep "^[[:space:]]*$1" "$ZOOCFG" | sed -e 's/.*=//'
-}
-ZOO_DATADIR="$(value_of dataDir | sed -e 's/^[[:space:]]*//' -e 's/[[:space:]]*$//')"
-ZOO_DATALOGDIR="$(value_of dataLogDir)"
+# Only the program reads zoo.cfg. This sets dataDir, dataLogDir, formerPidDir, clientPortAddress, clientPort, isSSL and
+# clientPortReport, also if the program fails.
+located="$("$OXKEEPER" locate -- "$ZOOCFG")" || refuse_start "$1"
+eval "$located"
 
 ZOO_DATADIR_AUTOCREATE=""
 if [ -n "$ZOO_DATADIR_AUTOCREATE_DISABLE" ]; then
-  if [ ! -d "$ZOO_DATADIR/version-2" ]; then
-    echo "ZooKeeper data directory is missing at $ZOO_DATADIR fix the path or run initialize"
+  if [ ! -d "$dataDir/version-2" ]; then
+    echo "ZooKeeper data directory is missing at $dataDir fix the path or run initialize"
     exit 1
   fi
-  if [ -n "$ZOO_DATALOGDIR" ] && [ ! -d "$ZOO_DATALOGDIR/version-2" ]; then
-    echo "ZooKeeper txnlog directory is missing at $ZOO_DATALOGDIR fix the path or run initialize"
+  if [ -n "$dataLogDir" ] && [ ! -d "$dataLogDir/version-2" ]; then
+    echo "ZooKeeper txnlog directory is missing at $dataLogDir fix the path or run initialize"
     exit 1
   fi
   ZOO_DATADIR_AUTOCREATE="-Dzookeeper.datadir.autocreate=false"
 fi
 
-if [ -z "$ZOOPIDFILE" ]; then
-  [ -d "$ZOO_DATADIR" ] || mkdir -p "$ZOO_DATADIR"
-  ZOOPIDFILE="$ZOO_DATADIR/zookeeper_server.pid"
-else
+# Whether a file has the id of a process that runs.
+is_running() {
+  [ -f "$1" ] && kill -0 "$(cat "$1")" >/dev/null 2>&1
+}
+
+if [ -n "$ZOOPIDFILE" ]; then
   mkdir -p "$(dirname "$ZOOPIDFILE")"
+elif [ -n "$formerPidDir" ] && [ -f "$formerPidDir/zookeeper_server.pid" ] && ! is_running "$dataDir/zookeeper_server.pid"; then
+  # Scripts that parse zoo.cfg themselves, such as Apache's, may have put the file elsewhere, and their server may still run.
+  ZOOPIDFILE="$formerPidDir/zookeeper_server.pid"
+else
+  ZOOPIDFILE="$dataDir/zookeeper_server.pid"
 fi
 
 [ -w "$ZOO_LOG_DIR" ] || mkdir -p "$ZOO_LOG_DIR"
@@ -97,60 +117,24 @@ fi
 # $JVMFLAGS is split at blanks, as it always was.
 server=("$OXKEEPER" $ZOO_DATADIR_AUTOCREATE "-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" ${ZOO_LOG4J_PROP:+"$ZOO_LOG4J_PROP"} $JVMFLAGS "$ZOOMAIN" "$ZOOCFG")
 
-# Finds the client port: clientPort, else that of this server's line in the static or dynamic file, else secureClientPort.
-find_client_port() {
-  isSSL="false"
-  clientPortAddress="$(value_of 'clientPortAddress[^[:alpha:]]')"
-  clientPortAddress="${clientPortAddress:-localhost}"
-  clientPort="$(value_of 'clientPort[^[:alpha:]]')"
-  if ! [[ "$clientPort" =~ ^[0-9]+$ ]]; then
-    myid="$(cat "$(value_of dataDir)/myid" 2>/dev/null)"
-    if ! [[ "$myid" =~ ^[0-9]+$ ]]; then
-      echo "myid could not be determined, will not able to locate clientPort in the server configs."
-    else
-      member="$(value_of "server.$myid=.*;.*" | sed -e 's/.*;//')"
-      if [ -z "$member" ]; then
-        echo "Client port not found in static config file. Looking in dynamic config file."
-        member="$(grep "^[[:space:]]*server.$myid=.*;.*" "$(value_of dynamicConfigFile)" | sed -e 's/.*=//' -e 's/.*;//')"
-      fi
-      if [ -z "$member" ]; then
-        echo "Client port not found in the server configs"
-      else
-        case "$member" in
-          \[*\]:*)
-            clientPortAddress="${member#[}"
-            clientPortAddress="${clientPortAddress%%]:*}"
-            ;;
-          *:*)
-            clientPortAddress="${member%%:*}"
-            ;;
-        esac
-        clientPort="${member##*:}"
-      fi
-    fi
-  fi
-  if [ -z "$clientPort" ]; then
-    echo "Client port not found. Looking for secureClientPort in the static config."
-    clientPort="$(value_of 'secureClientPort[^[:alpha:]]')"
-    if [ -z "$clientPort" ]; then
-      echo "Unable to find either secure or unsecure client port in any configs. Terminating."
-      exit 1
-    fi
-    isSSL="true"
-    clientPortAddress="$(value_of 'secureClientPortAddress[^[:alpha:]]')"
-    clientPortAddress="${clientPortAddress:-localhost}"
-  fi
+# Whether a running process has this file as its output.
+is_written_to() {
+  for descriptor in /proc/[0-9]*/fd/1; do
+    [ "$descriptor" -ef "$1" ] && return 0
+  done
+  return 1
 }
 
 case $1 in
   start)
     echo -n "Starting zookeeper ... "
-    if [ -f "$ZOOPIDFILE" ] && kill -0 "$(cat "$ZOOPIDFILE")" >/dev/null 2>&1; then
+    if is_running "$ZOOPIDFILE"; then
       echo "already running as process $(cat "$ZOOPIDFILE")."
       exit 1
     fi
-    # Servers with several configurations share this file. Each appends to it, so that all can be read.
-    : >"$_ZOO_DAEMON_OUT"
+    mkdir -p "$(dirname "$ZOOPIDFILE")"
+    # Servers with several configurations share this file. Each appends to it, and only the first one empties it.
+    is_written_to "$_ZOO_DAEMON_OUT" || : >"$_ZOO_DAEMON_OUT"
     nohup "${server[@]}" >>"$_ZOO_DAEMON_OUT" 2>&1 </dev/null &
     pid=$!
     if ! echo -n "$pid" >"$ZOOPIDFILE"; then
@@ -197,13 +181,13 @@ case $1 in
     # What was set here for this run is found again by the next.
     export SERVER_JVMFLAGS="$JVMFLAGS"
     unset JVMFLAGS
-    "$0" stop "$@"
+    "$0" "${config_option[@]}" stop "$@"
     sleep 3
-    "$0" start "$@"
+    "$0" "${config_option[@]}" start "$@"
     ;;
   status)
-    find_client_port
-    echo "Client port found: $clientPort. Client address: $clientPortAddress. Client SSL: $isSSL."
+    echo "$clientPortReport"
+    [ -n "$clientPort" ] || exit 1
     STAT="$("$OXKEEPER" $CLIENT_JVMFLAGS $JVMFLAGS org.apache.zookeeper.client.FourLetterWordMain "$clientPortAddress" "$clientPort" srvr "$isSSL" 2>/dev/null | grep Mode)"
     if [ -z "$STAT" ]; then
       if [ "$isSSL" = "true" ]; then

@@ -2,14 +2,13 @@
 
 use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::{Local, parse_time_ms};
-use crate::{java, load, manual, preflight, words};
+use crate::{java, load, locate, manual, output, preflight, words};
 use clap::ArgMatches;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
-use oxkeeper_java_text::properties;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::Directories;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -69,12 +68,22 @@ pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     let answer = words::ask(&host, port, word, wait(matches))?.replace(is_control, "\u{fffd}");
     let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
+    if answer.starts_with(&format!("{word} is not executed because")) {
+        return Err(Failure::unexpected(format!(
+            "The server refuses {word}: add it to 4lw.commands.whitelist in its zoo.cfg"
+        )));
+    }
+    if answer.is_empty() {
+        return Err(Failure::unexpected(format!(
+            "The server closed the connection without an answer: it does not know {word}"
+        )));
+    }
     Ok(0)
 }
 
 pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
     let calendar = Local::new();
-    let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+    let mut out = output::buffered();
     let mut code = 0;
     for file in texts(matches, "file") {
         let path = Path::new(&file);
@@ -233,36 +242,19 @@ fn places(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failu
 
 /// Whether a configuration belongs to a member of an ensemble.
 fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
-    let entries = entries_of(file)?;
-    let has = |key: &str, value: &str| {
-        entries
-            .iter()
-            .any(|entry| properties::trim(&entry.key) == key && entry.value.contains(value))
-    };
-    let servers =
-        entries.iter().filter(|entry| properties::trim(&entry.key).starts_with("server.")).count();
-    Ok(servers > 1 || has("dynamicConfigFile", "") || has("standaloneEnabled", "false"))
-}
-
-fn entries_of(file: &Path) -> Result<Vec<properties::Entry>, Failure> {
-    let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
-    properties::parse(&bytes)
-        .map_err(|error| Failure::usage(format!("{}:{}: {error}", file.display(), error.line)))
+    Ok(locate::outline(file)?.is_member)
 }
 
 /// Returns the directories in a configuration. The rest of it may be incomplete or from a later
 /// version.
 pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
-    let entries = entries_of(file)?;
-    let value = |key: &str| {
-        let entry = entries.iter().rev().find(|entry| properties::trim(&entry.key) == key)?;
-        let value = properties::trim(&entry.value);
-        (!value.is_empty()).then(|| PathBuf::from(value))
-    };
-    let Some(data) = value("dataDir") else {
+    // A file that cannot be opened is no wrong invocation, and has another exit code.
+    std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
+    let outline = locate::outline(file)?;
+    let Some(data) = outline.data_dir else {
         return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
     };
-    Ok(Directories { log: value("dataLogDir").unwrap_or_else(|| data.clone()), data })
+    Ok(Directories { log: outline.data_log_dir.unwrap_or_else(|| data.clone()), data })
 }
 
 pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -322,6 +314,10 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
         }
         _ => Ok(0),
     }
+}
+
+pub(super) fn locate(matches: &ArgMatches) -> Result<u8, Failure> {
+    locate::run(path(matches, "config").expect("required"))
 }
 
 pub(super) fn check(matches: &ArgMatches) -> Result<u8, Failure> {

@@ -119,7 +119,11 @@ pub(super) fn word(command: Command) -> Command {
                 .help("The server"),
         )
         .arg(timeout())
-        .after_help(security::HELP)
+        .after_help(format!(
+            "The exit code is 1 if the server cannot be reached, does not know the word, or does \
+             not allow it (4lw.commands.whitelist).\n\n{}",
+            security::HELP
+        ))
 }
 
 pub(super) fn txnlog(command: Command) -> Command {
@@ -311,6 +315,24 @@ pub(super) fn initialize(command: Command) -> Command {
         ))
         .arg(option("myid", "N", "The server's number in its ensemble, 0 to 255"))
         .arg(switch("force", "Throw away what is there"))
+}
+
+pub(super) fn locate(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("config")
+                .value_name("ZOO.CFG")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(clap::ValueHint::FilePath)
+                .help("The server's configuration"),
+        )
+        .after_help(
+            "The file is read as the server reads it, and nothing is changed. The output is for \
+             `eval` in a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and \
+             isSSL, and for zkServer.sh also formerPidDir and clientPortReport. A variable without \
+             a value is empty. The exit code is 2 if the file cannot be read or has no dataDir.",
+        )
 }
 
 pub(super) fn preflight(command: Command) -> Command {

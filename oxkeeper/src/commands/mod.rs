@@ -98,6 +98,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         run: Run::Parsed(actions::initialise),
     },
     Subcommand {
+        name: "locate",
+        about: "Print the directories and the client port of a configuration, for scripts",
+        arguments: arguments::locate,
+        run: Run::Parsed(actions::locate),
+    },
+    Subcommand {
         name: "preflight",
         about: "Check a configuration and its directories before a start or an upgrade",
         arguments: arguments::preflight,

@@ -144,14 +144,21 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     let listed =
         text.split([',', ';', ' ', '\t', '\n']).filter(|server| !server.is_empty()).enumerate();
     let member = |(index, server): (usize, &str)| {
+        // An IPv6 address may have `::` in it too, but a bracket and ports follow that one.
         let (address, number) = server
-            .split_once("::")
+            .rsplit_once("::")
+            .filter(|(_, number)| !number.contains([':', ']']))
             .map_or((server, None), |(address, number)| (address, Some(number)));
         let number = number.map_or_else(|| (index + 1).to_string(), str::to_owned);
         let line = format!("server.{number}={address};{port}");
         (number, line)
     };
     listed.map(member).collect()
+}
+
+/// Whether the variables say anything about the server's number.
+pub fn names_my_id(variable: Variable<'_>) -> bool {
+    ["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOO_SERVERS"].iter().any(|name| variable(name).is_some())
 }
 
 /// Returns the server's number, so that all pods of a StatefulSet can share one environment: the
@@ -235,6 +242,22 @@ pub mod tests {
         ] {
             assert_eq!(is_unread(name), expected, "{name}");
         }
+    }
+
+    #[test]
+    fn a_list_takes_ipv6_addresses_with_and_without_numbers() {
+        let list = "[fd00:1::1]:2888:3888::7,[::1]:1:2,[::]:3:4:observer::9,[::1]:5:6|[::2]:5:6";
+        let lines: Vec<String> =
+            servers(&of(&[("ZOO_SERVERS", list)])).into_iter().map(|(_, line)| line).collect();
+        assert_eq!(
+            lines,
+            [
+                "server.7=[fd00:1::1]:2888:3888;2181",
+                "server.2=[::1]:1:2;2181",
+                "server.9=[::]:3:4:observer;2181",
+                "server.4=[::1]:5:6|[::2]:5:6;2181"
+            ]
+        );
     }
 
     #[test]

@@ -1,0 +1,154 @@
+//! `oxkeeper locate`: tells scripts where a server has its directories and its port for clients, so
+//! that none of them parses zoo.cfg.
+
+use oxkeeper_config::{Outline, PortSource};
+use oxkeeper_datadir::Failure;
+use std::io::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+/// Reads a zoo.cfg as the server does.
+///
+/// # Errors
+/// The file cannot be read or parsed.
+pub fn outline(file: &Path) -> Result<Outline, Failure> {
+    Outline::read(file).map_err(|error| Failure::usage(error.message))
+}
+
+/// Where `zkServer.sh status` asks.
+pub struct Destination {
+    /// The name or address of the host.
+    pub host: String,
+    /// The port for clients.
+    pub port: u16,
+    /// Whether the port takes TLS alone.
+    pub is_secure: bool,
+}
+
+impl Destination {
+    /// Returns `None` if the configuration has no port for clients.
+    pub fn of(outline: &Outline) -> Option<Self> {
+        let found = outline.client_port.as_ref()?;
+        Some(Self {
+            host: found.host.clone().unwrap_or_else(|| "localhost".to_owned()),
+            port: found.port,
+            is_secure: found.source == PortSource::SecureClientPort,
+        })
+    }
+}
+
+/// Returns the lines in which ZooKeeper's `zkServer.sh status` reports its search for the port.
+pub fn search_report(outline: Option<&Outline>) -> String {
+    const NO_ID: &str =
+        "myid could not be determined, will not able to locate clientPort in the server configs.";
+    const NOT_STATIC: &str =
+        "Client port not found in static config file. Looking in dynamic config file.";
+    const NOT_DYNAMIC: &str = "Client port not found in the server configs";
+    const NOT_PLAIN: &str =
+        "Client port not found. Looking for secureClientPort in the static config.";
+    let source = outline.and_then(|outline| outline.client_port.as_ref()).map(|port| port.source);
+    let has_id = outline.is_some_and(|outline| outline.my_id.is_some());
+    let mut lines = match source {
+        Some(PortSource::ClientPort | PortSource::StaticLine) => vec![],
+        Some(PortSource::DynamicLine) => vec![NOT_STATIC],
+        Some(PortSource::SecureClientPort) | None if has_id => {
+            vec![NOT_STATIC, NOT_DYNAMIC, NOT_PLAIN]
+        }
+        Some(PortSource::SecureClientPort) | None => vec![NO_ID, NOT_PLAIN],
+    };
+    let result = match outline.and_then(Destination::of) {
+        Some(Destination { host, port, is_secure }) => {
+            format!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.")
+        }
+        None => "Unable to find either secure or unsecure client port in any configs. Terminating."
+            .to_owned(),
+    };
+    lines.push(&result);
+    lines.join("\n")
+}
+
+/// Prints assignments for a shell. All variables are assigned, also after a failure; those without
+/// a value are empty.
+///
+/// # Errors
+/// The file cannot be read or parsed, or has no dataDir.
+pub fn run(file: &Path) -> Result<u8, Failure> {
+    let read = outline(file);
+    let outline = read.as_ref().ok();
+    let directory =
+        |path: Option<&Path>| path.map_or(Vec::new(), |path| path.as_os_str().as_bytes().to_vec());
+    let destination = outline.and_then(Destination::of);
+    let part = |of: fn(&Destination) -> String| {
+        destination.as_ref().map(of).unwrap_or_default().into_bytes()
+    };
+    let mut text = Vec::new();
+    for (name, value) in [
+        ("dataDir", directory(outline.and_then(|outline| outline.data_dir.as_deref()))),
+        ("dataLogDir", directory(outline.and_then(|outline| outline.data_log_dir.as_deref()))),
+        ("formerPidDir", former_pid_directory(&std::fs::read(file).unwrap_or_default())),
+        ("clientPortAddress", part(|destination| destination.host.clone())),
+        ("clientPort", part(|destination| destination.port.to_string())),
+        ("isSSL", part(|destination| destination.is_secure.to_string())),
+        ("clientPortReport", search_report(outline).into_bytes()),
+    ] {
+        text.extend([name.as_bytes(), b"=", &quoted(&value), b"\n"].concat());
+    }
+    crate::output::standard().write_all(&text)?;
+    match read?.data_dir {
+        Some(_) => Ok(0),
+        None => Err(Failure::usage(format!(
+            "{}: dataDir is not set: add a line such as dataDir=/var/lib/zookeeper",
+            file.display()
+        ))),
+    }
+}
+
+/// Returns the directory in which `zkServer.sh` of ZooKeeper, and of our earlier releases, keeps
+/// the process id of a server: what follows the last `=` of each line that begins with `dataDir`.
+///
+/// That is not always the data directory. But a server that one of those scripts has started is
+/// still running when the scripts are replaced, and the new ones have to find it in order to stop
+/// it.
+fn former_pid_directory(zoo_cfg: &[u8]) -> Vec<u8> {
+    let values: Vec<&[u8]> = zoo_cfg
+        .split(|byte| *byte == b'\n')
+        .filter(|line| line.trim_ascii_start().starts_with(b"dataDir"))
+        .filter_map(|line| line.rsplit(|byte| *byte == b'=').next().map(<[u8]>::trim_ascii))
+        .collect();
+    values.join(&b'\n')
+}
+
+/// Quotes a value so that a shell expands nothing in it.
+fn quoted(value: &[u8]) -> Vec<u8> {
+    let pieces: Vec<&[u8]> = value.split(|byte| *byte == b'\'').collect();
+    [b"'", &pieces.join(&b"'\\''"[..])[..], b"'"].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_back_what_is_quoted() {
+        for value in ["", "/a b # c", "it's $(echo x) `echo y` \\ \"z\"\n'", "目录"] {
+            let quoted = String::from_utf8(quoted(value.as_bytes())).unwrap();
+            let script = format!("value={quoted}; printf %s \"$value\"");
+            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+            assert_eq!(output.stdout, value.as_bytes());
+        }
+    }
+
+    #[test]
+    fn the_former_place_of_the_process_id_is_known() {
+        for (text, directory) in [
+            ("#dataDir=/old\n dataDir = /a \r\n", "/a"),
+            ("dataDir=/a # 目录\n", "/a # 目录"),
+            ("dataDir=/a # was dataDir=/b\n", "/b"),
+            ("dataDir=/a\ndataDir=/b\n", "/a\n/b"),
+            ("dataDir:/a\n", "dataDir:/a"),
+            ("dataLogDir=/a\n", ""),
+        ] {
+            assert_eq!(former_pid_directory(text.as_bytes()), directory.as_bytes(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The standard output and standard error of the tools.
+//!
+//! Logs, snapshots and answers of servers contain text that clients have chosen, and a terminal
+//! would obey the escape sequences in it. So on a terminal control characters are shown as
+//! `\u001b`. Files and pipes get the bytes unchanged, as from ZooKeeper's tools.
+
+use std::io::{self, BufWriter, IsTerminal, Write};
+
+/// A stream that escapes control characters if it leads to a terminal.
+pub struct Guarded<W> {
+    stream: W,
+    is_terminal: bool,
+}
+
+/// Returns standard output.
+pub fn standard() -> Guarded<io::Stdout> {
+    Guarded { stream: io::stdout(), is_terminal: io::stdout().is_terminal() }
+}
+
+/// Returns standard output for long texts. `flush` writes the rest.
+pub fn buffered() -> Guarded<BufWriter<io::StdoutLock<'static>>> {
+    let stream = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+    Guarded { stream, is_terminal: io::stdout().is_terminal() }
+}
+
+/// Returns standard error.
+pub fn errors() -> Guarded<io::Stderr> {
+    Guarded { stream: io::stderr(), is_terminal: io::stderr().is_terminal() }
+}
+
+impl<W: Write> Write for Guarded<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !self.is_terminal {
+            return self.stream.write(bytes);
+        }
+        let shown = oxkeeper_cli::harmless(&String::from_utf8_lossy(bytes));
+        self.stream.write_all(shown.as_bytes()).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}
