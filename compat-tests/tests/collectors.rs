@@ -2,16 +2,23 @@
 //! receiver of OpenTelemetry's collector. Both take `zk_NAME`, white space and a value from each
 //! line. Telegraf gives up at a line of another form, and stores a value that is no integer as a
 //! text; the receiver skips it. `cargo xtask soak` builds and asks the programs' own packages.
+//!
+//! And what they get out of the JMX bridge, beside the beans of a Java server.
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::four_letter::is_added_metric;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, four_letter, free_port, target_directory, workspace,
 };
 use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::{ChildGuard, Wait};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 /// The type of a field, which must not change in a database of metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,4 +188,191 @@ fn the_collectors_themselves_read_ours_as_they_read_javas() {
             );
         }
     }
+}
+
+/// Returns the command that runs a Java program from its source.
+fn java_source(file: &str) -> Command {
+    let mut command = Command::new("java");
+    command.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+    command.arg(workspace().join(file)).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command
+}
+
+/// Starts the JMX bridge for an AdminServer, and returns it with its port.
+fn bridge(admin: SocketAddr) -> (ChildGuard, u16) {
+    let port = free_port();
+    let mut command = java_source("packaging/jmx/ZooKeeperJmx.java");
+    let mut bridge =
+        ChildGuard::spawn(command.arg(format!("http://{admin}")).arg(port.to_string()));
+    let first = BufReader::new(bridge.stdout.take().expect("output")).lines().next();
+    assert!(matches!(&first, Some(Ok(line)) if line.contains("are at")), "{first:?}");
+    (bridge, port)
+}
+
+/// Type and value of each attribute, by the names of bean and attribute.
+type Attributes = BTreeMap<(String, String), (String, String)>;
+
+/// The JMX client `clients/jmx/Probe.java`.
+struct Probe {
+    process: ChildGuard,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+impl Probe {
+    fn start() -> Self {
+        let mut process =
+            ChildGuard::spawn(&mut java_source("compat-tests/clients/jmx/Probe.java"));
+        let answers = BufReader::new(process.stdout.take().expect("output")).lines();
+        Self { process, answers }
+    }
+
+    fn ask(&mut self, line: &str) -> Result<Attributes, String> {
+        writeln!(self.process.stdin.as_mut().expect("input"), "{line}").expect("the probe runs");
+        let answers = self.answers.by_ref().map(|line| line.expect("text"));
+        let lines: Vec<String> = answers.take_while(|line| line != ".").collect();
+        let attribute = |line: &String| match line.split('\t').collect::<Vec<_>>()[..] {
+            [bean, name, kind, value] => {
+                Ok(((bean.into(), name.into()), (kind.into(), value.into())))
+            }
+            _ => Err(line.clone()),
+        };
+        lines.iter().map(attribute).collect()
+    }
+
+    /// Reads the attributes as soon as there is a bean whose name ends so.
+    fn read(&mut self, port: u16, ending: &str) -> Attributes {
+        Wait::USUAL.every(Duration::from_millis(200)).for_ok(ending, || {
+            let found = self.ask(&format!("read {port}"))?;
+            let is_there = found.keys().any(|(bean, _)| bean.ends_with(ending));
+            if is_there { Ok(found) } else { Err(format!("{found:?}")) }
+        })
+    }
+}
+
+/// Texts in the bean of a Java follower that the bridge lacks.
+const LEFT_OUT: &[&str] = &["LastQueuedZxid", "QuorumAddress"];
+/// Parts of the names of attributes whose values are measured, or differ between two servers.
+const OWN_VALUES: &[&str] = &[
+    "Address",
+    "ClientPort",
+    "DirSize",
+    "Latency",
+    "NonMTLS",
+    "NumAlive",
+    "Packets",
+    "ProposalSize",
+    "QuorumSystemInfo",
+    "ResponseCaching",
+    "ResponseSize",
+    "StartTime",
+    "SyncTime",
+    "TimeTaken",
+    "Zxid",
+];
+
+fn assert_same_beans(theirs: &Attributes, ours: &Attributes) {
+    let mut differences = Vec::new();
+    for (key @ (bean, name), (kind, value)) in theirs {
+        let has_own_value = OWN_VALUES.iter().any(|part| name.contains(part))
+            || ["Tick", "Version"].contains(&name.as_str());
+        // Until its first election has ended, a Java member takes its own vote for the leader.
+        let is_own_vote =
+            name == "Leader" && theirs.keys().any(|(bean, _)| bean.ends_with("=LeaderElection"));
+        match ours.get(key) {
+            None if bean.contains("name2=") && LEFT_OUT.contains(&name.as_str()) => {}
+            Some(found) if is_own_vote && found.1 == "false" => {}
+            Some(found) if found.0 == *kind && (has_own_value || found.1 == *value) => {}
+            found => differences.push(format!("{key:?}: Java has {kind} {value}, we {found:?}")),
+        }
+    }
+    let more = ours.keys().filter(|key| !theirs.contains_key(*key));
+    differences.extend(more.map(|key| format!("{key:?}: Java does not have it")));
+    assert!(differences.is_empty(), "{differences:#?}");
+}
+
+fn with_jmx_port(options: Options, port: u16) -> Options {
+    options
+        .property("com.sun.management.jmxremote.port", &port.to_string())
+        .property("com.sun.management.jmxremote.host", "127.0.0.1")
+        .property("com.sun.management.jmxremote.authenticate", "false")
+        .property("com.sun.management.jmxremote.ssl", "false")
+        .property("java.rmi.server.hostname", "127.0.0.1")
+}
+
+/// The rules of the Prometheus JMX exporter make a series of each attribute that is a number or a
+/// boolean, so all of them are compared: on a member without a leader, a leader and a follower.
+#[test]
+fn the_jmx_bridge_has_the_beans_of_a_java_member() {
+    let mut probe = Probe::start();
+    let [theirs, ours] = [Subject::Java39, Subject::Oxkeeper].map(|subject| {
+        let mut plan = Plan::new(&[Subject::Oxkeeper, subject, Subject::Oxkeeper], &[]);
+        let java_port = free_port();
+        plan.options = with_jmx_port(plan.options, java_port);
+        let mut ensemble = Ensemble::new("jmx", &plan.with_admin());
+        // The bridge starts before its server.
+        let bridge = (subject == Subject::Oxkeeper)
+            .then(|| bridge(SocketAddr::new(ensemble.address(1).ip(), 8080)));
+        let port = bridge.as_ref().map_or(java_port, |(_, port)| *port);
+        ensemble.spawn(1);
+        let alone = probe.read(port, "name2=LeaderElection");
+        ensemble.start(0);
+        let leading = probe.read(port, "name2=Leader,name3=InMemoryDataTree");
+        ensemble.start(2);
+        ensemble.kill(1);
+        ensemble.wait_for_leader_among(&[0, 2]);
+        ensemble.start(1);
+        [alone, leading, probe.read(port, "name2=Follower,name3=InMemoryDataTree")]
+    });
+    theirs.iter().zip(&ours).for_each(|(theirs, ours)| assert_same_beans(theirs, ours));
+}
+
+#[test]
+fn the_jmx_bridge_serves_whom_the_client_port_would_serve() {
+    let mut probe = Probe::start();
+    let (java_port, admin_port) = (free_port(), free_port());
+    let (_bridge, port) = bridge((Ipv4Addr::LOCALHOST, admin_port).into());
+    let down = probe.ask(&format!("read {port}")).expect_err("no server runs");
+    assert!(down.contains("Is the server running"), "{down}");
+
+    let options = Options::usual()
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &admin_port.to_string());
+    let mut read = |subject, options: &Options, port| {
+        let server = under_use(subject, options);
+        let beans = probe.read(port, "name1=InMemoryDataTree").into_iter();
+        let without_port = |((bean, name), field): ((String, String), _)| {
+            ((bean.replace(&server.port.to_string(), ""), name), field)
+        };
+        // The client's watch ends some time after its connection.
+        let beans = beans.filter(|((_, name), _)| name != "WatchCount");
+        (beans.map(without_port).collect::<Attributes>(), server)
+    };
+    let (theirs, _) = read(Subject::Java39, &with_jmx_port(Options::usual(), java_port), java_port);
+    let (ours, server) = read(Subject::Oxkeeper, &options, port);
+    assert_same_beans(&theirs, &ours);
+
+    let received = |beans: &Attributes| {
+        let found = beans.iter().find(|((_, name), _)| name == "PacketsReceived");
+        found.map(|(_, (_, value))| value.clone()).expect("an attribute")
+    };
+    assert_ne!(received(&ours), "0");
+    probe.ask(&format!("reset {port}")).expect("an operation");
+    assert_eq!(received(&probe.read(port, "")), "0");
+    for (action, refusal) in [("create", "is not allowed"), ("rebind", "REJECTED")] {
+        let refused = probe.ask(&format!("{action} {port}")).expect_err(action);
+        assert!(refused.contains(refusal), "{refused}");
+    }
+    drop(server);
+
+    let digest = options
+        .clone()
+        .property("zookeeper.enforce.auth.enabled", "true")
+        .property("zookeeper.enforce.auth.schemes", "digest");
+    let server = Server::start(Subject::Oxkeeper, &digest);
+    for action in ["read", "reset"] {
+        let refused = probe.ask(&format!("{action} {port}")).expect_err("no login");
+        assert!(refused.contains("SecurityException: Log in first"), "{refused}");
+    }
+    assert!(probe.ask(&format!("read {port} alice wonder")).is_ok_and(|beans| !beans.is_empty()));
+    drop(server);
 }

@@ -5,6 +5,7 @@
 //! [`console`] has the console page. [`guard`] decides who may ask for what.
 
 mod answers;
+mod beans;
 mod console;
 mod guard;
 
@@ -382,6 +383,10 @@ impl Handler for AdminServer {
             "/quorumz" => probe(&health_of(attached.as_deref()), true),
             "/api/health" => json(200, health_of(attached.as_deref()).json()),
             "/metrics" => metrics(attached.as_deref(), request),
+            "/api/beans" => {
+                let _turn = unpoisoned(self.turn.lock());
+                beans::answer(attached.as_deref(), request)
+            }
             "/api/log_level" => self.log_level(attached.as_deref(), request),
             "/api/move_leader" => self.move_leader(attached.as_deref(), request),
             _ if self.config.console_enabled => console::handle(

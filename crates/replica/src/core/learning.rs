@@ -70,6 +70,11 @@ impl Core {
         self.zab.revalidate(session, timeout_ms);
     }
 
+    /// Returns the number of sessions about which the leader has been asked, and has not answered.
+    pub fn pending_revalidations(&self) -> usize {
+        if let Role::Learning(learning) = &self.role { learning.returning.len() } else { 0 }
+    }
+
     /// Handles the leader's answer to [`Self::revalidate`].
     pub(super) fn revalidated(&mut self, tree: &Tree, session: SessionId, is_valid: bool) {
         let Role::Learning(learning) = &mut self.role else { return };

@@ -90,6 +90,14 @@ impl Peer {
         }
     }
 
+    /// The leader. It is not the upstream of an observer that an observer master feeds.
+    pub fn leader(&self) -> Option<Sid> {
+        match &self.state {
+            State::Following(following) => Some(following.leader()),
+            _ => self.upstream(),
+        }
+    }
+
     /// The epoch of the history (`currentEpoch`). For a standalone server it is that of the last
     /// zxid.
     pub fn epoch(&self) -> i64 {

@@ -213,7 +213,8 @@ impl Reactor {
         front.count_received(slot, word.len());
         // The statistics in the answer include the question.
         self.record(clock::now(), front);
-        info!(
+        // ZooKeeper logs this as INFO, and `top`, probes and collectors then fill its log.
+        debug!(
             "Processing {} command from {}",
             String::from_utf8_lossy(&word),
             JavaAddress(connection.peer)
