@@ -38,6 +38,8 @@ impl Secured {
                 "java.security.auth.login.config",
                 &files.path.join("server.conf").display().to_string(),
             )
+            // Java's server has no DIGEST-MD5 in FIPS mode.
+            .line("fips-mode", "false")
             .line("secureClientPort", &port.to_string())
             .line("secureClientPortAddress", "127.0.0.1")
             .line("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")

@@ -75,7 +75,12 @@ impl SecureServer {
         let (files, tls_port) = (TemporaryDirectory::new(), free_port());
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
-        let options = change(with_users(with_tls(Options::usual(), tls_port), &jaas));
+        let mut options = with_users(with_tls(Options::usual(), tls_port), &jaas);
+        if subject != Subject::Oxkeeper {
+            // Java's server has no DIGEST-MD5 in FIPS mode. Ours must offer it by default.
+            options = options.line("fips-mode", "false");
+        }
+        let options = change(options);
         let server = Server::start(subject, &options);
         // Java opens it after the plain one, which may already answer.
         server.wait_until("the port for TLS", || is_listening(tls_port));
