@@ -234,7 +234,9 @@ fn observe(subject: Subject) -> Seen {
     for target in ["/commands", "/commands/"] {
         let answer = get(target);
         // Java sends no content type here.
-        seen.insert(target.to_owned(), Value::String(answer.text()));
+        let added = "<a href=\"/commands/shed_connections\">shed_connections</a>\n<br/>\n";
+        assert_eq!(answer.text().contains(added), subject == Subject::Oxkeeper);
+        seen.insert(target.to_owned(), Value::String(answer.text().replace(added, "")));
     }
     for names in COMMANDS {
         for name in *names {
@@ -883,4 +885,35 @@ fn snapshots_are_restored() {
             look(&Server::start_prepared(Subject::Java39, &Options::usual(), copy), true);
         }
     }
+}
+
+#[test]
+fn shedding_closes_connections_and_keeps_their_sessions() {
+    let shed = |port, fields: &[(&str, &str)], body: &str| {
+        http::ask(port, "POST", "/commands/shed", fields, body.as_bytes()).expect("an answer")
+    };
+    let (server, port) = start(Subject::Oxkeeper, Options::usual());
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    client.connect("b");
+    client.ask("a", &request::create_flags("/mine", 1));
+    let all = r#"{"percentage": 100}"#;
+    assert_eq!(shed(port, &[], all).status, 401);
+    assert_eq!(shed(port, &[("Authorization", "ip")], all).status, 403);
+    for wrong in ["", "{", "{}", "[]", r#"{"percentage": 101}"#, r#"{"percentage": -1}"#] {
+        assert_eq!(shed(port, &[LOGIN], wrong).status, 400, "{wrong}");
+    }
+    assert_eq!(json(&shed(port, &[LOGIN], r#"{"percentage": 0}"#))["connections_shed"], 0);
+    assert!(client.ask("b", &request::ping()).is_some());
+
+    assert_eq!(json(&shed(port, &[LOGIN], all))["connections_shed"], 2);
+    client.expect_close("b");
+    assert!(!client.transcript.iter().any(|line| line.contains("STILL OPEN")));
+    client.connect("c");
+    let found = client.ask("c", &request::read(op::EXISTS, "/mine", false)).expect("a reply");
+    assert_eq!(found.header.error, 0);
+
+    let off = Options::usual().line("oxkeeper.admin.shedConnections.enabled", "false");
+    let (_server, port) = start(Subject::Oxkeeper, off);
+    assert_eq!(shed(port, &[LOGIN], all).status, 403);
 }

@@ -6,8 +6,8 @@
 //! And what they get out of the JMX bridge, beside the beans of a Java server.
 
 use oxkeeper_compat_tests::conversation::Conversation;
-use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::four_letter::is_added_metric;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, four_letter, free_port, target_directory, workspace,
 };

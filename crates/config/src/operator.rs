@@ -71,6 +71,8 @@ pub struct AdminConfig {
     pub move_leader_enabled: bool,
     /// oxkeeper.admin.logLevel.enabled.
     pub log_level_enabled: bool,
+    /// oxkeeper.admin.shedConnections.enabled.
+    pub shed_connections_enabled: bool,
     /// oxkeeper.admin.hostNames.
     pub host_names: Vec<String>,
 }

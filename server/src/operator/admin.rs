@@ -8,6 +8,7 @@ mod answers;
 mod beans;
 mod console;
 mod guard;
+mod shedding;
 
 use crate::clients::tasks::Tasks;
 use crate::disk::restore;
@@ -168,7 +169,8 @@ impl AdminServer {
             // Java fails with a null pointer when it has no server to ask for metrics.
             return refuse(if command.needs_service() { 200 } else { 500 }, NOT_SERVING);
         }
-        if command.is_guarded()
+        // `shed_connections` checks its caller itself, so that a refusal is audited.
+        if matches!(command, AdminCommand::Snapshot | AdminCommand::Restore)
             && let Some(attached) = serving
             && let Err((status, error)) = guard::admit_to_command(attached, request)
         {
@@ -193,6 +195,9 @@ impl AdminServer {
                 Some(attached) => self.restore(attached, body),
                 None => refuse(200, NOT_SERVING),
             },
+            (AdminCommand::ShedConnections, Some(attached)) => {
+                shedding::answer(&self.config, attached, request, body)
+            }
             (AdminCommand::SetTraceMask, _) => set_trace_mask(attached.as_deref(), request),
             _ => self.print(command, attached.as_deref()),
         }

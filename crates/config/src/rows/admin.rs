@@ -84,6 +84,12 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().move_leader_enabled = v.bool())),
     }
 
+    /// Enables `POST /commands/shed_connections`. (Oxkeeper only.)
+    "oxkeeper.admin.shedConnections.enabled" => {
+        place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,
+        status: Supported(Set(|c, v| c.operator.admin().shed_connections_enabled = v.bool())),
+    }
+
     /// Enables `POST /api/log_level`. (Oxkeeper only.)
     "oxkeeper.admin.logLevel.enabled" => {
         place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,

@@ -1,4 +1,5 @@
-//! The commands under `/commands`, with the fields that ZooKeeper 3.9.6 prints.
+//! The commands under `/commands`, with the fields that ZooKeeper 3.9.6 prints, and
+//! `shed_connections` of 3.10.
 //!
 //! The runtime carries out what a command does beside printing, and checks the permissions.
 
@@ -57,6 +58,7 @@ commands! {
     Ruok ["ruok"];
     ServerStats ["server_stats", "srvr"];
     SetTraceMask ["set_trace_mask", "stmk"];
+    ShedConnections ["shed_connections", "shed"];
     Snapshot ["snapshot", "snap"];
     StatReset ["stat_reset", "srst"];
     Stats ["stats", "stat"];
@@ -100,13 +102,13 @@ impl AdminCommand {
     /// Whether the user needs all permissions on `/`.
     #[must_use]
     pub const fn is_guarded(self) -> bool {
-        matches!(self, C::Snapshot | C::Restore)
+        matches!(self, C::Snapshot | C::Restore | C::ShedConnections)
     }
 
     /// Whether the method is POST.
     #[must_use]
     pub const fn is_posted(self) -> bool {
-        matches!(self, C::Restore)
+        matches!(self, C::Restore | C::ShedConnections)
     }
 
     /// Whether the command changes anything, at least a counter.
@@ -118,6 +120,7 @@ impl AdminCommand {
                 | C::ObserverConnectionStatReset
                 | C::Restore
                 | C::SetTraceMask
+                | C::ShedConnections
                 | C::Snapshot
                 | C::StatReset
         )
@@ -274,6 +277,7 @@ pub fn data(command: AdminCommand, view: &AdminView<'_>, json: &mut Json) {
         | C::ObserverConnectionStatReset
         | C::Ruok
         | C::StatReset
+        | C::ShedConnections
         | C::Snapshot
         | C::Restore => {}
         C::Configuration => configuration(server, json),

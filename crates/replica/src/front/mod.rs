@@ -358,6 +358,20 @@ impl Front {
         })
     }
 
+    /// Has the connections of the chosen sessions closed in the reactor's next turn, and returns
+    /// their number. The sessions go on.
+    pub fn close_some(&self, is_chosen: impl Fn(SessionId) -> bool) -> usize {
+        let mut inbox = self.shared.inbox.lock().expect("no holder of an inbox panics");
+        let before = inbox.items.len();
+        for (slot, connection) in (0..).zip(&self.connections) {
+            let is_open = !matches!(connection.stage, Stage::Free | Stage::Closing);
+            if is_open && connection.session != SessionId::NONE && is_chosen(connection.session) {
+                inbox.items.push(crate::inbox::Item::Close { connection: self.id(slot) });
+            }
+        }
+        inbox.items.len() - before
+    }
+
     /// Notes that a connection has come by the port for TLS.
     pub fn note_secure_port(&mut self, slot: u32) {
         self.connections[slot as usize].is_by_secure_port = true;
