@@ -18,6 +18,7 @@ use crate::notification::{Doubt, Notification, WireError, encode_notification};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::Heard;
 use crate::vote::{PeerState, Vote};
+use crate::waiting::Obstacle;
 use bytes::Bytes;
 use log::{info, warn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -331,6 +332,22 @@ impl Election {
         }
     }
 
+    /// Returns what the messages of other servers show to stand in the way of a decision.
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        let is_there = |sid: &Sid| !self.gone.contains(sid);
+        let refused = self
+            .refused_config
+            .filter(|(from, version)| *version > self.config.version && is_there(from));
+        if let Some((from, version)) = refused {
+            return Some(Obstacle::OtherAddress { from, version });
+        }
+        let has_gap = |sid: Sid| self.heard.get(&sid) == Some(&true);
+        let votes =
+            |sid: Sid| sid == self.me || (self.heard.get(&sid) == Some(&false) && is_there(&sid));
+        let uncounted = self.voters.iter().find(|sid| has_gap(**sid) && is_there(sid))?;
+        (!self.quorum.is_reached(votes)).then_some(Obstacle::VoteUncounted(*uncounted))
+    }
+
     /// Ends the election, or the role that it has given. The server votes again after
     /// [`Self::start`].
     pub fn stop(&mut self) {
@@ -389,13 +406,7 @@ impl Election {
             AddressMatch::Elsewhere => {
                 let offer = Some((from, config.version));
                 if std::mem::replace(&mut self.refused_config, offer) != offer {
-                    warn!(
-                        "Server {from} has a later configuration, {:x}, in which this server has \
-                         another address. It is not taken over unless a leader sends it. If \
-                         server {from} belongs to another ensemble, or to an earlier one, correct \
-                         its files",
-                        config.version
-                    );
+                    warn!("{}", Obstacle::OtherAddress { from, version: config.version });
                 }
                 // The sender connects to another address, so it can neither elect nor follow this
                 // server.

@@ -31,8 +31,13 @@ struct Revalidation {
 }
 
 /// Returns what an observer master says to observers that take leases.
-fn terms(is_leased: bool) -> Heartbeat {
-    Heartbeat { grants_leases: is_leased, asks_for_sessions: true, ..Heartbeat::default() }
+fn terms(is_leased: bool, is_stalled: bool) -> Heartbeat {
+    Heartbeat {
+        grants_leases: is_leased,
+        asks_for_sessions: true,
+        is_stalled,
+        ..Heartbeat::default()
+    }
 }
 
 /// The observers of an observer master, and what they wait for.
@@ -111,7 +116,7 @@ impl Feeding {
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
-            let data = observer.takes_leases.then(|| terms(is_leased).encode());
+            let data = observer.takes_leases.then(|| terms(is_leased, shared.is_stalled).encode());
             shared.send(
                 observer.link,
                 Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },
@@ -144,7 +149,8 @@ impl Feeding {
                 self.catch_up(now_ms, shared, at);
             }
             (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
-                self.observers.up_to_date(shared, at, terms(is_leased));
+                let terms = terms(is_leased, shared.is_stalled);
+                self.observers.up_to_date(shared, at, terms);
             }
             // The second acknowledgement of NEWLEADER.
             (Stage::Serving, PacketKind::ACK) if packet.zxid.counter() == 0 => {}

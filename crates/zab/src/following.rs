@@ -338,7 +338,10 @@ impl Following {
     fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if now_ms >= self.deadline_ms {
             return Err(match self.stage {
-                Stage::Dialling { .. } => "the leader cannot be reached in time",
+                Stage::Dialling { .. } => {
+                    self.note_unreachable(shared);
+                    "the leader cannot be reached in time"
+                }
                 Stage::Serving => LEADER_TIMED_OUT,
                 _ => "the leader has not synchronised us in time",
             });

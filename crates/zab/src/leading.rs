@@ -10,6 +10,7 @@ mod broadcast;
 mod epoch;
 mod hand_over;
 mod heartbeats;
+mod progress;
 mod syncs;
 
 use crate::learner::{Learner, Learners, Stage};
@@ -25,6 +26,9 @@ use log::warn;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 use syncs::PendingSyncs;
+
+pub(crate) use progress::Standstill;
+pub use progress::stall_ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -72,6 +76,9 @@ pub(crate) struct Leading {
     confirmed_ms: u64,
     /// Bytes of the last, the smallest and the largest proposal.
     proposal_sizes: Option<[usize; 3]>,
+    /// For how long the first proposal has waited for its commit, and for this server's log.
+    commits: Standstill,
+    own_log: Standstill,
 }
 
 impl Leading {
@@ -120,6 +127,8 @@ impl Leading {
             established_ms: 0,
             confirmed_ms: 0,
             proposal_sizes: None,
+            commits: Standstill::default(),
+            own_log: Standstill::default(),
         }
     }
 
@@ -400,6 +409,7 @@ impl Leading {
         {
             return Err(NOT_FOLLOWED);
         }
+        self.watch_progress(shared);
         self.ping(now_ms, shared, true);
         Ok(())
     }

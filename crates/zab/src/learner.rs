@@ -5,6 +5,7 @@
 //! ([`Stage::Registered`]) and tracks what it acknowledges.
 
 use crate::catch_up::{self, Source};
+use crate::leading::Standstill;
 use crate::output::{Output, PeerStep};
 use crate::packet::{
     Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past,
@@ -72,6 +73,8 @@ pub(crate) struct Learner {
     /// catch-up may have truncated what was acknowledged there.
     pub durable: Zxid,
     pub unacknowledged: Unacknowledged,
+    /// For how long it has acknowledged nothing although proposals wait.
+    pub log: Standstill,
     pub pings: Pings,
 }
 
@@ -95,6 +98,7 @@ impl Learner {
             caught_up_to: Zxid(-1),
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
+            log: Standstill::default(),
             pings: Pings::default(),
         }
     }

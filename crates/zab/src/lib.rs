@@ -38,6 +38,7 @@ mod silence;
 mod views;
 mod vitals;
 mod vote;
+mod waiting;
 
 pub use beat::Beat;
 pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
@@ -45,6 +46,7 @@ pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddr
 pub use config_copy::{ConfigCopy, DamagedCopy, KnownConfigs};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
+pub use leading::stall_ms;
 pub use notification::{
     ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
     encode_notification,
@@ -59,3 +61,4 @@ pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
 pub use vitals::Vitals;
 pub use vote::{PeerState, Vote};
+pub use waiting::{Applicant, JoinStep, Obstacle, Waiting};

@@ -306,6 +306,8 @@ pub struct Heartbeat {
     pub hands_over: bool,
     /// The answer is to name the sessions that were heard from, as it does to a PING without data.
     pub asks_for_sessions: bool,
+    /// The leader cannot commit. Learners only report it.
+    pub is_stalled: bool,
     /// The leader has handed over to this follower.
     pub successor: Option<Sid>,
 }
@@ -316,6 +318,7 @@ impl Heartbeat {
     const SUCCESSOR: u8 = 4;
     const LEASES: u8 = 8;
     const HANDS_OVER: u8 = 16;
+    const STALLED: u8 = 32;
 
     /// Reads the data of a PING; `None` from a leader that says nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
@@ -326,6 +329,7 @@ impl Heartbeat {
             grants_leases: flags & Self::LEASES != 0,
             hands_over: flags & Self::HANDS_OVER != 0,
             asks_for_sessions: flags & Self::SESSIONS != 0,
+            is_stalled: flags & Self::STALLED != 0,
             successor: successor
                 .map(|sid| Sid(i64::from_be_bytes(sid.try_into().expect("eight bytes")))),
         })
@@ -338,6 +342,7 @@ impl Heartbeat {
             | flag(self.grants_leases, Self::LEASES)
             | flag(self.hands_over, Self::HANDS_OVER)
             | flag(self.asks_for_sessions, Self::SESSIONS)
+            | flag(self.is_stalled, Self::STALLED)
             | flag(self.successor.is_some(), Self::SUCCESSOR);
         let mut out = vec![flags];
         self.successor.iter().for_each(|sid| out.long(sid.0));
@@ -710,6 +715,7 @@ mod tests {
                 grants_leases: true,
                 hands_over: successor.is_some(),
                 asks_for_sessions: successor.is_none(),
+                is_stalled: successor.is_none(),
                 successor,
             };
             let data = heartbeat.encode();

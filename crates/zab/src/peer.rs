@@ -9,6 +9,7 @@ mod hand_over;
 mod prospects;
 mod silence;
 mod status;
+mod waiting;
 
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
@@ -250,6 +251,7 @@ impl Peer {
                 }
                 if message.starts_with(&(PeerState::Looking as i32).to_be_bytes()) {
                     self.shared.vitals.lock().reach(now_ms, from, true);
+                    self.note_applicant(now_ms, from);
                 }
                 self.hear_vote(now_ms);
                 self.poll_election(now_ms);
@@ -455,6 +457,7 @@ impl Peer {
         self.shared.history.note_all_durable();
         self.state = State::Looking;
         self.shared.counts.lookings += 1;
+        self.shared.applicants.clear();
         self.looking_since_ms.get_or_insert(now_ms);
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
@@ -475,6 +478,10 @@ impl Peer {
     /// Ends the role.
     fn leave(&mut self, now_ms: u64, reason: Reason) {
         info!("Back to the election: {reason}");
+        if let Some(obstacle) = self.obstacle_of_role(now_ms) {
+            self.shared.meet(obstacle);
+        }
+        self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
         self.doubts = Doubts::default();
         self.is_deaf = reason == NO_ANSWER;

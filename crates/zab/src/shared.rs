@@ -9,12 +9,13 @@ use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::silence::{Awake, Patience};
 use crate::vitals::Vitals;
+use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The reason why a role ends.
@@ -86,6 +87,14 @@ pub(crate) struct Shared {
     /// When a leader was last confirmed here, before the last role ended, milliseconds. See
     /// [`crate::Peer::confirmed_ms`].
     pub confirmed_ms: u64,
+    /// What has stood in the way since this server served last.
+    pub obstacle: Option<Obstacle>,
+    /// The leader that has closed the last links without an answer, and their number.
+    pub unanswered: Option<(Sid, u32)>,
+    /// See [`crate::Peer::is_stalled`].
+    pub is_stalled: bool,
+    /// See [`crate::Peer::applicants`]. The members of the configuration bound it.
+    pub applicants: BTreeMap<Sid, Applicant>,
     /// Counters since the start.
     pub counts: PeerCounts,
     pub outputs: VecDeque<Output>,
@@ -124,6 +133,10 @@ impl Shared {
             left_for_snapshot: None,
             epoch_floor: 0,
             confirmed_ms: 0,
+            obstacle: None,
+            unanswered: None,
+            is_stalled: false,
+            applicants: BTreeMap::new(),
             counts: PeerCounts::default(),
             outputs: VecDeque::new(),
             last_step: 0,
@@ -133,6 +146,12 @@ impl Shared {
 
     pub fn me(&self) -> Sid {
         self.options.me
+    }
+
+    /// Logs what keeps this server from serving, and remembers it for [`crate::Peer::waiting`].
+    pub fn meet(&mut self, obstacle: Obstacle) {
+        warn!("{obstacle}");
+        self.obstacle = Some(obstacle);
     }
 
     pub fn ticks_ms(&self, ticks: u32) -> u64 {

@@ -5,8 +5,8 @@ use crate::output::{Output, PeerStep};
 use crate::packet::{Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind};
 use crate::peer::LinkId;
 use crate::shared::{LINK_BROKEN, Reason, Shared, epoch_of, epoch_zxid};
+use crate::waiting::{JoinStep, Obstacle};
 use bytes::Bytes;
-use log::warn;
 use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
@@ -17,8 +17,45 @@ const DIAL_ATTEMPTS: u32 = 9;
 ///
 /// [`PeerOptions::dial_pause_ms`]: crate::PeerOptions::dial_pause_ms
 const FIRST_PAUSE_MS: u64 = 10;
+/// So many links in a row that end before LEADERINFO show that the leader refuses this server. One
+/// or two also end that way when the leader gives up its role.
+const REFUSALS: u32 = 3;
 
 impl Following {
+    /// Returns how far this learner is; `None` once it serves.
+    pub fn join_step(&self) -> Option<JoinStep> {
+        let sid = self.upstream.sid;
+        match self.stage {
+            Stage::Dialling { .. } => Some(JoinStep::Connecting(sid)),
+            Stage::Registering
+            | Stage::Accepting { .. }
+            | Stage::AwaitingVoters { .. }
+            | Stage::Deciding
+            | Stage::Settled => Some(JoinStep::AwaitingLeader(sid)),
+            Stage::Receiving { .. } | Stage::CatchingUp | Stage::Settling { .. } => {
+                Some(JoinStep::Receiving(sid))
+            }
+            Stage::Serving => None,
+        }
+    }
+
+    /// Returns that the leader's vote does not count, if it is new and has not gone on for two
+    /// ticks after the promise of a member.
+    pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
+        let is_leader_new =
+            self.is_upstream_ours && !self.was_upstream_member && !self.is_upstream_established;
+        let waits = self.stage == Stage::Deciding && now_ms >= self.heard_ms + shared.ticks_ms(2);
+        (is_leader_new && waits && shared.was_member())
+            .then_some(Obstacle::VoteUncounted(self.leader))
+    }
+
+    /// Notes that the leader cannot be reached. An observer just tries the next observer master.
+    pub(super) fn note_unreachable(&self, shared: &mut Shared) {
+        if !self.is_fed() {
+            shared.meet(Obstacle::Unreachable(self.upstream.sid));
+        }
+    }
+
     pub(super) fn dial(&mut self, shared: &mut Shared, attempts: u32) {
         let link = shared.new_link();
         self.link = Some(link);
@@ -30,7 +67,7 @@ impl Following {
         }));
     }
 
-    pub(super) fn link_down(&mut self, now_ms: u64, shared: &Shared) -> Result<(), Reason> {
+    pub(super) fn link_down(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         self.link = None;
         match self.stage {
             Stage::Dialling { attempts, .. } if attempts < DIAL_ATTEMPTS => {
@@ -39,14 +76,18 @@ impl Following {
                 Ok(())
             }
             Stage::Dialling { .. } => {
-                if shared.standing == Standing::New {
-                    warn!(
-                        "Server {} offers the latest history, but its quorum port does not \
-                         answer. This new server gives no other one its vote",
-                        self.upstream.sid.0
-                    );
-                }
+                self.note_unreachable(shared);
                 Err("the leader cannot be reached")
+            }
+            Stage::Registering => {
+                let sid = self.upstream.sid;
+                let before = shared.unanswered.filter(|(leader, _)| *leader == sid);
+                let links = before.map_or(1, |(_, links)| links.saturating_add(1));
+                shared.unanswered = Some((sid, links));
+                if links == REFUSALS {
+                    shared.meet(Obstacle::TurnedAway(sid));
+                }
+                Err(LINK_BROKEN)
             }
             _ => Err(LINK_BROKEN),
         }
@@ -54,6 +95,7 @@ impl Following {
 
     /// Sends FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn register(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
+        shared.obstacle.take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
         self.stage = Stage::Registering;
         self.heard(now_ms, shared);
         let kind =
@@ -80,6 +122,11 @@ impl Following {
         if packet.kind != PacketKind::LEADERINFO {
             return Err("the leader did not begin with LEADERINFO");
         }
+        // These obstacles show again at once if they are still there.
+        shared.obstacle.take_if(|obstacle| {
+            matches!(obstacle, Obstacle::TurnedAway(_) | Obstacle::PromisedLater { .. })
+        });
+        shared.unanswered = None;
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_ours = info.is_some();
@@ -91,13 +138,11 @@ impl Following {
         // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
         if self.epoch < shared.accepted && is_bound {
-            warn!(
-                "Leader {}'s epoch, {:x}, is lower than {:x}, which was promised here: this \
-                 server stays outside until there is a later one. If its files come from another \
-                 ensemble or an earlier life, move the version-2 directories aside, keep them, \
-                 and start it again",
-                self.upstream.sid.0, self.epoch, shared.accepted
-            );
+            shared.meet(Obstacle::PromisedLater {
+                leader: self.upstream.sid,
+                offered: self.epoch,
+                promised: shared.accepted,
+            });
             // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
             // back.
             shared.must_pause = true;
@@ -130,13 +175,7 @@ impl Following {
             .history
             .last_committed_on_disk()
             .map_or(shared.history.last_logged(), |committed| committed.zxid);
-        warn!(
-            "This server holds {at} of epoch {}, which the ensemble led by {} lacks. Nothing was \
-             changed, and this server stays outside. If the ensemble is right, move the version-2 \
-             directories aside, keep them, and start this server again. If this server is right, \
-             stop the others first.",
-            shared.current, self.leader.0
-        );
+        shared.meet(Obstacle::LeaderLacks { leader: self.leader, held: at, epoch: shared.current });
         shared.refuses_leader = true;
         Err("the leader's history lacks what is committed here")
     }
@@ -177,12 +216,7 @@ impl Following {
         if counts && (shared.heard.are_all || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.current);
         } else if now_ms >= until_ms {
-            warn!(
-                "The ensemble is older than this directory, and a voter is missing that may have \
-                 later writes: this server's vote waits for it. Only if that one is gone for \
-                 good: create the file `initialize` in dataLogDir (dataDir without one) and start \
-                 this server again."
-            );
+            shared.meet(Obstacle::Newcomer);
             self.acknowledge_epoch(shared, -1);
         }
         Ok(())

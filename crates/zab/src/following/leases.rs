@@ -10,6 +10,7 @@ impl Following {
     /// Takes what the upstream says about leases, in UPTODATE or in a PING.
     pub(super) fn take_terms(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
         let was_leased = std::mem::replace(&mut self.terms, terms).grants_leases;
+        shared.is_stalled = terms.is_stalled;
         let mut vitals = shared.vitals.lock();
         vitals.set_limited(now_ms, terms.grants_leases || terms.is_frequent);
         match terms.grants_leases {

@@ -8,6 +8,7 @@ use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{Answer, Packet, PacketKind, Past};
 use crate::shared::{Reason, Shared, epoch_zxid};
+use crate::waiting::{JoinStep, Obstacle};
 use log::info;
 use oxkeeper_proto::{Standing, Zxid, mutant};
 
@@ -176,12 +177,44 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether a quorum has promised the epoch. The vote of a new leader counts by the same
-    /// rule as its promise would (`newcomer-waits`).
-    fn is_promised(&self, shared: &Shared) -> bool {
-        let is_own_counted = shared.promise_counts(
+    /// Returns how far this leader is; `None` once it is established.
+    pub fn join_step(&self) -> Option<JoinStep> {
+        match self.phase {
+            Phase::Discovery | Phase::Promises => Some(JoinStep::AwaitingFollowers),
+            Phase::CatchingUp { .. } => Some(JoinStep::Synchronising),
+            Phase::Established => None,
+        }
+    }
+
+    /// Returns whose vote does not count, if this leader has waited for promises for a tick.
+    pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
+        let asked_ms = self.deadline_ms.saturating_sub(shared.ticks_ms(shared.options.init_limit));
+        if self.phase != Phase::Promises || now_ms < asked_ms + shared.options.tick_ms {
+            return None;
+        }
+        if !self.is_own_counted(shared) {
+            return Some(Obstacle::Newcomer);
+        }
+        // A member also answers with -1 if it had promised this epoch before.
+        let is_uncounted = |learner: &&Learner| {
+            let is_new = learner.past.is_some_and(|past| !past.was_member);
+            learner.stage == Stage::Promised && is_new && !learner.has_promised
+        };
+        let mut voters = self.learners.iter().filter(|learner| shared.quorum.is_voter(learner.sid));
+        voters.find(is_uncounted).map(|learner| Obstacle::VoteUncounted(learner.sid))
+    }
+
+    /// Returns whether this leader's own vote counts. That of a new one does by the same rule as
+    /// its promise would (`newcomer-waits`).
+    fn is_own_counted(&self, shared: &Shared) -> bool {
+        shared.promise_counts(
             self.learners.iter().any(|learner| learner.was_member && !learner.is_observer),
-        );
+        )
+    }
+
+    /// Returns whether a quorum has promised the epoch.
+    fn is_promised(&self, shared: &Shared) -> bool {
+        let is_own_counted = self.is_own_counted(shared);
         let has_promised =
             |sid| self.learners.iter().any(|learner| learner.sid == sid && learner.has_promised);
         self.is_granted(shared)
@@ -235,6 +268,7 @@ impl Leading {
     pub(super) fn caught_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         self.learners[at].stage = Stage::CaughtUp;
         self.learners[at].unacknowledged.restart(now_ms);
+        shared.applicants.remove(&self.learners[at].sid);
         if self.is_established() {
             self.update_leases(now_ms, shared);
             self.up_to_date(now_ms, shared, at);

@@ -49,7 +49,7 @@ impl Leading {
 
     /// Returns whether the role is about to end as planned, so that followers are expected to hang
     /// up.
-    fn is_departing(&self) -> bool {
+    pub(super) fn is_departing(&self) -> bool {
         self.is_deposed || self.is_handing_over()
     }
 
@@ -145,6 +145,7 @@ impl Leading {
             grants_leases: self.is_leased() && learner.takes_leases,
             hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
             asks_for_sessions,
+            is_stalled: shared.is_stalled,
             ..Heartbeat::default()
         }
     }

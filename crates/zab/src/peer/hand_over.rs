@@ -34,6 +34,7 @@ impl Peer {
             return;
         }
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
+        (self.shared.obstacle, self.shared.unanswered) = (None, None);
         self.watch_prospects(now_ms);
         let ms = now_ms.saturating_sub(since_ms);
         let epoch = self.epoch();

@@ -1,0 +1,87 @@
+//! Whether an established leader can commit. The answer goes into its PINGs and into the health of
+//! all members; nothing in the protocol depends on it.
+//!
+//! The leader looks once in each round of PINGs, so that a write pays nothing for it. It counts
+//! rounds rather than time, because a pause of its own process then counts as one round only.
+
+use super::Leading;
+use crate::learner::Learner;
+use crate::shared::Shared;
+use oxkeeper_proto::Zxid;
+
+/// The shortest time without progress that counts as a stall, milliseconds. It is the default of
+/// `fsync.warningthresholdms`.
+const LEAST_STALL_MS: u64 = 1000;
+
+/// Returns how long work may wait without any progress until it counts as stalled, milliseconds.
+#[must_use]
+pub fn stall_ms(tick_ms: u64) -> u64 {
+    tick_ms.max(LEAST_STALL_MS)
+}
+
+/// Counts the rounds for which work has waited at one position.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Standstill {
+    position: Option<Zxid>,
+    rounds: u64,
+}
+
+impl Standstill {
+    /// Notes how far the work is; `None` if there is none.
+    fn look(&mut self, position: Option<Zxid>) {
+        let stands = position.is_some() && position == self.position;
+        *self = Self { position, rounds: if stands { self.rounds + 1 } else { 0 } };
+    }
+
+    fn is_stall(self, tick_ms: u64) -> bool {
+        self.rounds * tick_ms / 2 >= stall_ms(tick_ms)
+    }
+}
+
+impl Leading {
+    /// Looks whether commits stand still, or would: if the logs of so many voters stand still that
+    /// the others are no quorum, the next write cannot succeed, although none may be waiting now.
+    pub(super) fn watch_progress(&mut self, shared: &mut Shared) {
+        if !self.is_established() || self.is_departing() {
+            return;
+        }
+        let (history, tick_ms) = (&shared.history, shared.options.tick_ms);
+        self.commits.look(history.first_outstanding());
+        self.own_log.look(Some(history.durable()).filter(|zxid| *zxid < history.last_logged()));
+        for learner in self.learners.iter_mut() {
+            learner.log.look(learner.unacknowledged.since_ms().map(|_| learner.durable));
+        }
+        let has_own_log = !self.own_log.is_stall(tick_ms);
+        let logs = |learner: &Learner| learner.gets_broadcasts() && !learner.log.is_stall(tick_ms);
+        let can_log = |sid| match sid == shared.me() {
+            true => has_own_log,
+            false => self.learners.iter().any(|learner| learner.sid == sid && logs(learner)),
+        };
+        // With an oracle, the leader needs no follower once it has been granted to go on alone.
+        let can_commit = shared.is_quorum(can_log) || (shared.oracle == Some(true) && has_own_log);
+        shared.is_stalled = self.commits.is_stall(tick_ms) || !can_commit;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_work_that_stays_at_one_position_is_stalled() {
+        for (positions, tick_ms, is_stall) in [
+            (&[None, None, None, None][..], 2000, false),
+            (&[Some(1), Some(2), Some(3), Some(4)], 2000, false),
+            (&[Some(1), Some(1)], 2000, false),
+            (&[Some(1), Some(1), Some(1)], 2000, true),
+            (&[Some(1), Some(1), Some(1), None], 2000, false),
+            (&[Some(1), Some(1), Some(1), Some(2)], 2000, false),
+            (&[Some(1); 4], 500, false),
+            (&[Some(1); 5], 500, true),
+        ] {
+            let mut standstill = Standstill::default();
+            positions.iter().for_each(|position| standstill.look(position.map(Zxid)));
+            assert_eq!(standstill.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
+        }
+    }
+}

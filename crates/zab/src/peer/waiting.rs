@@ -1,0 +1,62 @@
+//! What a peer tells about its way to serving, and about writes that do not complete.
+
+use super::{Peer, State};
+use crate::quorum::Sid;
+use crate::waiting::{Applicant, JoinStep, Obstacle, Waiting};
+use oxkeeper_proto::Standing;
+use std::collections::BTreeMap;
+
+impl Peer {
+    /// Returns why this server does not serve; `None` if it does.
+    pub fn waiting(&self, now_ms: u64) -> Option<Waiting> {
+        let step = match &self.state {
+            State::Ending { .. } => JoinStep::Flushing,
+            State::Pausing { .. } | State::Looking => JoinStep::Electing,
+            State::Leading(leading) => leading.join_step()?,
+            State::Following(following) => following.join_step()?,
+        };
+        let of_election = || {
+            let election = self.election.as_ref().filter(|_| step == JoinStep::Electing)?;
+            let has_gap = self.shared.standing == Standing::Gap && !self.shared.is_observer();
+            has_gap.then_some(Obstacle::Gap).or_else(|| election.obstacle())
+        };
+        // A history that is being sent disproves earlier obstacles, except for the one that a
+        // learner of a Java leader finds only at its end.
+        let is_advancing = matches!(step, JoinStep::Receiving(_) | JoinStep::Synchronising);
+        let earlier = self
+            .shared
+            .obstacle
+            .filter(|obstacle| !is_advancing || matches!(obstacle, Obstacle::LeaderLacks { .. }));
+        let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(of_election);
+        Some(Waiting { step, obstacle })
+    }
+
+    /// Returns what the present role waits for in vain.
+    pub(super) fn obstacle_of_role(&self, now_ms: u64) -> Option<Obstacle> {
+        match &self.state {
+            State::Leading(leading) => leading.obstacle(now_ms, &self.shared),
+            State::Following(following) => following.obstacle(now_ms, &self.shared),
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
+        }
+    }
+
+    /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a Java
+    /// leader does not say it, and a standalone server does not look.
+    pub fn is_stalled(&self) -> bool {
+        self.shared.is_stalled
+    }
+
+    /// Notes that a server has asked for a leader.
+    pub(super) fn note_applicant(&mut self, now_ms: u64, sid: Sid) {
+        if self.shared.config.members.contains_key(&sid) {
+            let first = Applicant { first_ms: now_ms, last_ms: now_ms };
+            self.shared.applicants.entry(sid).or_insert(first).last_ms = now_ms;
+        }
+    }
+
+    /// The members that have asked for a leader since this server's last election began, and have
+    /// not caught up with it. They tell a leader which of the missing members run.
+    pub fn applicants(&self) -> &BTreeMap<Sid, Applicant> {
+        &self.shared.applicants
+    }
+}
