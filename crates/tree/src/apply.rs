@@ -7,6 +7,7 @@
 use crate::contents::{Changed, NewContent};
 use crate::digest::NodeDigest;
 use crate::near;
+use crate::outliers::{self, Measure};
 use crate::owners::{self, OwnerKind};
 use crate::plan::ChildKey;
 use crate::quota;
@@ -470,6 +471,9 @@ impl Tree {
             } else {
                 change(extra)
             }
+            if outliers::is_high(cversion) {
+                self.note_outlier(Measure::Sequence, parent);
+            }
         }
     }
 
@@ -650,6 +654,12 @@ impl Tree {
         );
         self.count_digest(before, digest);
         self.data_size += difference;
+        if data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
+            self.note_outlier(Measure::Data, slot);
+        }
+        if outliers::is_high(new.version) {
+            self.note_outlier(Measure::Version, slot);
+        }
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), difference, 0);
         }
@@ -675,6 +685,9 @@ impl Tree {
         self.acls.release(old);
         if version != 0 || self.slots.extra(slot).is_some() {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
+        }
+        if outliers::is_high(version) {
+            self.note_outlier(Measure::Version, slot);
         }
         Ok(self.node(slot).stat())
     }

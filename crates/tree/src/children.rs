@@ -60,6 +60,8 @@ enum Names {
 #[derive(Clone, Debug)]
 struct Many {
     chunks: Vec<Chunk>,
+    /// See [`ChildNames::bytes`].
+    bytes: usize,
     /// Chunk that takes new names.
     open: u32,
     /// Chunks with room, which are filled again.
@@ -160,6 +162,15 @@ impl ChildNames {
         self.count
     }
 
+    /// Returns the length of all names, with four bytes for the length of each.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        match &self.names {
+            Names::One(chunk) => chunk.bytes.len() - chunk.removed as usize,
+            Names::Many(many) => many.bytes,
+        }
+    }
+
     /// Adds a name. Returns its position.
     pub fn insert(&mut self, name: &[u8]) -> u32 {
         self.count += 1;
@@ -169,9 +180,11 @@ impl ChildNames {
         match &mut self.names {
             Names::One(chunk) if chunk.has_room(name) => chunk.append(name),
             Names::One(chunk) => {
+                let bytes = chunk.bytes.len() - chunk.removed as usize;
                 let chunks = vec![std::mem::take(chunk)];
                 let mut many = Many {
                     chunks,
+                    bytes,
                     open: 0,
                     spare: Vec::new(),
                     singles: Vec::new(),
@@ -201,6 +214,9 @@ impl ChildNames {
             self.names = Names::One(Chunk::default());
             self.has_wide = false;
             return None;
+        }
+        if let Names::Many(many) = &mut self.names {
+            many.bytes -= 4 + many.name(at).len();
         }
         match &mut self.names {
             Names::One(chunk) => chunk.remove(at as usize).then_some(0),
@@ -381,6 +397,7 @@ impl Many {
     }
 
     fn insert(&mut self, name: &[u8]) -> u32 {
+        self.bytes += 4 + name.len();
         while !self.chunks[self.open as usize].has_room(name) {
             match self.spare.pop() {
                 Some(spare) => {

@@ -27,6 +27,7 @@ use crate::contents::{Contents, NOWHERE, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
 use crate::near;
+use crate::outliers::{self, Measure};
 use crate::owners::{NOBODY, OwnerKind};
 use crate::slots::NONE;
 use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
@@ -113,12 +114,16 @@ pub struct Piece {
     digest: u64,
     /// What these nodes add to [`Tree::approximate_data_size`].
     data_size: i64,
+    /// The numbers of those nodes whose data or version is near its limit.
+    outliers: Vec<(Measure, u32)>,
 }
 
 impl Piece {
     /// Empties the piece without freeing its memory.
     fn clear(&mut self) {
-        let Self { sessions, acls, nodes, rare, names, contents, digest, data_size } = self;
+        let Self { sessions, acls, nodes, rare, names, contents, digest, data_size, outliers } =
+            self;
+        outliers.clear();
         sessions.clear();
         acls.clear();
         nodes.clear();
@@ -313,6 +318,12 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             NOWHERE,
             &NewContent::of(node.data, &stat, if owner == 0 { NOBODY } else { UNNUMBERED }),
         );
+        if data_length as usize >= self.options.large_data_bytes {
+            piece.outliers.push((Measure::Data, self.nodes));
+        }
+        if outliers::is_high(stat.version) {
+            piece.outliers.push((Measure::Version, self.nodes));
+        }
         let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
         if has_rare_fields {
             piece.rare.push(RareFields { pzxid, cversion, aversion, owner, owner_kind });
@@ -434,6 +445,9 @@ impl Builder {
             let rare = if node.has_rare_fields { rare.next() } else { None };
             self.insert(node, rare, name, parent)?;
         }
+        for (measure, slot) in piece.outliers.drain(..) {
+            self.tree.note_outlier(measure, slot);
+        }
         if let Some(mut contents) = piece.contents.take() {
             self.owned.drain(..).for_each(|(content, owner)| contents.set_owner(content, owner));
             self.tree.slots.set_contents(contents);
@@ -461,6 +475,7 @@ impl Builder {
             Ok(table) => table,
             Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
         };
+        self.tree.is_loading = false;
         self.tree.load_quotas();
         self.tree.acls.purge_unused();
         Ok(self.tree)

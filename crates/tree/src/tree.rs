@@ -10,6 +10,7 @@ use crate::contents::{Changed, Content, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
 use crate::near::{self, Near};
+use crate::outliers::{self, LIST_FRAME_BYTES, LONG_REPLY_BYTES, Measure, Noted};
 use crate::owners::{OwnerKind, Owners};
 use crate::plan::NodeId;
 use crate::quota::QuotaRoots;
@@ -34,11 +35,18 @@ pub struct TreeOptions {
     /// Whether to keep a digest, and to compare it with those of transactions
     /// (`zookeeper.digest.enabled`).
     pub digest_enabled: bool,
+    /// Nodes with this much data are [outliers](Tree::outliers): 80 % of `jute.maxbuffer`.
+    pub large_data_bytes: usize,
 }
 
 impl Default for TreeOptions {
     fn default() -> Self {
-        Self { extended_types: false, emulate_353_ttl: false, digest_enabled: true }
+        Self {
+            extended_types: false,
+            emulate_353_ttl: false,
+            digest_enabled: true,
+            large_data_bytes: LONG_REPLY_BYTES,
+        }
     }
 }
 
@@ -88,6 +96,10 @@ pub struct Tree {
     pub(crate) era: u64,
     /// The parent of the node that was changed last.
     pub(crate) near: Near,
+    /// The nodes near a limit, by [`Measure`].
+    pub(crate) outliers: [Noted; Measure::ALL.len()],
+    /// A snapshot is being loaded, whose contents come last.
+    pub(crate) is_loading: bool,
 }
 
 impl fmt::Debug for Tree {
@@ -112,6 +124,7 @@ impl Tree {
         let zookeeper = tree.find("/zookeeper").expect("just added");
         tree.add_built_in(zookeeper, "/zookeeper/quota");
         tree.ensure_config_node();
+        tree.is_loading = false;
         tree
     }
 
@@ -138,6 +151,8 @@ impl Tree {
             number,
             era: number,
             near: Near::default(),
+            outliers: Default::default(),
+            is_loading: true,
         }
     }
 
@@ -464,6 +479,9 @@ impl Tree {
         let owner = self.owners.add(new.stat.ephemeral_owner, new.owner_kind, slot);
         let content = self.slots.add_content(&NewContent::of(new.data, &new.stat, owner));
         self.place_at(slot, new, content);
+        if new.data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
+            self.note_outlier(Measure::Data, slot);
+        }
         slot
     }
 
@@ -473,7 +491,12 @@ impl Tree {
         let name = if new.parent == NONE {
             0
         } else {
-            self.slots.extra_mut(new.parent).children.insert(new.name)
+            let names = &mut self.slots.extra_mut(new.parent).children;
+            let name = names.insert(new.name);
+            if names.bytes() >= LONG_REPLY_BYTES - LIST_FRAME_BYTES {
+                self.note_outlier(Measure::ChildList, new.parent);
+            }
+            name
         };
         let record = Record {
             czxid: stat.czxid,
@@ -490,6 +513,12 @@ impl Tree {
             let extra = self.slots.extra_mut(slot);
             (extra.pzxid, extra.cversion, extra.aversion) =
                 (stat.pzxid, stat.cversion, stat.aversion);
+            if outliers::is_high(stat.cversion) {
+                self.note_outlier(Measure::Sequence, slot);
+            }
+            if outliers::is_high(stat.aversion) {
+                self.note_outlier(Measure::Version, slot);
+            }
         }
         if let Some(vacancy) = new.vacancy {
             self.table.fill(vacancy, slot);
@@ -721,6 +750,11 @@ impl<'a> Node<'a> {
     #[inline]
     pub fn child_count(&self) -> usize {
         self.extra().map_or(0, |extra| extra.children.count() as usize)
+    }
+
+    /// Returns the bytes that the names of the children take in a reply, with their lengths.
+    pub(crate) fn child_list_bytes(&self) -> usize {
+        self.extra().map_or(0, |extra| extra.children.bytes())
     }
 
     /// Returns the names of the children, in any order.

@@ -341,8 +341,12 @@ impl ChangeSink for Changes {
     }
 }
 
-const OPTIONS: TreeOptions =
-    TreeOptions { extended_types: true, emulate_353_ttl: false, digest_enabled: true };
+const OPTIONS: TreeOptions = TreeOptions {
+    extended_types: true,
+    emulate_353_ttl: false,
+    digest_enabled: true,
+    large_data_bytes: 3,
+};
 
 fn some_path(r: &mut Rng) -> String {
     // Few names, so that transactions affect the same nodes. One parent has many children.

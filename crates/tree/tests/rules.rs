@@ -7,7 +7,10 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::snapshot::{self, LoadError};
-use oxkeeper_tree::{Applied, DigestMismatch, NoopSink, OpResult, StatsTrack, Tree, TreeOptions};
+use oxkeeper_tree::{
+    Applied, DigestMismatch, LONG_REPLY_BYTES, Measure, NoopSink, OpResult, StatsTrack, Tree,
+    TreeOptions,
+};
 
 fn tree() -> Tree {
     Tree::new(TreeOptions::default())
@@ -611,4 +614,81 @@ fn the_config_node_is_set_without_a_transaction_and_added_to_old_snapshots() {
     old.ensure_config_node();
     old.ensure_config_node();
     assert_eq!((old.node_count(), old.get("/zookeeper/config").unwrap().stat().aversion), (4, -1));
+}
+
+/// Returns the outliers, which a tree from a snapshot of this one must have, too.
+fn outliers(tree: &mut Tree, measure: Measure) -> Vec<(String, u64)> {
+    let (mut view, mut body) = (tree.begin_view().unwrap(), Vec::new());
+    assert!(view.next_chunk(tree, &mut body, usize::MAX));
+    drop(tree.end_view(view));
+    let loaded = snapshot::load(&mut &*body, tree.options()).unwrap();
+    assert_eq!(loaded.outliers(measure, 2), tree.outliers(measure, 2), "{measure:?}");
+    tree.outliers(measure, 2)
+}
+
+#[test]
+fn a_list_of_children_is_an_outlier_while_its_reply_is_long() {
+    let mut tree = tree();
+    // With its length a name takes 1,000 bytes, and 838 of them leave 772 up to the bound.
+    let path = |number: i64| format!("/p/{number:0996}");
+    let last = |length: usize| format!("/p/{}", "x".repeat(length - 4));
+    apply(&mut tree, 1, create("/p", b""));
+    for number in 0..838 {
+        apply(&mut tree, 2 + number, create(&path(number), b""));
+    }
+    for (length, expected) in [(771, vec![]), (772, vec![("/p".into(), LONG_REPLY_BYTES as u64)])] {
+        apply(&mut tree, 1000, create(&last(length), b""));
+        assert_eq!(outliers(&mut tree, Measure::ChildList), expected);
+        apply(&mut tree, 1001, Txn::Delete(DeleteTxn { path: Some(last(length).into()) }));
+        assert_eq!(outliers(&mut tree, Measure::ChildList), []);
+    }
+}
+
+#[test]
+fn large_data_are_outliers_also_after_thousands_have_come_and_gone() {
+    let mut tree = Tree::new(TreeOptions { large_data_bytes: 4, ..TreeOptions::default() });
+    for number in 0..3000 {
+        let path = format!("/{number}");
+        apply(&mut tree, 1, create(&path, b"1234"));
+        apply(&mut tree, 1, set(&path, b"123"));
+    }
+    assert_eq!(outliers(&mut tree, Measure::Data), []);
+    apply(&mut tree, 2, create("/created", b"1234"));
+    apply(&mut tree, 3, set("/", b"12345"));
+    assert_eq!(outliers(&mut tree, Measure::Data), [("/".into(), 5), ("/created".into(), 4)]);
+    apply(&mut tree, 4, Txn::Delete(DeleteTxn { path: Some("/created".into()) }));
+    assert_eq!(outliers(&mut tree, Measure::Data), [("/".into(), 5)]);
+}
+
+#[test]
+fn counters_are_outliers_near_their_end_and_behind_it() {
+    for (counter, expected) in [
+        (1_900_000_000, None),
+        (1_940_000_000, Some(1_940_000_000)),
+        (i32::MIN, Some(1 << 31)),
+        (-1, None),
+    ] {
+        let expected = Vec::from_iter(expected.map(|count| ("/p".to_owned(), count)));
+        let path = || Some("/p".into());
+        let mut changes = vec![
+            (
+                Measure::Version,
+                Txn::SetData(SetDataTxn { path: path(), data: None, version: counter }),
+            ),
+            (
+                Measure::Version,
+                Txn::SetAcl(SetAclTxn { path: path(), acl: None, version: counter }),
+            ),
+        ];
+        // The counter of a parent only grows.
+        changes.extend(
+            (counter > 0).then(|| (Measure::Sequence, Txn::Create(new("/p/c", b"", counter)))),
+        );
+        for (measure, txn) in changes {
+            let mut tree = tree();
+            apply(&mut tree, 1, create("/p", b""));
+            assert_eq!(apply(&mut tree, 2, txn), ErrorCode::OK);
+            assert_eq!(outliers(&mut tree, measure), expected, "{measure:?} {counter}");
+        }
+    }
 }
