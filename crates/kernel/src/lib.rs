@@ -2,6 +2,7 @@
 //! forbid `unsafe`.
 
 pub mod huge_pages;
+pub mod resources;
 
 use std::fs::File;
 use std::io;

@@ -1,0 +1,150 @@
+//! How much this process has used of what the kernel limits: disks, descriptors and memory.
+
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+use std::fs;
+use std::path::Path;
+
+/// Version 1 of the control groups writes a number near 2^63 for no limit.
+const NO_LIMIT_BYTES: u64 = 1 << 60;
+
+/// A part of a limited resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// What is in use.
+    pub used: u64,
+    /// What can be used at most. It is never 0.
+    pub most: u64,
+}
+
+impl Share {
+    fn new(used: u64, most: u64) -> Option<Self> {
+        (most > 0).then_some(Self { used, most })
+    }
+}
+
+/// The file system that holds a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Disk {
+    /// The number of its device.
+    pub device: u64,
+    /// Its bytes, if it tells them. Those that only root may use are left out, as by `df`.
+    pub bytes: Option<Share>,
+    /// Its inodes, if their number is limited.
+    pub inodes: Option<Share>,
+}
+
+/// Looks at the file system of a directory. This waits for as long as a remote one does not answer.
+pub fn disk(directory: &Path) -> Option<Disk> {
+    let stat = rustix::fs::statvfs(directory).ok()?;
+    let share = |all: u64, free: u64, available: u64, unit: u64| {
+        let used = all.saturating_sub(free);
+        Share::new(used.saturating_mul(unit), used.saturating_add(available).saturating_mul(unit))
+    };
+    Some(Disk {
+        device: rustix::fs::stat(directory).ok()?.st_dev,
+        bytes: share(stat.f_blocks, stat.f_bfree, stat.f_bavail, stat.f_frsize),
+        inodes: share(stat.f_files, stat.f_ffree, stat.f_favail, 1),
+    })
+}
+
+/// Counts the open descriptors; `None` without `/proc` or without a limit.
+pub fn descriptors() -> Option<Share> {
+    const DIRECTORY: &str = "/proc/self/fd";
+    let most = getrlimit(Resource::Nofile).current?;
+    // Since Linux 6.2 the size of the directory is their number, which saves listing it.
+    let used = match fs::metadata(DIRECTORY).ok()?.len() {
+        0 => match fs::read_dir(DIRECTORY) {
+            Ok(entries) => entries.count() as u64,
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => most,
+            Err(_) => return None,
+        },
+        count => count,
+    };
+    Share::new(used, most)
+}
+
+/// Returns the memory of the control group of this process, or of the one above it that is nearest
+/// to its limit; `None` if none has a limit. Cached files do not count, since the kernel drops them
+/// before it kills a process.
+pub fn memory() -> Option<Share> {
+    memory_in(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
+}
+
+/// `groups` has a line `NUMBER:CONTROLLERS:PATH` for each hierarchy; that of version 2 names no
+/// controllers.
+fn memory_in(root: &Path, groups: &str) -> Option<Share> {
+    let mut shares = Vec::new();
+    for line in groups.lines() {
+        let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
+        let (mount, names) = match controllers {
+            "" => (root.to_owned(), ["memory.max", "memory.current", ""]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (root.join("memory"), ["memory.limit_in_bytes", "memory.usage_in_bytes", "total_"])
+            }
+            _ => continue,
+        };
+        // A container may see its own group at the mount point, although the path is the host's.
+        let groups = Path::new(path.trim_start_matches('/')).ancestors();
+        shares.extend(groups.filter_map(|group| memory_of(&mount.join(group), names)));
+    }
+    let part = |share: &Share| share.used as f64 / share.most as f64;
+    shares.into_iter().max_by(|one, other| part(one).total_cmp(&part(other)))
+}
+
+fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<Share> {
+    let number = |name| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();
+    let most = number(limit).filter(|most| *most < NO_LIMIT_BYTES)?;
+    let used = number(usage)?;
+    let stat = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
+    let cached = stat.lines().filter_map(|line| {
+        let (key, value) = line.strip_prefix(prefix)?.split_once(' ')?;
+        let is_cache = matches!(key, "active_file" | "inactive_file" | "slab_reclaimable");
+        value.parse::<u64>().ok().filter(|_| is_cache)
+    });
+    Share::new(cached.fold(used, u64::saturating_sub), most)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_that_of_the_fullest_group_without_its_cache() {
+        type Files = &'static [(&'static str, &'static str)];
+        const HOST: Files = &[
+            ("pod/memory.max", "1000\n"),
+            ("pod/memory.current", "990\n"),
+            ("pod/memory.stat", "anon 500\nfile 400\ninactive_file 300\nactive_file 90\n"),
+            ("pod/a/memory.max", "max\n"),
+            ("pod/a/memory.current", "400\n"),
+            ("pod/b/memory.max", "100\n"),
+            ("pod/b/memory.current", "90\n"),
+        ];
+        const OLD_CONTAINER: Files = &[
+            ("memory/memory.limit_in_bytes", "1000\n"),
+            ("memory/memory.usage_in_bytes", "900\n"),
+            ("memory/memory.stat", "inactive_file 1\ntotal_inactive_file 50\n"),
+        ];
+        const UNLIMITED: Files = &[
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/memory.usage_in_bytes", "900\n"),
+        ];
+        for (files, groups, expected) in [
+            (HOST, "0::/pod/a\n", Share::new(600, 1000)),
+            (HOST, "0::/pod/b\n", Share::new(90, 100)),
+            (HOST, "0::/\n", None),
+            (OLD_CONTAINER, "5:cpu:/x\n4:memory:/docker/a:b\n0::/\n", Share::new(850, 1000)),
+            (UNLIMITED, "4:memory:/\n", None),
+            (HOST, "nonsense\n", None),
+        ] {
+            let root = tempfile::tempdir().expect("a directory");
+            for (name, text) in files {
+                let path = root.path().join(name);
+                fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+                fs::write(path, text).expect("a file");
+            }
+            assert_eq!(memory_in(root.path(), groups), expected, "{groups}");
+        }
+    }
+}
