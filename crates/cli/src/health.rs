@@ -84,6 +84,18 @@ pub fn lines<'a>(
     quoted.into_iter().map(line).collect()
 }
 
+/// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds, whose average is written as by
+/// Java: `0/1.0E-4/12` becomes `0/0.0/12`. What is no number stays as it is.
+#[must_use]
+pub fn latencies(of_word: &str) -> String {
+    let shown = |number: &str| match number.parse::<f64>() {
+        Ok(ms) if number.contains('.') && ms < 100.0 => format!("{ms:.1}"),
+        Ok(ms) => format!("{ms:.0}"),
+        Err(_) => number.to_owned(),
+    };
+    of_word.split('/').map(shown).collect::<Vec<_>>().join("/")
+}
+
 /// Formats a time in its largest unit: `12 s`, `4 min`, `3 h`, `2 d`.
 fn shown(age: Duration) -> String {
     match age.as_secs() {
@@ -118,6 +130,14 @@ mod tests {
         {
             assert_eq!(Health::read(answer), None, "{answer}");
         }
+    }
+
+    #[test]
+    fn latencies_have_one_decimal_and_no_exponent() {
+        assert_eq!(
+            ["0/1.0E-4/12", "0/0.0/0", "1/2.4567/30", "5/1.2345678E7/20000000", "?"].map(latencies),
+            ["0/0.0/12", "0/0.0/0", "1/2.5/30", "5/12345678/20000000", "?"]
+        );
     }
 
     #[test]
