@@ -259,7 +259,7 @@ fn apply_txn(
     origin: Option<&Origin>,
 ) {
     let (header, parts) = txn::outline(payload).expect(READABLE);
-    fronts.meter.applied(header.time);
+    fronts.meter.applied(zxid, header.time);
     let Some(plan) = plan.filter(|plan| tree.accepts(plan, zxid)) else {
         return apply_in_full(tree, fronts, effects, (zxid, payload), origin);
     };

@@ -2,7 +2,7 @@
 //! and their registry.
 
 use oxkeeper_proto::txn::{Outline, Outlines, Txn};
-use oxkeeper_proto::{EventType, SessionId, java_string};
+use oxkeeper_proto::{EventType, SessionId, Zxid, java_string};
 
 /// Receives reports of reads and commits. `()` ignores all of them.
 pub trait Meter {
@@ -18,7 +18,7 @@ pub trait Meter {
     }
 
     /// A transaction was applied. Its time is in milliseconds since 1970.
-    fn applied(&mut self, _time_ms: i64) {}
+    fn applied(&mut self, _zxid: Zxid, _time_ms: i64) {}
 
     /// An ephemeral node was deleted with its session.
     fn ephemeral_gone(&mut self, _session: SessionId, _path: &str) {}

@@ -70,7 +70,7 @@ impl Meter for Tally {
         self.written.push((path.to_owned(), bytes));
     }
 
-    fn applied(&mut self, _time_ms: i64) {
+    fn applied(&mut self, _zxid: Zxid, _time_ms: i64) {
         self.applied += 1;
     }
 

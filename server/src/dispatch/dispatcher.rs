@@ -307,6 +307,7 @@ impl Dispatcher {
             written,
             ways: (0, 0),
             now_ms: now.wall_ms,
+            replayed_through: services.health.replayed_through(),
             latency: match status {
                 _ if self.links.is_none() || !status.is_serving() => None,
                 _ if status.leads_ensemble() => Some(Summary::QuorumAckLatency),

@@ -1,16 +1,23 @@
 //! What the threads note for the server's health while they work. `operator::health` reads it.
 
+mod limits;
+mod progress;
+
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
     ClockFacts, Contact, EnsembleFacts, Facts, Health, Past, SyncFacts, assess,
 };
-use oxkeeper_replica::core::Input;
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::core::{Core, Input};
 use oxkeeper_replica::request::Now;
-use oxkeeper_zab::{Config, LinkId, Notification, Peer, Role, Sid};
+use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, Peer, Role, Sid};
+use progress::{Awake, Commits};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+pub use limits::{LimitNotes, Resources};
 
 /// Bound on remembered terms.
 const MOST_TERMS: usize = 16;
@@ -20,9 +27,22 @@ const SYNCS_APART_MS: u64 = 60_000;
 const LEAST_JUMP_MS: i64 = 5_000;
 /// The shortest way of a transaction is that of one to two such periods.
 const WAY_PERIOD_MS: u64 = 60_000;
+/// Transactions may have been held up if the leader was not heard, or nothing was committed, for
+/// this long. It is well below the way that counts as a wrong clock.
+const HOLD_UP_MS: u64 = 5_000;
+/// The transactions that were held up have arrived within this time.
+const BACKLOG_MS: u64 = 3_000;
 
 /// What the threads note, apart from the state of the core.
 pub struct HealthNotes {
+    pub started_ms: u64,
+    pub awake: Awake,
+    pub limits: LimitNotes,
+    commits: Mutex<Commits>,
+    /// The transactions up to this zxid are replayed history, and not traffic.
+    replayed_through: AtomicI64,
+    /// Until then transactions may arrive late for other reasons than a wrong clock.
+    backlog_until_ms: AtomicU64,
     service: Mutex<ServiceLog>,
     contacts: Mutex<BTreeMap<Sid, Contact>>,
     /// When the server that this one learns from was heard last; 0 for never.
@@ -41,6 +61,8 @@ pub struct HealthNotes {
 struct ServiceLog {
     is_serving: bool,
     since_ms: u64,
+    /// The epoch of the last leader.
+    epoch: Option<i64>,
     terms_ms: Vec<u64>,
 }
 
@@ -59,7 +81,18 @@ struct ClockLog {
 impl HealthNotes {
     pub fn new(now_ms: u64, is_serving: bool) -> Self {
         Self {
-            service: Mutex::new(ServiceLog { is_serving, since_ms: now_ms, terms_ms: Vec::new() }),
+            started_ms: now_ms,
+            awake: Awake::new(now_ms),
+            limits: LimitNotes::default(),
+            commits: Mutex::default(),
+            replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
+            backlog_until_ms: AtomicU64::new(0),
+            service: Mutex::new(ServiceLog {
+                is_serving,
+                since_ms: now_ms,
+                epoch: None,
+                terms_ms: Vec::new(),
+            }),
             contacts: Mutex::default(),
             leader_heard_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
@@ -72,7 +105,7 @@ impl HealthNotes {
     }
 
     /// Returns the facts about the ensemble, for a member that was started with `at_start`.
-    pub fn ensemble(&self, at_start: &EnsembleConfig, peer: &Peer) -> EnsembleFacts {
+    pub fn ensemble(&self, at_start: &EnsembleConfig, peer: &Peer, now_ms: u64) -> EnsembleFacts {
         EnsembleFacts {
             me: peer.me(),
             role: peer.role(),
@@ -82,6 +115,9 @@ impl HealthNotes {
                 .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
             contacts: unpoisoned(self.contacts.lock()).clone(),
             learners: peer.learners(),
+            applicants: peer.applicants().clone(),
+            waiting: peer.waiting(now_ms),
+            is_stalled: peer.is_stalled(),
             last_proposed: peer.last_proposed(),
         }
     }
@@ -128,14 +164,58 @@ impl HealthNotes {
         }
         let lasted_ms = now_ms.saturating_sub(std::mem::replace(&mut service.since_ms, now_ms));
         service.is_serving = is_serving;
-        if !is_serving {
-            return None;
+        is_serving.then_some(lasted_ms)
+    }
+
+    /// Notes that a member begins or ceases to serve. Call it before the status changes.
+    ///
+    /// What is in its log at that moment was made before it joined, perhaps long before, and is
+    /// applied only now. Such transactions say nothing about clocks or latencies.
+    pub fn role_changed(&self, peer: &Peer, is_serving: bool, now_ms: u64) {
+        let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
+        self.replayed_through.store(through, Ordering::Relaxed);
+        // The next leader has another clock.
+        unpoisoned(self.clock.lock()).forget_ways();
+        if is_serving {
+            self.leader_found(peer.epoch(), peer.counts().last_cause, now_ms);
         }
-        if service.terms_ms.len() >= MOST_TERMS {
-            service.terms_ms.remove(0);
+    }
+
+    /// Counts a leader that has replaced a failed one. A return to the same leader and a planned
+    /// hand-over are no sign that leaders do not last.
+    fn leader_found(&self, epoch: i64, cause: ElectionCause, now_ms: u64) {
+        let mut service = unpoisoned(self.service.lock());
+        let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
+        if is_another && cause != ElectionCause::HandOver {
+            if service.terms_ms.len() >= MOST_TERMS {
+                service.terms_ms.remove(0);
+            }
+            service.terms_ms.push(now_ms);
         }
-        service.terms_ms.push(now_ms);
-        Some(lasted_ms)
+    }
+
+    /// Returns the last transaction that is replayed history.
+    pub fn replayed_through(&self) -> Zxid {
+        Zxid(self.replayed_through.load(Ordering::Relaxed))
+    }
+
+    /// Looks whether writes advance. Returns since when one has waited while none was committed.
+    pub fn watch_writes(&self, core: &Core, now_ms: u64) -> Option<u64> {
+        let peer = core.peer();
+        let since_ms = unpoisoned(self.commits.lock()).look(
+            now_ms,
+            peer.last_committed(),
+            peer.outstanding() > 0,
+            core.oldest_in_flight_ms(),
+        );
+        if peer.is_stalled() || since_ms.is_some_and(|since_ms| now_ms > since_ms + HOLD_UP_MS) {
+            self.expect_backlog(now_ms);
+        }
+        since_ms
+    }
+
+    fn expect_backlog(&self, now_ms: u64) {
+        self.backlog_until_ms.fetch_max(now_ms + BACKLOG_MS, Ordering::Relaxed);
     }
 
     /// Notes what the inputs of a member tell about other members.
@@ -143,7 +223,13 @@ impl HealthNotes {
         for input in inputs {
             match input {
                 Input::Packet { link, .. } if link.0 & LinkId::DIALLED != 0 => {
-                    self.leader_heard_ms.store(now_ms, Ordering::Relaxed)
+                    // Only one thread writes this. After a pause of this process or of the network,
+                    // the packets of that time come first.
+                    let before_ms = self.leader_heard_ms.load(Ordering::Relaxed);
+                    self.leader_heard_ms.store(now_ms, Ordering::Relaxed);
+                    if now_ms > before_ms + HOLD_UP_MS && before_ms > 0 {
+                        self.expect_backlog(now_ms);
+                    }
                 }
                 Input::ElectionLink { peer, is_up } => {
                     let mut contacts = unpoisoned(self.contacts.lock());
@@ -178,7 +264,9 @@ impl HealthNotes {
     /// Notes that the sync has ended; `slow_ms` is its duration if it was slow.
     pub fn sync_ended(&self, now_ms: u64, slow_ms: Option<u64>) {
         self.sync_began_ms.store(0, Ordering::Relaxed);
-        let Some(slow_ms) = slow_ms else { return };
+        // A sync is not slow because the whole process was paused in the middle of it.
+        let was_awake = |slow_ms: &u64| self.awake.since_ms(now_ms) + slow_ms <= now_ms;
+        let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
         let mut syncs = unpoisoned(self.syncs.lock());
         if syncs.slow == 0 || now_ms.saturating_sub(syncs.last_ms) > SYNCS_APART_MS {
             *syncs = SyncFacts { first_ms: now_ms, ..SyncFacts::default() };
@@ -188,8 +276,11 @@ impl HealthNotes {
     }
 
     /// Notes how long a transaction has taken from the leader's clock to ours, the shortest of a
-    /// batch.
+    /// batch. A delay makes the way longer, so one from the future is a sample at any time.
     pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
+        if way_ms > HOLD_UP_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
+            return;
+        }
         let mut clock = unpoisoned(self.clock.lock());
         clock.turn(now_ms);
         clock.present_ms =
@@ -198,6 +289,10 @@ impl HealthNotes {
 }
 
 impl ClockLog {
+    fn forget_ways(&mut self) {
+        (self.present_ms, self.before_ms) = (None, None);
+    }
+
     fn turn(&mut self, now_ms: u64) {
         let age_ms = now_ms.saturating_sub(self.period_ms);
         if age_ms >= WAY_PERIOD_MS {
@@ -216,7 +311,7 @@ impl ClockLog {
         if jump_ms.abs() >= LEAST_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
             // Ways that were measured with the old clock.
-            (self.present_ms, self.before_ms) = (None, None);
+            self.forget_ways();
         }
         ClockFacts {
             jump: self.jump,
@@ -267,20 +362,45 @@ mod tests {
     }
 
     #[test]
-    fn terms_and_the_time_without_service_are_noted() {
+    fn the_time_without_service_is_noted() {
         let monitor = HealthNotes::new(1_000, false);
         assert_eq!(monitor.service_changed(true, 1_500), Some(500));
         assert_eq!(monitor.service_changed(true, 1_600), None);
         assert_eq!(monitor.service_changed(false, 2_000), None);
         assert_eq!(monitor.service_changed(false, 2_500), None);
         assert_eq!(monitor.service_changed(true, 3_000), Some(1_000));
-        assert_eq!(unpoisoned(monitor.service.lock()).terms_ms, [1_500, 3_000]);
+    }
+
+    #[test]
+    fn only_a_leader_that_replaces_a_failed_one_counts() {
+        use ElectionCause::{HandOver, LinkLost, Silence, Start};
+        let monitor = HealthNotes::new(0, false);
+        let found = [(1, Start), (1, LinkLost), (2, HandOver), (3, Silence), (3, Silence)];
+        for (at_ms, (epoch, cause)) in (0..).zip(found) {
+            monitor.leader_found(epoch, cause, at_ms);
+        }
+        assert_eq!(monitor.service().1, [3]);
+    }
+
+    #[test]
+    fn transactions_that_were_held_up_are_no_samples() {
+        let monitor = HealthNotes::new(START.mono_ms, true);
+        let packet = oxkeeper_zab::Packet::new(oxkeeper_zab::PacketKind::PING, Zxid(1));
+        let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
+        for (at_ms, ahead_ms) in [(15_000, None), (17_000, None), (19_000, Some(15_000))] {
+            if at_ms == 15_000 {
+                monitor.hear(START.mono_ms, &inputs);
+            }
+            monitor.hear(START.mono_ms + at_ms, &inputs);
+            monitor.transaction_came(START.mono_ms + at_ms, 15_000);
+            assert_eq!(monitor.clock(later(at_ms, 0)).ahead_ms, ahead_ms);
+        }
     }
 
     #[test]
     fn slow_syncs_belong_together_for_a_minute() {
         let monitor = HealthNotes::new(0, true);
-        for (at_ms, slow_ms) in [(1_000, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
+        for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
             monitor.sync_begins(at_ms - 1);
             assert_eq!(noted(&monitor.sync_began_ms), Some(at_ms - 1));
             monitor.sync_ended(at_ms, slow_ms);
@@ -288,7 +408,7 @@ mod tests {
         let seen = *unpoisoned(monitor.syncs.lock());
         assert_eq!(
             (seen.slow, seen.first_ms, seen.last_ms, seen.longest_ms),
-            (2, 1_000, 50_000, 3_000)
+            (2, 1_500, 50_000, 3_000)
         );
         monitor.sync_ended(200_000, Some(1_100));
         assert_eq!(unpoisoned(monitor.syncs.lock()).slow, 1);

@@ -5,7 +5,7 @@ use crate::dispatch::services::Services;
 use crate::system::clock;
 use log::warn;
 use oxkeeper_monitor::metrics::{Counter, CounterSet, Recorder, Summary, SummarySet};
-use oxkeeper_proto::{EventType, SessionId};
+use oxkeeper_proto::{EventType, SessionId, Zxid};
 use oxkeeper_replica::apply::Commit;
 use oxkeeper_replica::core::{Core, CoreCounts};
 use oxkeeper_replica::meter::{Meter, NamespaceLog, PathLog, PathUse, STAT_BYTES, namespace};
@@ -237,6 +237,8 @@ pub struct ApplyMeter<'a> {
     pub ways: (i64, u64),
     /// Since 1970.
     pub now_ms: i64,
+    /// The transactions up to here are replayed history, whose age is no latency.
+    pub replayed_through: Zxid,
     /// What the time from the leader's clock to here is called on a member.
     pub latency: Option<Summary>,
     /// The shortest such time, also if it is negative.
@@ -286,7 +288,10 @@ impl Meter for ApplyMeter<'_> {
         self.written.note(path, bytes as u64);
     }
 
-    fn applied(&mut self, time_ms: i64) {
+    fn applied(&mut self, zxid: Zxid, time_ms: i64) {
+        if zxid <= self.replayed_through {
+            return;
+        }
         let way_ms = self.now_ms.saturating_sub(time_ms);
         self.shortest_way_ms =
             Some(self.shortest_way_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));

@@ -76,21 +76,23 @@ impl Maintenance {
         );
         while !services.is_stopping() {
             let now = services.now();
+            services.health.awake.wake(now.mono_ms);
             self.trim_memory(now.mono_ms);
             if let Some(pause) = pulse.beat(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }
-            let is_expiring = dispatcher
-                .core()
-                .sessions()
-                .next_expiry_ms()
-                .is_some_and(|at_ms| at_ms <= now.mono_ms);
+            let is_expiring = {
+                let core = dispatcher.core();
+                services.health.watch_writes(&core, now.mono_ms);
+                core.sessions().next_expiry_ms().is_some_and(|at_ms| at_ms <= now.mono_ms)
+            };
             if is_expiring {
                 dispatcher.handle(now, [Input::Tick]);
             }
             self.reaper.run(&dispatcher, now);
             self.purge_if_due(now.mono_ms);
             self.health.look(&dispatcher, now.mono_ms);
+            services.health.awake.fall_asleep();
             std::thread::park_timeout(sleep);
         }
         // It ends soon after the server, and holds the data directory until then.

@@ -34,6 +34,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Milestones", "records what is committed"),
     ("PurgeTask", "deletes old snapshots and logs"),
     ("SessionTracker", "expires sessions, reaps containers and TTL nodes"),
+    ("Resources", "looks at free disk space, descriptors and memory"),
     ("CommandThread", "answers four-letter words"),
     ("QuorumPeer", "talks to the other members"),
     ("Heartbeats", "sends and answers signs of life, and carries votes"),

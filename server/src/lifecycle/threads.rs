@@ -13,6 +13,7 @@ use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
 use crate::lifecycle::maintenance::Maintenance;
 use crate::operator::four_letter::FourLetterWords;
+use crate::operator::limits;
 use crate::peers::{PeerSockets, Peers};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -107,6 +108,8 @@ pub fn start_reactors(
     threads.spawn(Place::FourLetterWords, "CommandThread", move || words.run(&asked))?;
     let maintenance = Maintenance::new(dispatcher.clone());
     threads.spawn(Place::Maintenance, "SessionTracker", move || maintenance.run())?;
+    let services = dispatcher.services.clone();
+    threads.spawn(Place::Maintenance, "Resources", move || limits::watch_resources(&services))?;
     let handshakes = client_tls
         .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
         .transpose()?;

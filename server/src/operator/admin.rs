@@ -19,6 +19,7 @@ use crate::dispatch::hand_over::{self, Wish};
 use crate::dispatch::services::Services;
 use crate::operator::health;
 use crate::operator::https;
+use crate::operator::limits::Audience;
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -33,7 +34,7 @@ use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::admin::page::Page;
 use oxkeeper_monitor::admin::rate_limiter::RateLimiter;
 use oxkeeper_monitor::four_letter::{Mode, environment};
-use oxkeeper_monitor::health::{Health, Serving, ShownRole};
+use oxkeeper_monitor::health::{Health, Serving};
 use oxkeeper_monitor::json::Json;
 use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
 use oxkeeper_proto::Zxid;
@@ -384,9 +385,9 @@ impl Handler for AdminServer {
         let attached = self.attached();
         match path {
             "/livez" => liveness(attached.as_deref()),
-            "/readyz" => probe(&health_of(attached.as_deref()), false),
-            "/quorumz" => probe(&health_of(attached.as_deref()), true),
-            "/api/health" => json(200, health_of(attached.as_deref()).json()),
+            "/readyz" => probe(&health_of(attached.as_deref(), request), false),
+            "/quorumz" => probe(&health_of(attached.as_deref(), request), true),
+            "/api/health" => json(200, health_of(attached.as_deref(), request).json()),
             "/metrics" => metrics(attached.as_deref(), request),
             "/api/beans" => {
                 let _turn = unpoisoned(self.turn.lock());
@@ -430,9 +431,13 @@ fn list(commands: &str) -> Response {
 }
 
 /// Returns whether the server is well, also before one is attached.
-fn health_of(attached: Option<&Attached>) -> Health {
+fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
     match attached {
-        Some(attached) => health::check(&attached.dispatcher),
+        Some(attached) => {
+            let ids = guard::caller(attached, request);
+            let audience = ids.as_deref().map_or(Audience::Stranger, Audience::Client);
+            health::check_for(&attached.dispatcher, audience)
+        }
         None => Health::starting(
             SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
         ),
@@ -456,10 +461,7 @@ fn liveness(attached: Option<&Attached>) -> Response {
 /// writes.
 fn probe(health: &Health, needs_quorum: bool) -> Response {
     let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
-    let verdict = match health.role {
-        ShownRole::ReadOnly if needs_quorum => "no quorum: reads only".to_owned(),
-        _ => health.verdict_line(),
-    };
+    let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
     Response::text(if is_ok { 200 } else { 503 }, PLAIN, format!("{verdict}\n{}", health.lines()))
 }
 

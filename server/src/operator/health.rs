@@ -4,6 +4,7 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::status::Status;
+use crate::operator::limits::{self, Audience};
 use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
@@ -19,19 +20,27 @@ use std::sync::atomic::Ordering;
 /// Interval between two looks at the server, if nobody asks.
 const WATCH_INTERVAL_MS: u64 = 1_000;
 
-/// Returns whether the server is well now. Takes the core's lock for a moment.
+/// Returns whether the server is well now, as a client without a login may know it.
 pub fn check(dispatcher: &Dispatcher) -> Health {
+    check_for(dispatcher, Audience::Client(&[]))
+}
+
+/// Returns whether the server is well now. Takes the locks of the core and the tree for a moment.
+pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let services = &dispatcher.services;
     let (config, notes, now) = (&services.config, &services.health, services.now());
-    let (ensemble, is_read_only, status) = {
+    let (ensemble, is_read_only, status, write_waits_since_ms, (since_ms, terms_ms)) = {
         let core = dispatcher.core();
-        let ensemble = config.ensemble.as_ref().map(|own| notes.ensemble(own, core.peer()));
-        (ensemble, core.is_read_only(), services.status.get())
+        let ensemble =
+            config.ensemble.as_ref().map(|own| notes.ensemble(own, core.peer(), now.mono_ms));
+        let waits_since_ms = notes.watch_writes(&core, now.mono_ms);
+        (ensemble, core.is_read_only(), services.status.get(), waits_since_ms, notes.service())
     };
-    let (since_ms, terms_ms) = notes.service();
     notes.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
+        started_ms: notes.started_ms,
+        awake_since_ms: notes.awake.since_ms(now.mono_ms),
         service: ServiceFacts {
             is_stopping: status == Status::Stopping,
             is_serving: status.is_serving(),
@@ -42,6 +51,8 @@ pub fn check(dispatcher: &Dispatcher) -> Health {
         ensemble,
         longest_turn_ms: longest_turn_ms(dispatcher),
         disk_full_since_ms: notes.disk_full_since_ms(),
+        write_waits_since_ms,
+        usages: limits::usages(dispatcher, audience, now.mono_ms),
         syncs: notes.fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),
         clock: notes.clock(now),
         certificates: certificates(),
@@ -96,8 +107,8 @@ pub struct HealthWatch {
     next_ms: u64,
     /// Leaders that were found, as far as the log has them.
     leaders: u64,
-    /// The findings in the log that last, with their texts.
-    reported: BTreeMap<(Kind, Option<Sid>), String>,
+    /// The findings in the log that last, with how bad they were and their texts.
+    reported: BTreeMap<(Kind, Option<Sid>, String), (Severity, String)>,
     summary: String,
 }
 
@@ -108,7 +119,7 @@ impl HealthWatch {
         }
         self.next_ms = now_ms + WATCH_INTERVAL_MS;
         self.report_leader(dispatcher);
-        let health = check(dispatcher);
+        let health = check_for(dispatcher, Audience::Operator);
         self.report(&health);
         if dispatcher.services.is_announced.load(Ordering::SeqCst) {
             self.show(health.summary());
@@ -135,10 +146,10 @@ impl HealthWatch {
     }
 
     fn report(&mut self, health: &Health) {
-        let key = |finding: &Finding| (finding.kind, finding.member);
+        let key = |finding: &Finding| (finding.kind, finding.member, finding.subject.clone());
         let lasting: Vec<&Finding> =
             health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
-        self.reported.retain(|known, what| {
+        self.reported.retain(|known, (_, what)| {
             // Without a quorum its finding names the missing ones.
             let is_named =
                 known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
@@ -149,15 +160,15 @@ impl HealthWatch {
             lasts
         });
         for finding in lasting {
-            self.reported.entry(key(finding)).or_insert_with(|| {
+            if self.reported.get(&key(finding)).is_none_or(|(known, _)| *known < finding.severity) {
                 warn!(
                     "Health: {} since {}: {}",
                     finding.what,
                     shown_time(finding.since_ms),
                     finding.remedy
                 );
-                finding.what.clone()
-            });
+                self.reported.insert(key(finding), (finding.severity, finding.what.clone()));
+            }
         }
     }
 

@@ -5,6 +5,7 @@ pub mod admin;
 pub mod four_letter;
 pub mod health;
 mod https;
+pub mod limits;
 mod loopback;
 pub mod metrics_server;
 mod views;

@@ -1,10 +1,14 @@
 //! The rules: which facts are a finding, how bad it is, and what to do.
 
+mod joining;
+mod limits;
+
 use super::facts::{Certificate, Contact, EnsembleFacts, Facts};
+use super::units::duration;
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use oxkeeper_proto::Zxid;
 use oxkeeper_tls::Misfit;
-use oxkeeper_zab::{LearnerView, Member, MemberAddress, MemberRole, Role, Sid};
+use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -24,9 +28,11 @@ pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
 /// Two ticks if that is longer.
 const PATIENCE_MS: u64 = 3_000;
 /// An election, a sync of the log, or a turn of a reactor that takes longer is critical.
-const LONG_MS: u64 = 10_000;
-/// A synchronisation that takes longer is worth a look.
-const LONG_CATCH_UP_MS: u64 = 60_000;
+pub(super) const LONG_MS: u64 = 10_000;
+/// A member without a leader asks for one at least once in this time.
+const ASKS_AGAIN_MS: u64 = 70_000;
+/// A server that has just been started takes so long to connect to those that run.
+const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
 const SYNCS_LAST_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
@@ -46,8 +52,9 @@ const DAY_MS: i64 = 86_400_000;
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
 pub struct Past {
-    findings: BTreeMap<(Kind, Option<Sid>), u64>,
+    findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
     members: BTreeMap<Sid, (Presence, u64)>,
+    trends: limits::Trends,
 }
 
 /// A finding without its age.
@@ -55,6 +62,7 @@ struct Draft {
     kind: Kind,
     severity: Severity,
     member: Option<Sid>,
+    subject: String,
     /// `None`: since it was first seen.
     since_ms: Option<u64>,
     what: String,
@@ -72,6 +80,7 @@ impl Draft {
             kind,
             severity,
             member: None,
+            subject: String::new(),
             since_ms: None,
             what: what.into(),
             remedy: remedy.into(),
@@ -101,8 +110,13 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
             .collect(),
         None => Vec::new(),
     };
-    let mut drafts: Vec<Draft> = service(facts, &members).into_iter().collect();
+    let mut drafts: Vec<Draft> = joining::findings(facts, &members);
     let has_quorum = drafts.iter().all(|draft| draft.kind != Kind::NoQuorum);
+    let stall = writes(facts);
+    let is_stalled = stall.is_some();
+    drafts.extend(stall);
+    let headroom = past.trends.headroom(now.mono_ms, &facts.usages);
+    drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
     drafts.extend(reactors(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
@@ -125,11 +139,11 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     let seen = std::mem::take(&mut past.findings);
     let mut findings: Vec<Finding> = drafts
         .into_iter()
-        .map(|Draft { kind, severity, member, since_ms, what, remedy }| {
-            let since_ms =
-                since_ms.or_else(|| seen.get(&(kind, member)).copied()).unwrap_or(now.mono_ms);
-            past.findings.insert((kind, member), since_ms);
-            Finding { kind, severity, member, since_ms: wall(since_ms), what, remedy }
+        .map(|Draft { kind, severity, member, subject, since_ms, what, remedy }| {
+            let key = (kind, member, subject.clone());
+            let since_ms = since_ms.or_else(|| seen.get(&key).copied()).unwrap_or(now.mono_ms);
+            past.findings.insert(key, since_ms);
+            Finding { kind, severity, member, subject, since_ms: wall(since_ms), what, remedy }
         })
         .collect();
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.kind, finding.member));
@@ -138,7 +152,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         _ if service.is_stopping => Serving::None,
         _ if service.is_read_only => Serving::Reads,
         _ if !service.is_serving => Serving::None,
-        _ if facts.disk_full_since_ms.is_some() => Serving::Reads,
+        _ if facts.disk_full_since_ms.is_some() || is_stalled => Serving::Reads,
         _ => Serving::All,
     };
     Health {
@@ -149,6 +163,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         now_ms: now.wall_ms,
         findings,
         members,
+        headroom,
     }
 }
 
@@ -172,6 +187,11 @@ fn patience_ms(facts: &Facts) -> u64 {
 /// How long ago something was.
 fn age_ms(facts: &Facts, at_ms: u64) -> u64 {
     facts.now.mono_ms.saturating_sub(at_ms)
+}
+
+/// How long this process has waited for something, without the time before its last pause.
+fn waited_ms(facts: &Facts, since_ms: u64) -> u64 {
+    age_ms(facts, since_ms.max(facts.awake_since_ms))
 }
 
 /// Describes a member, and notes since when its state lasts.
@@ -245,39 +265,52 @@ fn presence(
     learner: Option<&LearnerView>,
 ) -> (Presence, Option<u64>) {
     let patience_ms = patience_ms(facts);
+    let contact = ensemble.contacts.get(&sid);
     if let Some(learner) = learner {
+        // A learner says nothing while it waits for its leader or loads a snapshot, and nothing
+        // before this leader has begun to ask it.
+        let is_asked = learner.is_synced && facts.service.is_serving;
+        let silent_ms = waited_ms(facts, learner.heard_ms.max(facts.service.since_ms));
         return match learner {
-            _ if age_ms(facts, learner.heard_ms) > patience_ms => {
-                (Presence::Missing, Some(learner.heard_ms))
-            }
+            _ if is_asked && silent_ms > patience_ms => (Presence::Missing, Some(learner.heard_ms)),
             _ if learner.is_synced => (Presence::Up, None),
             _ => (Presence::Joining, None),
         };
     }
     let is_voter = ensemble.config.is_voter(sid);
     let is_leader = ensemble.role == Role::Leading && facts.service.is_serving;
-    let contact = ensemble.contacts.get(&sid);
+    let is_electing = ensemble.waiting.is_some_and(|waiting| waiting.step == JoinStep::Electing);
+    let is_serving_observer = ensemble.role == Role::Observing && facts.service.is_serving;
     match contact {
+        // The link to it is the better witness.
+        _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
+        // A member that comes back connects to voters only.
+        Some(contact) if !contact.is_connected && is_serving_observer => (Presence::Unknown, None),
         Some(contact) if !contact.is_connected => (Presence::Missing, Some(contact.changed_ms)),
-        // It has time to connect after an election. Observers may learn from another member.
-        Some(_) if is_leader && is_voter => {
-            match age_ms(facts, facts.service.since_ms) > patience_ms {
+        // It has time to connect after an election, its start, or a pause. Observers may learn from
+        // another member.
+        Some(contact) if is_leader && is_voter => {
+            let asked_ms = ensemble.applicants.get(&sid).map_or(0, |one| one.first_ms);
+            let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
+            match waited_ms(facts, since_ms) > patience_ms {
                 true => (Presence::Missing, None),
                 false => (Presence::Joining, None),
             }
         }
         // A process that stands still keeps its connections, and answers no election.
-        Some(contact) if ensemble.role == Role::Looking && is_voter => {
+        Some(contact) if is_electing && is_voter => {
             let is_silent =
                 contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
-            match is_silent && age_ms(facts, facts.service.since_ms) > patience_ms {
+            match is_silent && waited_ms(facts, facts.service.since_ms) > patience_ms {
                 true => (Presence::Missing, contact.heard_ms),
                 false => (Presence::Up, None),
             }
         }
         Some(_) => (Presence::Up, None),
         None if ensemble.leader == Some(sid) => (Presence::Up, None),
-        None if is_voter => (Presence::Missing, None),
+        // This server may not have had the time to connect.
+        None if age_ms(facts, facts.started_ms) <= FIRST_CONTACT_MS => (Presence::Unknown, None),
+        None if is_voter && !is_serving_observer => (Presence::Missing, None),
         None => (Presence::Unknown, None),
     }
 }
@@ -301,69 +334,33 @@ fn agrees(contact: &Contact, ensemble: &EnsembleFacts) -> Option<bool> {
         .then(|| voters.iter().copied().eq(ensemble.config.voters()))
 }
 
-/// Finds why clients are not served.
-fn service(facts: &Facts, members: &[MemberHealth]) -> Option<Draft> {
-    let since_ms = facts.service.since_ms;
-    let lasts_ms = age_ms(facts, since_ms);
-    if facts.service.is_stopping {
-        return Some(Draft::new(
-            Kind::Stopping,
-            Severity::Note,
-            "the server is being stopped",
-            "start it again when it has ended",
-        ));
+/// Finds that writes do not complete: by what this server sees of its own, or by the leader's word.
+fn writes(facts: &Facts) -> Option<Draft> {
+    let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
+    // The leader, which looks twice in a tick, notices a stall within the same time.
+    let longest_ms = stall_ms(facts.tick_ms) * 3 / 2;
+    let waits = facts
+        .write_waits_since_ms
+        .is_some_and(|since_ms| waited_ms(facts, since_ms.max(service.since_ms)) > longest_ms);
+    if !service.is_serving || !(waits || ensemble.is_some_and(|ensemble| ensemble.is_stalled)) {
+        return None;
     }
-    let ensemble = facts.ensemble.as_ref().filter(|_| !facts.service.is_serving)?;
-    let is_missing = |sid: Sid| {
-        members.iter().any(|member| member.sid == sid && member.presence == Presence::Missing)
+    let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
+        None => "look at the disk of the transaction log".to_owned(),
+        Some((Role::Following | Role::Observing, Some(leader))) => format!(
+            "a quorum has to write the transaction log: ask server {leader} for its health, which \
+             names the members that are missing, full or slow"
+        ),
+        Some(_) => "a quorum has to write the transaction log: start the members that are \
+                    missing, and look at the disks of this one and of those that are behind"
+            .to_owned(),
     };
-    let draft = if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
-        let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
-        let severity =
-            if lasts_ms > patience_ms(facts) { Severity::Critical } else { Severity::Note };
-        let what = format!("no quorum: {} missing", servers(&missing));
-        Draft::new(
-            Kind::NoQuorum,
-            severity,
-            what,
-            "start them, or repair the network between the members",
-        )
-    } else if ensemble.role == Role::Looking {
-        let severity = if lasts_ms > LONG_MS.max(5 * facts.tick_ms) {
-            Severity::Critical
-        } else {
-            Severity::Note
-        };
-        let remedy = "wait a moment; if it lasts, the log says what the election waits for";
-        Draft::new(Kind::Electing, severity, "no leader is elected yet", remedy)
-    } else {
-        let severity = if lasts_ms > LONG_CATCH_UP_MS { Severity::Warning } else { Severity::Note };
-        let what = match ensemble.leader.filter(|leader| *leader != ensemble.me) {
-            Some(leader) => format!("server {leader} brings this member up to date"),
-            None => "this leader waits until enough members are up to date".to_owned(),
-        };
-        Draft::new(Kind::CatchingUp, severity, what, "wait; a large snapshot takes minutes")
-    };
-    let reads = facts.service.is_read_only.then_some(Kind::ReadOnly);
-    let draft = Draft {
-        kind: reads.filter(|_| draft.kind != Kind::NoQuorum).unwrap_or(draft.kind),
-        ..draft
-    };
-    Some(draft.since(since_ms))
-}
-
-/// Names servers with their verb.
-fn servers(sids: &[Sid]) -> String {
-    let names: Vec<String> = sids.iter().map(Sid::to_string).collect();
-    match names.as_slice() {
-        [] => "no server is".to_owned(),
-        [one] => format!("server {one} is"),
-        [most @ .., last] => format!("servers {} and {last} are", most.join(", ")),
-    }
+    Some(Draft::new(Kind::WritesStalled, Severity::Critical, "writes do not complete", remedy))
 }
 
 fn reactors(facts: &Facts) -> Option<Draft> {
-    let turn_ms = Some(facts.longest_turn_ms).filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
+    let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.awake_since_ms)))
+        .filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
     let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
     let remedy = "see whether the server's log can be written; kill -3 shows what the threads \
                   wait for; restart the server if it lasts";
@@ -386,18 +383,22 @@ fn disk(facts: &Facts) -> Vec<Draft> {
         );
     }
     let syncs = &facts.syncs;
-    let running_ms = syncs.running_since_ms.map_or(0, |since_ms| age_ms(facts, since_ms));
+    let running_ms = syncs.running_since_ms.map_or(0, |since_ms| waited_ms(facts, since_ms));
     let remedy = "find out what else uses the disk, or give the log a disk of its own (dataLogDir)";
     if running_ms > syncs.threshold_ms {
         let severity = if running_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-        let what = format!("a sync of the transaction log has not ended for {running_ms} ms");
+        let what =
+            format!("a sync of the transaction log has not ended for {}", duration(running_ms));
         let since_ms = facts.now.mono_ms - running_ms;
         drafts.push(Draft::new(Kind::SlowSyncs, severity, what, remedy).since(since_ms));
     } else if syncs.slow > 0 && age_ms(facts, syncs.last_ms) < SYNCS_LAST_MS {
         let what = match syncs.slow {
-            1 => format!("a sync of the transaction log took {} ms", syncs.longest_ms),
+            1 => format!("a sync of the transaction log took {}", duration(syncs.longest_ms)),
             many => {
-                format!("{many} syncs of the transaction log took up to {} ms", syncs.longest_ms)
+                format!(
+                    "{many} syncs of the transaction log took up to {}",
+                    duration(syncs.longest_ms)
+                )
             }
         };
         drafts.push(
@@ -411,7 +412,11 @@ fn clock(facts: &Facts) -> Option<Draft> {
     let draft = |what: String| {
         Draft::new(Kind::Clock, Severity::Warning, what, "let NTP set the clocks of all members")
     };
-    let seconds = |ms: i64| format!("{:.1} s", ms.unsigned_abs() as f64 / 1000.0);
+    // Tools for clocks show offsets in seconds.
+    let seconds = |ms: i64| match ms.unsigned_abs() {
+        ms @ ..120_000 => duration(ms),
+        ms => format!("{} s ({})", ms / 1000, duration(ms)),
+    };
     if let Some(ahead_ms) = facts.clock.ahead_ms {
         if ahead_ms < -CLOCK_TOLERANCE_MS {
             return Some(draft(format!("the clock is {} behind the leader's", seconds(ahead_ms))));
@@ -488,6 +493,21 @@ fn terms(facts: &Facts) -> Option<Draft> {
     Some(Draft::new(Kind::Elections, Severity::Warning, what, remedy).since(first_ms))
 }
 
+/// Tells a member that is gone from one that runs and does not join this leader.
+fn absence(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> Draft {
+    let (sid, address) = (member.sid, &member.address);
+    let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
+    let asks =
+        ensemble.applicants.get(&sid).is_some_and(|one| age_ms(facts, one.last_ms) < ASKS_AGAIN_MS);
+    if ensemble.role == Role::Leading && is_connected && asks {
+        let what = format!("server {sid} runs, but stays outside");
+        let remedy = "ask that server for its health, which says why and what to do";
+        return Draft::new(Kind::MemberOutside, Severity::Warning, what, remedy);
+    }
+    let remedy = format!("start it, or repair the network to {address}");
+    Draft::new(Kind::MemberMissing, Severity::Warning, format!("server {sid} is missing"), remedy)
+}
+
 /// Finds what is wrong with other members.
 fn others(
     facts: &Facts,
@@ -500,24 +520,14 @@ fn others(
         let (sid, address) = (member.sid, &member.address);
         let missing_ms = (facts.now.wall_ms - member.since_ms).unsigned_abs();
         if member.presence == Presence::Missing && has_quorum && missing_ms >= patience_ms(facts) {
-            let remedy = format!("start it, or repair the network to {address}");
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
-            drafts.push(
-                Draft::new(
-                    Kind::MemberMissing,
-                    Severity::Warning,
-                    format!("server {sid} is missing"),
-                    remedy,
-                )
-                .of(sid)
-                .since(since_ms),
-            );
+            drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
         }
         let learner =
             ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
         let lags_since_ms = learner
             .and_then(|learner| learner.lags_since_ms)
-            .filter(|since_ms| age_ms(facts, *since_ms) > patience_ms(facts));
+            .filter(|since_ms| waited_ms(facts, *since_ms) > patience_ms(facts));
         if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == Presence::Up) {
             let what = format!(
                 "server {sid} has not acknowledged the last {} transactions",
@@ -556,7 +566,7 @@ mod tests {
     use super::super::facts::{ClockFacts, ServiceFacts, SyncFacts};
     use super::*;
     use oxkeeper_replica::request::Now;
-    use oxkeeper_zab::{Config, LinkId};
+    use oxkeeper_zab::{Config, LinkId, Obstacle, Waiting};
 
     const NOW: Now = Now { mono_ms: 90_000_000, wall_ms: 1_700_000_000_000 };
     const LONG_AGO_MS: u64 = NOW.mono_ms - 3_600_000;
@@ -565,10 +575,12 @@ mod tests {
         NOW.mono_ms - seconds * 1000
     }
 
-    fn alone() -> Facts {
+    pub(super) fn alone() -> Facts {
         Facts {
             now: NOW,
             tick_ms: 500,
+            started_ms: LONG_AGO_MS,
+            awake_since_ms: LONG_AGO_MS,
             service: ServiceFacts {
                 is_serving: true,
                 since_ms: LONG_AGO_MS,
@@ -577,6 +589,8 @@ mod tests {
             ensemble: None,
             longest_turn_ms: 0,
             disk_full_since_ms: None,
+            write_waits_since_ms: None,
+            usages: Vec::new(),
             syncs: SyncFacts { threshold_ms: 1000, ..SyncFacts::default() },
             clock: ClockFacts::default(),
             certificates: Vec::new(),
@@ -622,6 +636,10 @@ mod tests {
             } else {
                 Vec::new()
             },
+            applicants: BTreeMap::new(),
+            waiting: (role == Role::Looking)
+                .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
+            is_stalled: false,
             last_proposed: Zxid::new(1, 7),
         };
         let service = ServiceFacts {
@@ -857,10 +875,62 @@ mod tests {
             ensemble.contacts.values_mut().for_each(|contact| contact.heard_ms = Some(LONG_AGO_MS))
         });
         assert_eq!(found(&paused), [(Kind::NoQuorum, Severity::Critical, None)]);
-        let joining = changed(member(Role::Following), |facts, _| {
+        let joining = changed(member(Role::Following), |facts, ensemble| {
             (facts.service.is_serving, facts.service.since_ms) = (false, seconds_ago(5));
+            ensemble.waiting = Some(Waiting { step: JoinStep::Receiving(Sid(3)), obstacle: None });
         });
         assert_eq!(found(&joining), [(Kind::CatchingUp, Severity::Note, None)]);
+    }
+
+    #[test]
+    fn an_obstacle_counts_while_its_member_is_there() {
+        let blocked = changed(member(Role::Looking), |_, ensemble| {
+            ensemble.contacts.values_mut().for_each(|one| one.heard_ms = Some(seconds_ago(1)));
+            let obstacle = Some(Obstacle::Unreachable(Sid(3)));
+            ensemble.waiting = Some(Waiting { step: JoinStep::Electing, obstacle });
+        });
+        assert_eq!(found(&blocked), [(Kind::LeaderUnreachable, Severity::Critical, Some(3))]);
+        let gone = changed(blocked, |_, ensemble| {
+            ensemble.contacts.insert(Sid(3), Contact::default());
+        });
+        assert_eq!(
+            found(&gone),
+            [
+                (Kind::Electing, Severity::Critical, None),
+                (Kind::MemberMissing, Severity::Warning, Some(3))
+            ]
+        );
+    }
+
+    #[test]
+    fn a_stall_closes_the_quorum_probe_at_once_and_readiness_later() {
+        let waiting = |ms| Facts { write_waits_since_ms: Some(NOW.mono_ms - ms), ..alone() };
+        assert_eq!(found(&waiting(1_500)), []);
+        let told = changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
+        for facts in [waiting(1_501), told] {
+            let mut past = Past::default();
+            let health = assess(&facts, &mut past);
+            assert_eq!(found(&facts), [(Kind::WritesStalled, Severity::Critical, None)]);
+            assert_eq!(
+                (health.serving, health.is_ready(), health.quorum_line().as_str()),
+                (Serving::Reads, true, "writes do not complete: reads only")
+            );
+            let now = Now { mono_ms: NOW.mono_ms + 11_000, wall_ms: NOW.wall_ms + 11_000 };
+            assert!(!assess(&Facts { now, ..facts }, &mut past).is_ready());
+        }
+    }
+
+    #[test]
+    fn a_pause_of_this_process_is_blamed_on_nothing() {
+        let woken = changed(member(Role::Leading), |facts, ensemble| {
+            facts.longest_turn_ms = 20_000;
+            facts.syncs.running_since_ms = Some(seconds_ago(20));
+            facts.write_waits_since_ms = Some(seconds_ago(20));
+            ensemble.learners[0].heard_ms = seconds_ago(20);
+            ensemble.learners[1].lags_since_ms = Some(seconds_ago(20));
+        });
+        assert_eq!(found(&woken).len(), 5);
+        assert_eq!(found(&Facts { awake_since_ms: seconds_ago(0), ..woken }), []);
     }
 
     #[test]

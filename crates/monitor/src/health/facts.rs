@@ -1,11 +1,12 @@
 //! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except
 //! for those of certificates.
 
+use super::Kind;
 use oxkeeper_config::wishes::Wish;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::Misfit;
-use oxkeeper_zab::{Config, LearnerView, Role, Sid};
+use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, Waiting};
 use std::collections::BTreeMap;
 
 /// Everything that decides whether a server is well.
@@ -15,6 +16,11 @@ pub struct Facts {
     pub now: Now,
     /// `tickTime`.
     pub tick_ms: u64,
+    /// When the server was started.
+    pub started_ms: u64,
+    /// Since when this process has run without a pause. What happened during one is still unread,
+    /// so that time says nothing about other members, the disk or the threads.
+    pub awake_since_ms: u64,
     /// What clients get.
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.
@@ -23,6 +29,10 @@ pub struct Facts {
     pub longest_turn_ms: u64,
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
+    /// Since when a write has waited while none was committed here.
+    pub write_waits_since_ms: Option<u64>,
+    /// What is used of each limit.
+    pub usages: Vec<Usage>,
     /// Slow syncs of the log.
     pub syncs: SyncFacts,
     /// What is known of the clock.
@@ -46,7 +56,7 @@ pub struct ServiceFacts {
     pub is_read_only: bool,
     /// When this changed last.
     pub since_ms: u64,
-    /// When each of the last terms began in which this member served.
+    /// When this member found each of the last leaders that replaced a failed one.
     pub terms_ms: Vec<u64>,
 }
 
@@ -67,6 +77,12 @@ pub struct EnsembleFacts {
     pub contacts: BTreeMap<Sid, Contact>,
     /// The learners, on a leader.
     pub learners: Vec<LearnerView>,
+    /// The members that have asked for a leader, and have not joined this one.
+    pub applicants: BTreeMap<Sid, Applicant>,
+    /// Why this member does not serve.
+    pub waiting: Option<Waiting>,
+    /// The leader has found that it cannot commit.
+    pub is_stalled: bool,
     /// The last proposal.
     pub last_proposed: Zxid,
 }
@@ -110,6 +126,91 @@ pub struct ClockFacts {
     /// By how much this clock is ahead of the leader's, at most: the shortest way of a transaction
     /// within the last minutes.
     pub ahead_ms: Option<i64>,
+}
+
+/// Something of which there is only so much.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Limit {
+    /// Bytes of a file system.
+    Disk,
+    /// Inodes of a file system.
+    Inodes,
+    /// Bytes of memory of the control group.
+    Memory,
+    /// Open file descriptors.
+    Descriptors,
+    /// Bytes of the reply that lists the children of a znode.
+    ChildList,
+    /// Bytes of a reply that was sent.
+    Reply,
+    /// Bytes of the data of a znode.
+    Data,
+    /// Bytes of a request that was received.
+    Request,
+    /// Children that a znode has had.
+    Sequence,
+    /// Changes of the data or the ACL of a znode.
+    Version,
+    /// Bytes of the paths of a session's ephemeral znodes.
+    Ephemerals,
+}
+
+impl Limit {
+    /// Every one.
+    pub const ALL: [Self; 11] = [
+        Self::Disk,
+        Self::Inodes,
+        Self::Memory,
+        Self::Descriptors,
+        Self::ChildList,
+        Self::Reply,
+        Self::Data,
+        Self::Request,
+        Self::Sequence,
+        Self::Version,
+        Self::Ephemerals,
+    ];
+
+    /// Returns the finding that warns of it.
+    #[must_use]
+    pub const fn kind(self) -> Kind {
+        match self {
+            Self::Disk => Kind::DiskLow,
+            Self::Inodes => Kind::InodesLow,
+            Self::Memory => Kind::Memory,
+            Self::Descriptors => Kind::Descriptors,
+            Self::ChildList => Kind::ChildList,
+            Self::Reply => Kind::ReplySize,
+            Self::Data => Kind::DataSize,
+            Self::Request => Kind::RequestSize,
+            Self::Sequence => Kind::SequenceCounter,
+            Self::Version => Kind::VersionCounter,
+            Self::Ephemerals => Kind::Ephemerals,
+        }
+    }
+}
+
+/// How much of a limit is used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Usage {
+    /// The limit.
+    pub limit: Limit,
+    /// What uses it: a directory, a znode, or a client. Empty for the process as a whole.
+    pub subject: String,
+    /// Whether the one who asks may know the subject.
+    pub is_visible: bool,
+    /// What is used. It may be more than the limit.
+    pub used: u64,
+    /// The limit, which is not 0.
+    pub most: u64,
+}
+
+impl Usage {
+    /// Returns the used part; 1 at the limit.
+    #[must_use]
+    pub fn ratio(&self) -> f64 {
+        self.used as f64 / self.most as f64
+    }
 }
 
 /// A certificate in use.

@@ -6,14 +6,17 @@
 //! |---|---|
 //! | `facts` | what the runtime knows at one moment |
 //! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
-//! | `words` | the value as text and as JSON |
+//! | `text` | the value as text and as JSON |
+//! | `units` | durations and sizes for people |
 
 mod assess;
 mod facts;
 mod text;
+mod units;
 
 pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
 pub use facts::{Certificate, ClockFacts, Contact, EnsembleFacts, Facts, ServiceFacts, SyncFacts};
+pub use facts::{Limit, Usage};
 pub use text::shown_time;
 
 use oxkeeper_zab::Sid;
@@ -41,11 +44,22 @@ kinds! {
     Starting        "starting"       "The server reads its files.";
     DiskFull        "disk-full"      "There is no room for the transaction log.";
     ReactorStalled  "reactor-stalled" "A thread that serves clients takes no turns.";
+    WritesStalled   "writes-stalled" "Writes do not complete.";
+    VoteWaits       "vote-waits"     "The member is new, and its vote waits for a missing voter.";
+    HistoryGap      "history-gap"    "The member has lost transactions, and has no vote.";
+    VoteUncounted   "vote-uncounted" "A quorum needs a voter whose vote does not count.";
+    HistoryDiffers  "history-differs" "The leader lacks what is committed here.";
+    EpochPromised   "epoch-promised" "The member has promised a later epoch than the leader's.";
+    LeaderUnreachable "leader-unreachable" "The quorum port of the elected server does not answer.";
+    LinkRefused     "link-refused"   "The leader closes the links of this member.";
+    AddressDiffers  "address-differs" "A later configuration has this member at another address.";
+    AwaitingDisk    "awaiting-disk"  "The member cannot vote before its disk has caught up.";
     NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
     Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
     ReadOnly        "read-only"      "Without a leader, only clients that accept old data are served.";
     MemberMissing   "member-missing" "Another member is not heard of.";
+    MemberOutside   "member-outside" "Another member runs, and does not join the leader.";
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
@@ -55,6 +69,17 @@ kinds! {
     CertificateHost "certificate-host" "The certificate of a member does not name its host.";
     Protection      "protection"     "Protection was asked for, and is not in force.";
     Elections       "elections"      "Leaders do not last.";
+    DiskLow         "disk-low"       "A disk is nearly full.";
+    InodesLow       "inodes-low"     "A disk has few inodes left.";
+    Memory          "memory"         "The memory of the container is nearly used up.";
+    Descriptors     "descriptors"    "Few file descriptors are left.";
+    ChildList       "child-list"     "A list of children is nearly too long for Java's client.";
+    ReplySize       "reply-size"     "A reply was nearly too long for Java's client.";
+    DataSize        "data-size"      "The data of a znode are near `jute.maxbuffer`.";
+    RequestSize     "request-size"   "A request was near `jute.maxbuffer`.";
+    SequenceCounter "sequence-counter" "The counter of sequential children is near 2^31.";
+    VersionCounter  "version-counter" "The version of a znode is near 2^31.";
+    Ephemerals      "ephemerals"     "A session has nearly as many ephemeral znodes as it may.";
 }
 
 /// How bad a finding is.
@@ -105,12 +130,23 @@ pub struct Finding {
     pub severity: Severity,
     /// The other member that it is about.
     pub member: Option<Sid>,
+    /// What tells it from others of its kind, such as a path. It is never shown.
+    pub subject: String,
     /// Since when, ms since 1970.
     pub since_ms: i64,
     /// What is wrong: begins in lower case, without a full stop.
     pub what: String,
     /// What to do, in the same form.
     pub remedy: String,
+}
+
+/// How near the server is to a limit, for the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Headroom {
+    /// What is used, and of what.
+    pub usage: Usage,
+    /// When the limit is reached at the present rate; `None` if the use does not grow.
+    pub left_ms: Option<u64>,
 }
 
 /// Whether a member takes part.
@@ -169,6 +205,8 @@ pub struct Health {
     pub findings: Vec<Finding>,
     /// All members; empty on a standalone server.
     pub members: Vec<MemberHealth>,
+    /// The resources of the process, and the znodes and clients that are near a limit.
+    pub headroom: Vec<Headroom>,
 }
 
 impl Health {
@@ -179,6 +217,7 @@ impl Health {
             kind: Kind::Starting,
             severity: Severity::Note,
             member: None,
+            subject: String::new(),
             since_ms: now_ms,
             what: "the server is starting".to_owned(),
             remedy: "wait; the log shows how far it is".to_owned(),
@@ -192,6 +231,7 @@ impl Health {
             now_ms,
             findings,
             members: Vec::new(),
+            headroom: Vec::new(),
         }
     }
 
@@ -226,6 +266,14 @@ impl Health {
         self.serving != Serving::None
             && self.finding(Kind::DiskFull).is_none()
             && !self.is_stalled()
+            && !self.are_writes_stuck()
+    }
+
+    /// Whether writes have not completed for long. A stall usually concerns all members, so a short
+    /// one must not take all of them out of a load balancer: their clients can still read.
+    fn are_writes_stuck(&self) -> bool {
+        self.finding(Kind::WritesStalled)
+            .is_some_and(|finding| self.now_ms - finding.since_ms > assess::LONG_MS as i64)
     }
 
     /// Whether a reactor has left its clients without answers for long.

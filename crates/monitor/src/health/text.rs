@@ -6,6 +6,8 @@ use crate::logging::Timestamp;
 use oxkeeper_java_text::Zone;
 use std::time::{Duration, UNIX_EPOCH};
 
+const STALLED: &str = "writes do not complete: reads only";
+
 impl Severity {
     /// The word in JSON.
     pub const fn word(self) -> &'static str {
@@ -103,7 +105,18 @@ impl Health {
                 "the disk is full: reads only".to_owned()
             }
             _ if self.is_stalled() => "a reactor takes no turns".to_owned(),
+            _ if self.are_writes_stuck() => STALLED.to_owned(),
             Serving::Reads | Serving::All => format!("ok, {}", self.role.word()),
+        }
+    }
+
+    /// Returns the first line of `/quorumz`.
+    #[must_use]
+    pub fn quorum_line(&self) -> String {
+        match self.role {
+            ShownRole::ReadOnly => "no quorum: reads only".to_owned(),
+            _ if self.is_ready() && self.serving == Serving::Reads => STALLED.to_owned(),
+            _ => self.verdict_line(),
         }
     }
 

@@ -15,7 +15,7 @@ use super::number::JavaDouble;
 use super::registry::{Distributions, Metrics, Reading, Stage, SummaryReading};
 use super::report::GaugeValues;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
-use crate::health::{Health, Kind, Serving, Severity};
+use crate::health::{Headroom, Health, Kind, Limit, Serving, Severity};
 use oxkeeper_replica::core::CoreCounts;
 use oxkeeper_zab::ElectionCause;
 
@@ -331,6 +331,41 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
         findings,
         build,
     ]
+    .into_iter()
+    .chain(limits(&health.headroom))
+    .collect()
+}
+
+/// Returns how near the server is to each limit. No label names a znode or a client, since anybody
+/// may read the metrics and the number of series has to stay small.
+fn limits(headroom: &[Headroom]) -> [Family; 4] {
+    let gauge = |name: &str, help: &str| Family::new(name, "gauge", help);
+    let of = |limit: Limit| headroom.iter().filter(move |one| one.usage.limit == limit);
+    let mut used = gauge(
+        "oxkeeper_limit_used_ratio",
+        "The highest used part of the limit that this kind of finding warns of; 1 at the limit. \
+         Znodes, sessions and frames count from 0.8 on, counters from 0.9.",
+    );
+    let mut left = gauge(
+        "oxkeeper_limit_left_seconds",
+        "Time until that limit is reached at the rate of the last 15 minutes; +Inf without growth.",
+    );
+    for limit in Limit::ALL {
+        let label = [("kind", limit.kind().name())];
+        used.push("", &label, of(limit).map(|one| one.usage.ratio()).fold(0.0, f64::max));
+        let left_ms = of(limit).filter_map(|one| one.left_ms).min();
+        left.push("", &label, left_ms.map_or(f64::INFINITY, |ms| ms as f64 / 1000.0));
+    }
+    let free = |limit: Limit, mut family: Family| {
+        for Headroom { usage, .. } in of(limit) {
+            let free = usage.most.saturating_sub(usage.used);
+            family.push("", &[("directory", &usage.subject)], free as f64);
+        }
+        family
+    };
+    let bytes = gauge("oxkeeper_disk_free_bytes", "Free bytes on the disk of this directory.");
+    let inodes = gauge("oxkeeper_disk_free_inodes", "Free inodes on the disk of this directory.");
+    [used, left, free(Limit::Disk, bytes), free(Limit::Inodes, inodes)]
 }
 
 /// Returns how often and for how long a member had no leader, and why, and what its clients have

@@ -509,7 +509,7 @@ impl Core {
             .finish_encoding(self.options.max_length as usize)
             .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         if budget != budget_before {
-            self.ephemeral_budgets.insert(session, budget);
+            self.set_ephemeral_budget(session, budget);
         }
         for (owner, cost) in self.overlay.freed.drain(..) {
             if let Some(budget) = self.ephemeral_budgets.get_mut(&owner) {

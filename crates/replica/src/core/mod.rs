@@ -60,7 +60,7 @@ use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant, txn};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ClientEvent, ConfigStep, Peer, RoleChange, Sid};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// What the server does for its clients.
@@ -116,6 +116,8 @@ pub struct Core {
     /// Bytes of ephemeral paths that each session may still add. Sessions without ephemeral nodes
     /// have no entry.
     ephemeral_budgets: HashMap<SessionId, usize>,
+    /// Those of these sessions that have at some time used most of their budget.
+    crowded: BTreeSet<SessionId>,
     outputs: VecDeque<Output>,
     /// Memory for the next commits.
     spare: Vec<Commit>,
@@ -171,6 +173,7 @@ impl Core {
             denials: VecDeque::new(),
             postponed_until_ms: 0,
             ephemeral_budgets: HashMap::default(),
+            crowded: BTreeSet::new(),
             outputs: VecDeque::new(),
             spare: Vec::new(),
             committed: VecDeque::new(),
@@ -223,6 +226,21 @@ impl Core {
     /// Returns the number of requests without an answer.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
+    }
+
+    /// Returns when the first of those requests arrived, if a client of this server waits for it,
+    /// milliseconds of the monotonic clock.
+    pub fn oldest_in_flight_ms(&self) -> Option<u64> {
+        Some(self.in_flight.front()?.origin.as_ref()?.received_ms)
+    }
+
+    /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
+    /// with the bytes that their paths take now, and the limit. Only a leader counts them.
+    pub fn crowded_sessions(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
+        let most = self.full_ephemeral_budget();
+        self.crowded.iter().filter_map(move |session| {
+            Some((*session, most.saturating_sub(*self.ephemeral_budgets.get(session)?), most))
+        })
     }
 
     /// Returns the last assigned zxid.
@@ -626,6 +644,7 @@ impl Core {
                 self.ended.note(session);
             }
             self.ephemeral_budgets.remove(&session);
+            self.crowded.remove(&session);
             let connection = self
                 .sessions
                 .remove(session)
@@ -656,12 +675,22 @@ impl Core {
     /// Computes from the tree how many bytes of ephemeral paths each session may still add.
     fn count_ephemerals(&mut self, tree: &Tree) {
         self.ephemeral_budgets.clear();
+        self.crowded.clear();
         for (session, _) in tree.sessions() {
             let used: usize = tree.ephemerals(session).map(|p| ephemeral_cost(&p)).sum();
             if used > 0 {
-                self.ephemeral_budgets
-                    .insert(session, self.full_ephemeral_budget().saturating_sub(used));
+                self.set_ephemeral_budget(
+                    session,
+                    self.full_ephemeral_budget().saturating_sub(used),
+                );
             }
+        }
+    }
+
+    fn set_ephemeral_budget(&mut self, session: SessionId, budget: usize) {
+        self.ephemeral_budgets.insert(session, budget);
+        if budget <= self.full_ephemeral_budget() / 5 {
+            self.crowded.insert(session);
         }
     }
 

@@ -20,12 +20,14 @@ mod credit;
 mod handshake;
 mod leases;
 mod liveness;
+mod long_frames;
 mod replies;
 mod requests;
 mod statistics;
 mod waiting;
 
 pub use authentication::{Exchanges, LoginStep};
+pub use long_frames::LongFrame;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;

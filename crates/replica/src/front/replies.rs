@@ -136,7 +136,7 @@ impl Front {
             return;
         }
         outlets.out(id.slot).extend_from_slice(bytes);
-        self.count_reply(id.slot, now, answers, bytes.len());
+        self.count_reply(id.slot, now, answers, &[], bytes.len());
         let connection = &mut self.connections[id.slot as usize];
         let unanswered = &mut connection.unanswered;
         if answers.write {

@@ -130,7 +130,7 @@ impl Front {
         let answers =
             Answered { xid, op: op.into(), zxid: tree.last_zxid().0, received_ms, write: false };
         let bytes = out.len() - start;
-        self.count_reply(slot, now, answers, bytes);
+        self.count_reply(slot, now, answers, body, bytes);
     }
 
     /// Returns whether a server without a leader refuses the operation.

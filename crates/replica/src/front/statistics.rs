@@ -1,11 +1,12 @@
 //! Statistics of the connections, for the four-letter words and the metrics.
 
-use super::{Front, LENGTH_BYTES};
+use super::{Front, LENGTH_BYTES, LongFrame};
 use crate::inbox::Answered;
 use crate::meter::ReadLog;
 use crate::request::Now;
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
+use oxkeeper_tree::LONG_REPLY_BYTES;
 
 /// Statistics of one connection, for `cons` and `stat`.
 #[derive(Clone, Debug)]
@@ -112,6 +113,8 @@ pub struct FrontStats {
     /// Tokens missing from the throttle at each connect request since the metrics were last
     /// updated.
     pub token_deficits: Vec<u64>,
+    /// Frames that were nearly too long, since the metrics were last updated.
+    pub long_frames: Vec<LongFrame>,
 }
 
 /// Answered requests in a row that had the same operation and latency.
@@ -193,10 +196,21 @@ impl Front {
         self.stats.sent += 1;
     }
 
-    /// Counts a reply of `bytes`, including its length field.
+    /// Counts a reply of `bytes`, including its length field. `request` is the body of its request,
+    /// or empty.
     #[inline]
-    pub(super) fn count_reply(&mut self, slot: u32, now: Now, answers: Answered, bytes: usize) {
+    pub(super) fn count_reply(
+        &mut self,
+        slot: u32,
+        now: Now,
+        answers: Answered,
+        request: &[u8],
+        bytes: usize,
+    ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
+        if bytes >= LONG_REPLY_BYTES {
+            self.note_long_reply(slot, answers.op, request, bytes);
+        }
         self.stats.response_bytes += bytes as u64;
         self.stats.add_size(bytes);
         self.count_answered(slot, now, answers);

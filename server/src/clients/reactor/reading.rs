@@ -79,6 +79,7 @@ impl Reactor {
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
         let mut flow = Flow::Continue;
         let max_frame = self.services.config.jute_max_buffer_bytes as usize;
+        let long_frame = max_frame / 5 * 4;
         let outcome =
             input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
                 let tree = tree.get(|tree| {
@@ -86,6 +87,9 @@ impl Reactor {
                         front.drain(now, tree, outputs);
                     }
                 });
+                if frame.len() >= long_frame {
+                    front.note_long_request(slot, frame);
+                }
                 let out = &mut outputs.buffers[slot as usize];
                 flow = front.frame(now, tree, slot, frame, out.tail());
                 // One read may bring thousands of requests with answers of a megabyte each.

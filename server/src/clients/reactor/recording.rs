@@ -31,6 +31,9 @@ impl Reactor {
                 stats.token_deficits.drain(..).map(|deficit| deficit as i64),
             );
         }
+        if !stats.long_frames.is_empty() {
+            self.services.health.limits.note_frames(now.mono_ms, stats.long_frames.drain(..));
+        }
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
         }

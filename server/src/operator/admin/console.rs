@@ -107,14 +107,11 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
         directory_sizes: true,
         ..Needs::default()
     };
-    let (ephemerals, data_bytes) = {
+    let (sessions, ephemerals, data_bytes) = {
         let tree = dispatcher.tree();
-        (tree.ephemeral_count(), tree.approximate_data_size())
+        (tree.session_count(), tree.ephemeral_count(), tree.approximate_data_size())
     };
-    let (sessions, counts) = {
-        let core = dispatcher.core();
-        (core.sessions().len(), core.counts())
-    };
+    let counts = dispatcher.core().counts();
     let reading = services.metrics.read();
     let quorum = attached.quorum();
     // `gather` holds locks, so the tree is asked before.

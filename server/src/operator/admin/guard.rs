@@ -6,6 +6,7 @@
 
 use super::Attached;
 use crate::operator::https;
+use crate::operator::limits::may_find;
 use crate::tls::{self, ClientAuth, Family};
 use oxkeeper_auth::{AuthOutcome, Identity, add_identity};
 use oxkeeper_config::AdminConfig;
@@ -152,12 +153,7 @@ fn owns_root(attached: &Attached, ids: &[Identity], must_be_named: bool) -> Resu
 /// Returns whether the caller may read the znode at a path and each one above it, as far as they
 /// exist. Lists leave out other paths, whose names the caller could not have found.
 pub fn may_see(attached: &Attached, ids: &[Identity], path: &str) -> bool {
-    let tree = attached.dispatcher.tree();
-    let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
-    above
-        .chain([path])
-        .map_while(|path| tree.get(path))
-        .all(|node| attached.services.schemes.permits(node.acl(), perms::READ, ids))
+    may_find(&attached.services, &attached.dispatcher.tree(), ids, path)
 }
 
 /// What a request would do.

@@ -291,7 +291,7 @@ fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
     let health = health::check(dispatcher);
     let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());
     let of = |finding: Finding| Condition {
-        key: format!("{} {}", finding.kind.name(), member(&finding)),
+        key: format!("{} {} {}", finding.kind.name(), member(&finding), finding.subject),
         what: finding.what,
     };
     health.findings.into_iter().map(of).collect()

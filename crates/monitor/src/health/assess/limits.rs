@@ -1,0 +1,199 @@
+//! Warnings before a limit is hit, with the time that is left at the present rate.
+
+use super::Draft;
+use crate::health::units::{duration, size};
+use crate::health::{Facts, Headroom, Limit, Severity, Usage};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The rate is measured over this time. The transaction log grows in steps of `preAllocSize`, so a
+/// much shorter one would alternate between no growth and a steep one.
+const WINDOW_MS: u64 = 900_000;
+const SAMPLE_INTERVAL_MS: u64 = 10_000;
+/// No rate is computed from a shorter time.
+const LEAST_SPAN_MS: u64 = 2_000;
+/// Longer subjects are cut off. A path can be as long as a request.
+const LONGEST_SUBJECT_CHARS: usize = 300;
+
+/// Earlier samples of each usage that still exists: when, and how much.
+#[derive(Debug, Default)]
+pub(super) struct Trends(BTreeMap<(Limit, String), VecDeque<(u64, u64)>>);
+
+impl Trends {
+    /// Notes the usages, and returns them with the time that is left of each.
+    pub fn headroom(&mut self, now_ms: u64, usages: &[Usage]) -> Vec<Headroom> {
+        let mut before = std::mem::take(&mut self.0);
+        let mut follow = |usage: &Usage| {
+            let key = (usage.limit, usage.subject.clone());
+            let mut samples = before.remove(&key).unwrap_or_default();
+            samples.retain(|(at_ms, _)| now_ms <= at_ms + WINDOW_MS);
+            if samples.back().is_none_or(|(at_ms, _)| now_ms >= at_ms + SAMPLE_INTERVAL_MS) {
+                samples.push_back((now_ms, usage.used));
+            }
+            // Growth counts from the lowest sample on, since a purge may have made room.
+            let lowest = samples.iter().copied().min_by_key(|(_, used)| *used);
+            self.0.insert(key, samples);
+            let (at_ms, used_then) = lowest?;
+            let (span_ms, grown) = (now_ms.checked_sub(at_ms)?, usage.used.checked_sub(used_then)?);
+            let left = usage.most.saturating_sub(usage.used);
+            (span_ms >= LEAST_SPAN_MS && grown > 0)
+                .then(|| (left as f64 / grown as f64 * span_ms as f64) as u64)
+        };
+        let headroom = |usage: &Usage| {
+            let is_one_frame = matches!(usage.limit, Limit::Reply | Limit::Request);
+            let left_ms = if is_one_frame { None } else { follow(usage) };
+            Headroom { usage: usage.clone(), left_ms }
+        };
+        usages.iter().map(headroom).collect()
+    }
+}
+
+/// Returns the warning, if 80 % of the limit are used. Counters take years for a tenth of their
+/// range, and the tree reports them only from 90 % on.
+pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> Option<Draft> {
+    let Usage { limit, used, most, .. } = *usage;
+    let is_known_as_full = limit == Limit::Disk && facts.disk_full_since_ms.is_some();
+    if u128::from(used) * 5 < u128::from(most) * 4 || is_known_as_full {
+        return None;
+    }
+    let mut what = what(usage);
+    if let Some(left_ms) = left_ms.filter(|_| used < most) {
+        what += &format!(" (about {} to go at the present rate)", duration(left_ms));
+    }
+    // Only what clients meet can exceed its limit.
+    let severity =
+        if used > most && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
+    let draft = Draft::new(limit.kind(), severity, what, remedy(limit));
+    Some(Draft { subject: usage.subject.clone(), ..draft })
+}
+
+fn what(usage: &Usage) -> String {
+    let Usage { limit, used, most, .. } = *usage;
+    let name = match usage.subject.char_indices().nth(LONGEST_SUBJECT_CHARS) {
+        _ if !usage.is_visible => "(named in the server's log)".to_owned(),
+        Some((end, _)) => format!("{}...", &usage.subject[..end]),
+        None => usage.subject.clone(),
+    };
+    let (percent, left) = (u128::from(used) * 100 / u128::from(most), most.saturating_sub(used));
+    let of_client = || format!("{percent} % of the {} that Java's client accepts", size(most));
+    let of_buffer = || format!("{percent} % of jute.maxbuffer");
+    let of_counter = || match used > most {
+        true => "has overflowed".to_owned(),
+        false => format!("has reached {used}, {percent} % of its range"),
+    };
+    match limit {
+        Limit::Disk => format!("the disk of {name} is {percent} % full, with {} free", size(left)),
+        Limit::Inodes => {
+            format!("the disk of {name} has used {percent} % of its inodes, with {left} free")
+        }
+        Limit::Memory => format!("the container uses {percent} % of its {} of memory", size(most)),
+        Limit::Descriptors => format!("{used} of {most} file descriptors are in use"),
+        Limit::ChildList => {
+            format!(
+                "the list of the children of znode {name} takes {}, {}",
+                size(used),
+                of_client()
+            )
+        }
+        Limit::Reply => format!("the reply to {name} took {}, {}", size(used), of_client()),
+        Limit::Data => format!("znode {name} holds {}, {}", size(used), of_buffer()),
+        Limit::Request => format!("the request {name} took {}, {}", size(used), of_buffer()),
+        Limit::Sequence => format!("the sequence counter of znode {name} {}", of_counter()),
+        Limit::Version => format!("the version of znode {name} {}", of_counter()),
+        Limit::Ephemerals => format!(
+            "the ephemeral znodes of session {name} take {percent} % of the {} that the paths of \
+             one session may",
+            size(most)
+        ),
+    }
+}
+
+fn remedy(limit: Limit) -> &'static str {
+    match limit {
+        Limit::Disk => {
+            "delete old snapshots and logs with `oxkeeper cleanup`, set autopurge.purgeInterval=1, \
+             or enlarge the disk"
+        }
+        Limit::Inodes => {
+            "delete files on that disk: old snapshots and logs with `oxkeeper cleanup`, and \
+             whatever else has made many"
+        }
+        Limit::Memory => {
+            "raise the memory limit before the kernel kills the server, or delete znodes; the \
+             console shows the largest subtrees"
+        }
+        Limit::Descriptors => {
+            "raise the limit of open files (LimitNOFILE, ulimit -n), or find the client with many \
+             connections and set maxClientCnxns"
+        }
+        Limit::ChildList => {
+            "delete children or spread them over several parents, or raise jute.maxbuffer on all \
+             clients and servers"
+        }
+        Limit::Reply => {
+            "let the client read less at once, or raise jute.maxbuffer on all clients and servers"
+        }
+        Limit::Data => {
+            "store less in one znode, or raise jute.maxbuffer on all clients and servers"
+        }
+        Limit::Request => {
+            "let the client send less at once, or raise jute.maxbuffer on all clients and servers"
+        }
+        Limit::Sequence => {
+            "stop its users, delete the znode with its children, and create it again; behind \
+             2147483647, sequential names no longer sort in order"
+        }
+        Limit::Version => {
+            "stop its users, delete the znode, and create it again; behind 2147483647, versions \
+             are negative, which breaks recipes that compare them"
+        }
+        Limit::Ephemerals => {
+            "let the client delete ephemeral znodes or spread them over several sessions; at the \
+             limit its creates fail with QuotaExceeded"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::alone;
+    use super::*;
+
+    fn usage(limit: Limit, used: u64) -> Usage {
+        Usage { limit, subject: "/a".to_owned(), is_visible: true, used, most: 1000 }
+    }
+
+    #[test]
+    fn each_limit_warns_from_four_fifths_on_and_hides_what_may_not_be_seen() {
+        for limit in Limit::ALL {
+            let found = |usage| finding(&alone(), &Headroom { usage, left_ms: None });
+            assert!(found(usage(limit, 799)).is_none(), "{limit:?}");
+            let draft = found(usage(limit, 800)).expect("a warning");
+            assert_eq!((draft.kind, draft.severity), (limit.kind(), Severity::Warning));
+            let is_of_process = matches!(limit, Limit::Memory | Limit::Descriptors);
+            assert_eq!(draft.what.contains("/a"), !is_of_process, "{}", draft.what);
+            let hidden = found(Usage { is_visible: false, ..usage(limit, 800) });
+            assert!(!hidden.expect("a warning").what.contains("/a"));
+        }
+    }
+
+    /// Each row: the use at intervals of a minute, and the minutes that are left then.
+    #[test]
+    fn the_time_left_follows_the_growth_since_the_lowest_sample() {
+        for (uses, minutes) in [
+            (&[800][..], None),
+            (&[800, 800, 800], None),
+            (&[900, 850], None),
+            (&[700, 750, 800], Some(4)),
+            (&[700, 700, 700, 700, 800], Some(8)),
+            (&[990, 500, 600], Some(4)),
+            (&[&[0][..], &[800; 16]].concat(), None),
+        ] {
+            let mut trends = Trends::default();
+            let mut left_ms = None;
+            for (minute, used) in (0..).zip::<&[u64]>(uses) {
+                left_ms = trends.headroom(minute * 60_000, &[usage(Limit::Disk, *used)])[0].left_ms;
+            }
+            assert_eq!(left_ms, minutes.map(|minutes| minutes * 60_000), "{uses:?}");
+        }
+    }
+}

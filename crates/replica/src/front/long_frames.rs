@@ -1,0 +1,78 @@
+//! Notes requests and replies that approach the limit of a frame, for the server's health.
+
+use super::Front;
+use core::net::SocketAddr;
+use oxkeeper_proto::records::RequestHeader;
+use oxkeeper_proto::{OpCode, Reader, Record, SessionId};
+
+/// Bound on the frames that wait for the server to take them.
+const MOST_NOTED: usize = 16;
+
+/// A request or a reply that is nearly too long.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LongFrame {
+    /// Whether the client has sent it.
+    pub is_request: bool,
+    /// The operation.
+    pub op: OpCode,
+    /// The node whose data or children a reply contains, if it is known.
+    pub path: Option<String>,
+    /// Its length without the length field.
+    pub bytes: usize,
+    /// Address of the client.
+    pub peer: SocketAddr,
+    /// Session of the client.
+    pub session: SessionId,
+}
+
+impl Front {
+    /// Notes a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's data
+    /// are left out: the tree reports those for as long as it holds them.
+    #[cold]
+    pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
+        const OF_ONE_NODE: [OpCode; 5] = [
+            OpCode::CREATE,
+            OpCode::CREATE2,
+            OpCode::CREATE_CONTAINER,
+            OpCode::CREATE_TTL,
+            OpCode::SET_DATA,
+        ];
+        let has_session = self.connections[slot as usize].session != SessionId::NONE;
+        if let Ok(RequestHeader { kind, .. }) = RequestHeader::read(&mut Reader::new(frame))
+            && has_session
+            && !OF_ONE_NODE.contains(&OpCode(kind))
+        {
+            self.note_long(slot, true, OpCode(kind), None, frame.len());
+        }
+    }
+
+    /// Notes a reply that Java's client nearly refuses. `request` is the body of the request, or
+    /// empty if the front no longer has it.
+    #[cold]
+    pub(super) fn note_long_reply(&mut self, slot: u32, op: OpCode, request: &[u8], bytes: usize) {
+        let path = match op {
+            // These bytes are many events, each in a frame of its own.
+            OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => return,
+            OpCode::GET_DATA | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => {
+                Reader::new(request).ustring().ok().flatten().map(String::from)
+            }
+            _ => None,
+        };
+        self.note_long(slot, false, op, path, bytes);
+    }
+
+    fn note_long(
+        &mut self,
+        slot: u32,
+        is_request: bool,
+        op: OpCode,
+        path: Option<String>,
+        bytes: usize,
+    ) {
+        let connection = &self.connections[slot as usize];
+        let (peer, session) = (connection.peer, connection.session);
+        if self.stats.long_frames.len() < MOST_NOTED {
+            self.stats.long_frames.push(LongFrame { is_request, op, path, bytes, peer, session });
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! What the threads note about limits: the last look at the resources, and long frames.
+
+use crate::system::locks::unpoisoned;
+use oxkeeper_kernel::resources::{Disk, Share};
+use oxkeeper_replica::front::LongFrame;
+use std::path::PathBuf;
+use std::sync::Mutex;
+
+/// A long frame is a finding for this long.
+const FRAME_LASTS_MS: u64 = 600_000;
+/// Bound on remembered frames. The shortest one makes room for another.
+const MOST_FRAMES: usize = 32;
+
+/// What the process has used of the limits of its machine.
+#[derive(Clone, Default)]
+pub struct Resources {
+    /// Each file system with data, and a directory on it.
+    pub disks: Vec<(PathBuf, Disk)>,
+    pub descriptors: Option<Share>,
+    pub memory: Option<Share>,
+}
+
+#[derive(Default)]
+pub struct LimitNotes {
+    resources: Mutex<Resources>,
+    /// The last long frame of each kind, path and client's host, and when it was seen.
+    frames: Mutex<Vec<(LongFrame, u64)>>,
+}
+
+impl LimitNotes {
+    pub fn resources(&self) -> Resources {
+        unpoisoned(self.resources.lock()).clone()
+    }
+
+    pub fn set_resources(&self, resources: Resources) {
+        *unpoisoned(self.resources.lock()) = resources;
+    }
+
+    /// Returns the long frames of the last minutes, the longest first.
+    pub fn long_frames(&self, now_ms: u64) -> Vec<LongFrame> {
+        let mut frames = unpoisoned(self.frames.lock());
+        frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_LASTS_MS);
+        frames.iter().map(|(frame, _)| frame.clone()).collect()
+    }
+
+    pub fn note_frames(&self, now_ms: u64, new: impl Iterator<Item = LongFrame>) {
+        let mut frames = unpoisoned(self.frames.lock());
+        for new in new {
+            frames.retain(|(old, _)| {
+                (old.is_request, old.op, &old.path, old.peer.ip())
+                    != (new.is_request, new.op, &new.path, new.peer.ip())
+            });
+            let at = frames.partition_point(|(old, _)| old.bytes > new.bytes);
+            frames.insert(at, (new, now_ms));
+            frames.truncate(MOST_FRAMES);
+        }
+    }
+}

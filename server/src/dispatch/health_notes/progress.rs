@@ -1,0 +1,110 @@
+//! Whether this process runs, and whether its writes advance. The thread for maintenance looks at
+//! both twenty times a second, so that a write pays nothing for it.
+
+use oxkeeper_proto::Zxid;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// A look that comes so long after the last one shows that the process was paused.
+const PAUSE_MS: u64 = 1_000;
+
+/// Since when this process has run without a pause, such as by SIGSTOP or of its virtual machine.
+pub struct Awake {
+    since_ms: AtomicU64,
+    looked_ms: AtomicU64,
+    is_asleep: AtomicBool,
+}
+
+impl Awake {
+    pub fn new(now_ms: u64) -> Self {
+        Self { since_ms: now_ms.into(), looked_ms: now_ms.into(), is_asleep: false.into() }
+    }
+
+    /// Notes that the thread which looks has woken up.
+    pub fn wake(&self, now_ms: u64) {
+        if self.is_late(now_ms) {
+            self.since_ms.store(now_ms, Ordering::SeqCst);
+        }
+        self.looked_ms.store(now_ms, Ordering::SeqCst);
+        self.is_asleep.store(false, Ordering::SeqCst);
+    }
+
+    /// Notes that it sleeps until its next look.
+    pub fn fall_asleep(&self) {
+        self.is_asleep.store(true, Ordering::SeqCst);
+    }
+
+    /// After a pause, another thread may ask before that one has woken up. Then it has overslept.
+    /// If it is late because it waits for a lock or for the server's log, the process does run, and
+    /// what holds the thread up must not be hidden.
+    pub fn since_ms(&self, now_ms: u64) -> u64 {
+        match self.is_asleep.load(Ordering::SeqCst) && self.is_late(now_ms) {
+            true => now_ms,
+            false => self.since_ms.load(Ordering::SeqCst),
+        }
+    }
+
+    fn is_late(&self, now_ms: u64) -> bool {
+        now_ms > self.looked_ms.load(Ordering::SeqCst) + PAUSE_MS
+    }
+}
+
+/// The commits as they were at the last look.
+#[derive(Default)]
+pub(super) struct Commits {
+    last: Zxid,
+    /// When `last` was first seen.
+    advanced_ms: u64,
+    /// When a proposal behind it was first seen.
+    proposed_ms: Option<u64>,
+}
+
+impl Commits {
+    /// Returns since when a proposal or a request has waited while nothing was committed.
+    /// `asked_ms` is when the oldest request without an answer arrived.
+    pub fn look(
+        &mut self,
+        now_ms: u64,
+        committed: Zxid,
+        has_proposals: bool,
+        asked_ms: Option<u64>,
+    ) -> Option<u64> {
+        if committed != self.last {
+            *self = Self { last: committed, advanced_ms: now_ms, proposed_ms: None };
+        }
+        self.proposed_ms = has_proposals.then(|| self.proposed_ms.unwrap_or(now_ms));
+        let asked_ms = asked_ms.map(|asked_ms| asked_ms.max(self.advanced_ms));
+        self.proposed_ms.into_iter().chain(asked_ms).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversleeping_is_a_pause_and_being_held_up_is_none_while_it_lasts() {
+        let awake = Awake::new(100);
+        assert_eq!(awake.since_ms(9_000), 100);
+        awake.fall_asleep();
+        assert_eq!((awake.since_ms(1_100), awake.since_ms(9_000)), (100, 9_000));
+        awake.wake(9_001);
+        awake.wake(9_051);
+        assert_eq!(awake.since_ms(9_060), 9_001);
+    }
+
+    #[test]
+    fn each_commit_ends_the_wait() {
+        let mut commits = Commits::default();
+        for (now_ms, committed, has_proposals, asked_ms, expected) in [
+            (10, 1, false, None, None),
+            (20, 1, true, None, Some(20)),
+            (30, 1, true, Some(25), Some(20)),
+            (40, 2, true, Some(25), Some(40)),
+            (50, 2, false, None, None),
+            (60, 2, false, Some(55), Some(55)),
+        ] {
+            let since_ms = commits.look(now_ms, Zxid(committed), has_proposals, asked_ms);
+            assert_eq!(since_ms, expected, "at {now_ms}");
+        }
+    }
+}

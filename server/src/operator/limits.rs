@@ -1,0 +1,163 @@
+//! Gathers how near the server is to each limit, from what the tree, the core and the threads have
+//! noted. Nothing here walks the tree.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::health_notes::Resources;
+use crate::dispatch::services::Services;
+use oxkeeper_auth::Identity;
+use oxkeeper_kernel::resources::{self, Share};
+use oxkeeper_monitor::health::{Limit, Usage};
+use oxkeeper_proto::{OpCode, perms};
+use oxkeeper_replica::front::LongFrame;
+use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure, Tree};
+use std::time::{Duration, Instant};
+
+/// So many znodes or clients are named for each limit.
+const MOST_NAMED: usize = 3;
+/// Bounds of the interval between two looks at the resources.
+const LEAST_INTERVAL: Duration = Duration::from_secs(1);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval is so many times as long as a look, which may have to list all descriptors.
+const PAUSES_PER_LOOK: u32 = 100;
+
+/// Who gets the findings. They are open to all, but the names of znodes and clients are not.
+#[derive(Clone, Copy)]
+pub enum Audience<'a> {
+    /// The log and the service manager, which get all names.
+    Operator,
+    /// Somebody who could connect as a client with these identities.
+    Client(&'a [Identity]),
+    /// Somebody whom no port for clients would serve.
+    Stranger,
+}
+
+impl Audience<'_> {
+    fn sees_clients(self, services: &Services) -> bool {
+        match self {
+            Self::Operator => true,
+            Self::Client(ids) => services.schemes.admits(ids),
+            Self::Stranger => false,
+        }
+    }
+
+    fn sees_path(self, services: &Services, tree: &Tree, path: &str) -> bool {
+        match self {
+            Self::Client(ids) => self.sees_clients(services) && may_find(services, tree, ids, path),
+            Self::Operator | Self::Stranger => self.sees_clients(services),
+        }
+    }
+}
+
+/// Returns whether these identities may read the znode at a path and each one above it, as far as
+/// they exist.
+pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
+    let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
+    above
+        .chain([path])
+        .map_while(|path| tree.get(path))
+        .all(|node| services.schemes.permits(node.acl(), perms::READ, ids))
+}
+
+/// Looks at disks, descriptors and memory until the server stops and this thread is unparked. It
+/// has a thread of its own, because a disk that does not answer must hold up neither probes nor the
+/// expiry of sessions.
+pub fn watch_resources(services: &Services) {
+    let directories = [&services.config.data_log_dir, &services.config.data_dir];
+    while !services.is_stopping() {
+        let begun = Instant::now();
+        // `version-2` may be a mount or a link of its own.
+        let disk = |directory: &std::path::PathBuf| {
+            Some((directory.clone(), resources::disk(&directory.join("version-2"))?))
+        };
+        let mut disks: Vec<_> = directories.into_iter().filter_map(disk).collect();
+        disks.dedup_by_key(|(_, disk)| disk.device);
+        let (descriptors, memory) = (resources::descriptors(), resources::memory());
+        services.health.limits.set_resources(Resources { disks, descriptors, memory });
+        let interval = begun.elapsed() * PAUSES_PER_LOOK;
+        std::thread::park_timeout(interval.clamp(LEAST_INTERVAL, LONGEST_INTERVAL));
+    }
+}
+
+/// Returns what is used of each limit. Takes the core and then the tree, each for a moment.
+pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
+    let services = &*dispatcher.services;
+    let mut usages = of_resources(services.health.limits.resources());
+    let mut sessions: Vec<_> = dispatcher.core().crowded_sessions().collect();
+    sessions.sort_by_key(|(_, used, _)| std::cmp::Reverse(*used));
+    usages.extend(sessions.into_iter().take(MOST_NAMED).map(|(session, used, most)| Usage {
+        limit: Limit::Ephemerals,
+        subject: session.to_string(),
+        is_visible: audience.sees_clients(services),
+        used: used as u64,
+        most: most.max(1) as u64,
+    }));
+    let buffer_bytes = u64::from(services.config.jute_max_buffer_bytes).max(1);
+    // Who raises jute.maxbuffer has to do so on the clients, too.
+    let reply_bytes = buffer_bytes.max(CLIENT_LIMIT_BYTES as u64);
+    let frames = services.health.limits.long_frames(now_ms);
+    let tree = dispatcher.tree();
+    for measure in Measure::ALL {
+        let (limit, most) = match measure {
+            Measure::ChildList => (Limit::ChildList, reply_bytes),
+            Measure::Data => (Limit::Data, buffer_bytes),
+            Measure::Sequence => (Limit::Sequence, i32::MAX as u64),
+            Measure::Version => (Limit::Version, i32::MAX as u64),
+        };
+        usages.extend(tree.outliers(measure, MOST_NAMED).into_iter().map(|(path, used)| {
+            let is_visible = audience.sees_path(services, &tree, &path);
+            Usage { limit, subject: path, is_visible, used, most }
+        }));
+    }
+    for (limit, most) in [(Limit::Reply, reply_bytes), (Limit::Request, buffer_bytes)] {
+        let counts = |frame: &&LongFrame| {
+            frame.is_request == (limit == Limit::Request) && could_recur(frame, &tree)
+        };
+        usages.extend(frames.iter().filter(counts).take(MOST_NAMED).map(|frame| {
+            let is_visible = match &frame.path {
+                Some(path) => audience.sees_path(services, &tree, path),
+                None => audience.sees_clients(services),
+            };
+            Usage { limit, subject: describe(frame), is_visible, used: frame.bytes as u64, most }
+        }));
+    }
+    usages
+}
+
+fn of_resources(Resources { disks, descriptors, memory }: Resources) -> Vec<Usage> {
+    let of_disks = disks.iter().flat_map(|(directory, disk)| {
+        let name = directory.display().to_string();
+        [(Limit::Disk, name.clone(), disk.bytes), (Limit::Inodes, name, disk.inodes)]
+    });
+    let usage = |(limit, subject, share): (Limit, String, Option<Share>)| {
+        share.map(|Share { used, most }| Usage { limit, subject, is_visible: true, used, most })
+    };
+    of_disks
+        .chain([
+            (Limit::Descriptors, String::new(), descriptors),
+            (Limit::Memory, String::new(), memory),
+        ])
+        .filter_map(usage)
+        .collect()
+}
+
+/// Returns false if the znode that has caused a long reply has shrunk since, or is gone.
+fn could_recur(frame: &LongFrame, tree: &Tree) -> bool {
+    /// What a reply has beside the data: a header, their length, and a Stat.
+    const AROUND_DATA_BYTES: u64 = 16 + 4 + 68;
+    let Some(path) = &frame.path else { return true };
+    tree.get(path).is_some_and(|node| {
+        let bytes = match frame.op {
+            OpCode::GET_DATA => Measure::Data.of(node) + AROUND_DATA_BYTES,
+            _ => Measure::ChildList.of(node),
+        };
+        bytes >= LONG_REPLY_BYTES as u64
+    })
+}
+
+/// Names the operation and the client. The port is left out: a client that refuses a reply connects
+/// again and again, and that is one finding.
+fn describe(LongFrame { op, path, peer, session, .. }: &LongFrame) -> String {
+    let (op, host) = (op.name().unwrap_or("of an unknown kind"), peer.ip().to_canonical());
+    let path = path.as_ref().map_or(String::new(), |path| format!(" {path}"));
+    format!("{op}{path} from {host} (session {session})")
+}
