@@ -11,6 +11,7 @@ use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, workspace,
 };
+use oxkeeper_monitor::health::Kind;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 struct Prometheus {
@@ -114,6 +115,36 @@ fn each_alert_fires() {
     assert!(alerts.len() > 10, "{alerts:?}");
     for alert in alerts {
         assert!(cases.contains(&format!("alertname=\"{alert}\"")), "{alert} is fired by no case");
+    }
+}
+
+/// A new kind of finding must not stay without an alert or a row in the manual.
+#[test]
+fn each_finding_has_an_alert_and_advice() {
+    /// They are notes, or another metric has the alert.
+    const WITHOUT_OWN_ALERT: [Kind; 9] = [
+        Kind::Stopping,
+        Kind::Starting,
+        Kind::DiskFull,
+        Kind::NoQuorum,
+        Kind::Electing,
+        Kind::CatchingUp,
+        Kind::ReadOnly,
+        Kind::MemberMissing,
+        Kind::Elections,
+    ];
+    let read = |path: &str| std::fs::read_to_string(workspace().join(path)).expect("a file");
+    let rules = read("packaging/prometheus/zookeeper.rules.yml");
+    let watched: BTreeSet<&str> = rules
+        .lines()
+        .filter(|line| line.contains("oxkeeper_findings{"))
+        .flat_map(|line| line.split(['"', '|']))
+        .collect();
+    let manual = read("docs/troubleshooting.md");
+    for kind in Kind::ALL {
+        let name = kind.name();
+        assert!(watched.contains(name) || WITHOUT_OWN_ALERT.contains(kind), "{name} has no alert");
+        assert!(manual.contains(&format!("`{name}`")), "{name} is not in troubleshooting.md");
     }
 }
 

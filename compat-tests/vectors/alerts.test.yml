@@ -24,6 +24,29 @@ tests:
       - { series: 'connection_rejected{job="zookeeper", instance="a"}', values: "0+5x40" }
       - { series: 'election_time_count{job="zookeeper", instance="a"}', values: "0+1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="clock"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="writes-stalled"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="vote-waits"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="history-gap"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="vote-uncounted"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="history-differs"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="epoch-promised"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="leader-unreachable"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="link-refused"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="address-differs"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="awaiting-disk"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="disk-low"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="inodes-low"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="memory"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="descriptors"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="child-list"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="reply-size"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="data-size"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="request-size"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="ephemerals"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="sequence-counter"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="version-counter"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="member-outside"}', values: "1x40" }
+      - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "9000-30x40" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 18m
@@ -40,7 +63,15 @@ tests:
           - { labels: '{alertname="ZooKeeperFilesRunOut"}', value: 1 }
           - { labels: '{alertname="ZooKeeperConnectionsRefused"}', value: 1 }
           - { labels: '{alertname="ZooKeeperElectionsRepeat"}', value: 1 }
-          - { labels: '{alertname="ZooKeeperFinding"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperWritesStalled"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperMemberWaits"}', value: 9 }
+          - { labels: '{alertname="ZooKeeperDiskLow"}', value: 2 }
+          - { labels: '{alertname="ZooKeeperMemoryLow"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperDescriptorsLow"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperSizeNearLimit"}', value: 5 }
+          - { labels: '{alertname="ZooKeeperCounterNearEnd"}', value: 2 }
+          - { labels: '{alertname="ZooKeeperDiskFillsUp"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperFinding"}', value: 2 }
   - interval: 30s
     name: a healthy ensemble
     input_series:
@@ -61,6 +92,7 @@ tests:
       - { series: 'connection_rejected{job="zookeeper", instance="a"}', values: "3x40" }
       - { series: 'election_time_count{job="zookeeper", instance="a"}', values: "2x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="clock"}', values: "0x40" }
+      - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "90000x40" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS)
         eval_time: 18m

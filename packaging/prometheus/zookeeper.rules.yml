@@ -59,8 +59,49 @@ groups:
         expr: increase(election_time_count{job="zookeeper"}[15m]) > 3
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} has looked for a leader {{ $value }} times in 15 minutes" }
+      - alert: ZooKeeperWritesStalled
+        expr: oxkeeper_findings{job="zookeeper", kind="writes-stalled"} > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations: { summary: "Writes at {{ $labels.instance }} do not complete. The /api/health of the leader says why" }
+      - alert: ZooKeeperMemberWaits
+        expr: oxkeeper_findings{job="zookeeper", kind=~"vote-waits|history-gap|vote-uncounted|history-differs|epoch-promised|leader-unreachable|link-refused|address-differs|awaiting-disk"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} cannot join: {{ $labels.kind }}. Its /api/health says what to do" }
+      - alert: ZooKeeperDiskLow
+        expr: oxkeeper_findings{job="zookeeper", kind=~"disk-low|inodes-low"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "A disk of {{ $labels.instance }} is 80 % full: {{ $labels.kind }}" }
+      - alert: ZooKeeperMemoryLow
+        expr: oxkeeper_findings{job="zookeeper", kind="memory"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has used 80 % of the memory of its container" }
+      - alert: ZooKeeperDescriptorsLow
+        expr: oxkeeper_findings{job="zookeeper", kind="descriptors"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has used 80 % of its file descriptors" }
+      - alert: ZooKeeperSizeNearLimit
+        expr: oxkeeper_findings{job="zookeeper", kind=~"child-list|reply-size|data-size|request-size|ephemerals"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "A znode or client of {{ $labels.instance }} is near a limit: {{ $labels.kind }}. Its /api/health or its log names it" }
+      - alert: ZooKeeperCounterNearEnd
+        expr: oxkeeper_findings{job="zookeeper", kind=~"sequence-counter|version-counter"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "A counter of a znode at {{ $labels.instance }} is near 2^31: {{ $labels.kind }}. Its /api/health or its log names it" }
+      # A single step, such as a copied file, leaves the window of the rate before this fires.
+      - alert: ZooKeeperDiskFillsUp
+        expr: oxkeeper_limit_left_seconds{job="zookeeper", kind=~"disk-low|inodes-low"} < 4 * 3600
+        for: 16m
+        labels: { severity: critical }
+        annotations: { summary: "At the present rate a disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}" }
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host|protection"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|member-outside|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host|protection"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Its /api/health says what to do" }
