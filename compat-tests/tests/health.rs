@@ -2,6 +2,13 @@
 //! words, the probes, the metrics, the tools, the console, the log and the status of the service.
 //! Each table is one sickness. Partitions, full disks and slow syncs need root.
 
+#[path = "health/calm.rs"]
+mod calm;
+#[path = "health/limits.rs"]
+mod limits;
+#[path = "health/waiting.rs"]
+mod waiting;
+
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
@@ -12,12 +19,12 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
 };
 use oxkeeper_testkit::Wait;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Where people and programs look.
@@ -61,6 +68,31 @@ const DOORS: [Door; 13] = [
 /// What a door says: the text contains this.
 type Table = &'static [(Door, &'static str)];
 
+/// What the clients of a sick server get.
+#[derive(Clone, Copy)]
+enum Clients {
+    Served,
+    Reading,
+    Refused,
+}
+
+/// Runs sicknesses at the same time, since each mostly waits for the server's patience to end.
+fn side_by_side(sicknesses: &[(&str, fn())]) {
+    let wanted = std::env::var("OXKEEPER_CASES").ok().filter(|text| text != "all");
+    let sicknesses = sicknesses
+        .iter()
+        .filter(|(name, _)| wanted.as_ref().is_none_or(|text| name.contains(text)));
+    std::thread::scope(|scope| {
+        for (name, sickness) in sicknesses {
+            let thread = std::thread::Builder::new().name((*name).to_owned());
+            thread.spawn_scoped(scope, sickness).expect("a thread");
+        }
+    });
+}
+
+/// The last status that the server has given to its service manager.
+type ServiceStatus = Arc<Mutex<String>>;
+
 /// A server that is asked at all doors.
 struct Patient {
     name: String,
@@ -69,8 +101,7 @@ struct Patient {
     log: PathBuf,
     /// Length of the log when the sickness began.
     healthy_bytes: usize,
-    service: Option<UnixDatagram>,
-    status: RefCell<String>,
+    status: ServiceStatus,
 }
 
 impl Patient {
@@ -110,24 +141,12 @@ impl Patient {
                 String::from_utf8_lossy(text.get(self.healthy_bytes..).unwrap_or_default())
                     .into_owned()
             }
-            Service => {
-                let mut datagram = [0; 4096];
-                while let Some(length) =
-                    self.service.as_ref().and_then(|service| service.recv(&mut datagram).ok())
-                {
-                    let text = String::from_utf8_lossy(&datagram[..length]).into_owned();
-                    if let Some(status) = text.lines().find_map(|line| line.strip_prefix("STATUS="))
-                    {
-                        status.clone_into(&mut self.status.borrow_mut());
-                    }
-                }
-                self.status.borrow().clone()
-            }
+            Service => self.status.lock().expect("no panic").clone(),
         }
     }
 
     /// As [`Self::expect`], for a sickness of which every door has to tell.
-    fn expect_everywhere(&self, what: &str, table: Table, meanwhile: impl FnMut()) {
+    fn expect_everywhere(&self, what: &str, table: &[(Door, &str)], meanwhile: impl FnMut()) {
         let silent: Vec<Door> =
             DOORS.into_iter().filter(|door| table.iter().all(|(named, _)| named != door)).collect();
         assert!(silent.is_empty(), "{what}: the table lacks {silent:?}");
@@ -135,7 +154,7 @@ impl Patient {
     }
 
     /// Waits until every door says what the table demands.
-    fn expect(&self, what: &str, table: Table, mut meanwhile: impl FnMut()) {
+    fn expect(&self, what: &str, table: &[(Door, &str)], mut meanwhile: impl FnMut()) {
         for (door, text) in table {
             let outcome = Wait::USUAL.every(Duration::from_millis(100)).poll(|| {
                 let said = self.says(*door);
@@ -150,6 +169,46 @@ impl Patient {
                 panic!("{name}: {what}: {door:?} does not say {text:?} but:\n{said}\n{health}");
             }
         }
+    }
+
+    /// Waits until every door tells of a finding whose text begins with `text`, and shows what
+    /// clients get meanwhile. `kind` may end with `:MEMBER`.
+    fn reports(&self, kind: &str, text: &str, clients: Clients) {
+        const NOT_SERVING: &str = "not currently serving";
+        let name = kind.split(':').next().expect("a name");
+        let metric = format!("oxkeeper_findings{{kind=\"{name}\"}} 1.0");
+        let [srvr, mntr, monitor, quorumz, service, status] = match clients {
+            Clients::Served => {
+                ["Mode: ", "zk_oxkeeper_serving\t1", "serving\" : 1", "200 ", ", but ", "0 "]
+            }
+            Clients::Reading => {
+                ["Mode: ", "zk_oxkeeper_serving\t0", "serving\" : 0", "503 ", "reads only: ", "1 "]
+            }
+            Clients::Refused => [NOT_SERVING, NOT_SERVING, "500 ", "503 ", "not serving: ", "1 "],
+        };
+        let table = [
+            (Hlth, kind),
+            (Srvr, srvr),
+            (Mntr, mntr),
+            (Monitor, monitor),
+            (Readyz, text),
+            (Quorumz, quorumz),
+            (Livez, "200 ok"),
+            (Metrics, &metric),
+            (Log, &format!("Health: {text}")),
+            (Service, service),
+            (Status, text),
+            // Of a server that does not serve, `top` shows the worst finding only.
+            (Top, if matches!(clients, Clients::Refused) { service } else { text }),
+            (Console, text),
+        ];
+        self.expect_everywhere(kind, &table, || {});
+        let said = self.says(Status);
+        assert!(said.starts_with(status), "{kind}: {said}");
+    }
+
+    fn becomes_well(&self) {
+        self.expect("the advice was followed", &[(Hlth, "well all."), (Quorumz, "200 ")], || {});
     }
 
     fn falls_sick(&mut self) {
@@ -195,7 +254,15 @@ impl Ward {
         Ward::of(Ensemble::new(name, &plan()), prepare)
     }
 
-    fn of(mut ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
+    fn of(ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
+        let mut ward = Ward::unstarted(ensemble);
+        prepare(&mut ward.ensemble);
+        ward.ensemble.start_led_by(2);
+        ward.is_well();
+        ward
+    }
+
+    fn unstarted(mut ensemble: Ensemble) -> Ward {
         let directory = TemporaryDirectory::new();
         let patient = |index: usize, ensemble: &mut Ensemble| {
             let (path, service) = service_manager(&directory, index);
@@ -205,15 +272,12 @@ impl Ward {
                 &format!("server {}", index + 1),
                 server,
                 SocketAddr::new(server.address().ip(), 8080),
-                Some(service),
+                service,
             )
         };
-        let patients = (0..3).map(|index| patient(index, &mut ensemble)).collect();
-        prepare(&mut ensemble);
-        ensemble.start_led_by(2);
-        let ward = Ward { ensemble, patients, _directory: directory };
-        ward.is_well();
-        ward
+        let patients =
+            ensemble.all_members().into_iter().map(|index| patient(index, &mut ensemble)).collect();
+        Ward { ensemble, patients, _directory: directory }
     }
 
     fn is_well(&self) {
@@ -235,29 +299,30 @@ fn plan() -> Plan {
     Plan::new(&[Subject::Oxkeeper; 3], &[]).with_admin()
 }
 
-fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, UnixDatagram) {
+/// Reads what the server sends, for as long as the status is of interest. The socket takes only a
+/// few messages that nobody reads.
+fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, ServiceStatus) {
     let path = directory.path.join(format!("notify{number}"));
-    let service = UnixDatagram::bind(&path).expect("a socket");
-    service.set_nonblocking(true).expect("a socket");
-    (path.display().to_string(), service)
+    let socket = UnixDatagram::bind(&path).expect("a socket");
+    socket.set_read_timeout(Some(Duration::from_secs(1))).expect("a socket");
+    let status = ServiceStatus::default();
+    let wanted = Arc::downgrade(&status);
+    std::thread::spawn(move || {
+        let mut datagram = [0; 4096];
+        while let Some(status) = wanted.upgrade() {
+            let length = socket.recv(&mut datagram).unwrap_or(0);
+            let text = String::from_utf8_lossy(&datagram[..length]);
+            if let Some(line) = text.lines().find_map(|line| line.strip_prefix("STATUS=")) {
+                line.clone_into(&mut status.lock().expect("no panic"));
+            }
+        }
+    });
+    (path.display().to_string(), status)
 }
 
-fn patient(
-    name: &str,
-    server: &Server,
-    admin: SocketAddr,
-    service: Option<UnixDatagram>,
-) -> Patient {
+fn patient(name: &str, server: &Server, admin: SocketAddr, status: ServiceStatus) -> Patient {
     let (address, log) = (server.address(), server.log_path());
-    Patient {
-        name: name.to_owned(),
-        address,
-        admin,
-        log,
-        healthy_bytes: 0,
-        service,
-        status: RefCell::default(),
-    }
+    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, status }
 }
 
 const LEADER_WELL: Table = &[
@@ -465,12 +530,8 @@ fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) 
         .line("admin.serverPort", &admin.to_string());
     options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
     let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let mut patient = patient(
-        "the server",
-        &server,
-        SocketAddr::new(server.address().ip(), admin),
-        Some(service),
-    );
+    let mut patient =
+        patient("the server", &server, SocketAddr::new(server.address().ip(), admin), service);
     patient.expect(
         "all is well",
         &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")],

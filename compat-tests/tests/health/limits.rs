@@ -1,0 +1,222 @@
+//! The warnings before a limit is hit. Each ends when its advice is followed.
+
+use super::*;
+use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, request};
+use oxkeeper_testkit::ChildGuard;
+use std::fs;
+use std::net::TcpStream;
+
+#[test]
+fn a_limit_is_near() {
+    side_by_side(&[
+        ("disk", disk),
+        ("descriptors", descriptors),
+        ("memory", memory),
+        ("children", children),
+        ("data", data),
+        ("ephemerals", ephemerals),
+        ("counters", counters),
+    ]);
+}
+
+fn succeed(session: &mut ReadSession, requests: &[Request]) {
+    assert!(session.ask(requests).iter().all(|(error, _)| *error == 0));
+}
+
+fn run(command: &mut Command) {
+    assert!(command.status().expect("the tool runs").success(), "{command:?}");
+}
+
+impl Patient {
+    fn warns(&self, kind: &str, text: &str) {
+        self.reports(kind, text, Clients::Served);
+        let ratio = format!("oxkeeper_limit_used_ratio{{kind=\"{kind}\"}} 0.");
+        let metrics = self.says(Metrics);
+        let digit = metrics.split_once(&ratio).and_then(|(_, rest)| rest.chars().next());
+        assert!(matches!(digit, Some('8' | '9')), "{kind}: {digit:?}");
+    }
+}
+
+fn disk() {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(directory.path.join("small"));
+    run(Command::new("mount").args(["-o", "remount,nr_inodes=100"]).arg(&disk.path));
+    let data = disk.path.join("data").display().to_string();
+    let options = Options::usual().line("preAllocSize", "64").line("dataDir", &data);
+    let (server, patient) = alone(&directory, options);
+    // The first session makes the server reserve the room for its log.
+    drop(ReadSession::open(server.address()));
+    patient.expect("the disk was looked at", &[(Metrics, "oxkeeper_disk_free_bytes{")], || {});
+    let junk = disk.path.join("junk");
+    fs::create_dir(&junk).expect("a directory");
+    fs::write(junk.join("gap"), vec![1; 2 << 20]).expect("a file");
+    disk.fill();
+    fs::remove_file(junk.join("gap")).expect("a file");
+    patient.warns("disk-low", "the disk of /");
+    let told = [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the present rate")];
+    patient.expect("the path and the time", &told, || {});
+    disk.make_room();
+    (0..80).for_each(|number| fs::write(junk.join(number.to_string()), "").expect("a file"));
+    patient.warns("inodes-low", "the disk of /");
+    fs::remove_dir_all(junk).expect("a directory");
+    patient.becomes_well();
+}
+
+fn descriptors() {
+    let directory = TemporaryDirectory::new();
+    let options = Options::usual()
+        .line("maxClientCnxns", "0")
+        .property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
+    let (server, patient) = alone(&directory, options);
+    let id = server.process_id().to_string();
+    let limit = |files: u32| {
+        run(Command::new("prlimit").args(["--pid", &id, &format!("--nofile={files}:")]))
+    };
+    limit(200);
+    let open = fs::read_dir(format!("/proc/{id}/fd")).expect("the process runs").count();
+    let _clients: Vec<TcpStream> =
+        (open..168).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
+    patient.warns("descriptors", "1");
+    patient.expect("the numbers", &[(Readyz, " of 200 file descriptors are in use")], || {});
+    limit(400);
+    patient.becomes_well();
+}
+
+/// The server gets a directory of ours in place of the kernel's files for control groups.
+fn memory() {
+    let directory = TemporaryDirectory::new();
+    let (mut server, patient) = alone(&directory, Options::usual());
+    server.terminate();
+    let groups = directory.path.join("groups");
+    fs::create_dir_all(groups.join("memory")).expect("a directory");
+    let write = |names: [&str; 2], mebibytes: u64| {
+        for name in names {
+            fs::write(groups.join(name), (mebibytes << 20).to_string()).expect("a file");
+        }
+    };
+    let limit = ["memory.max", "memory/memory.limit_in_bytes"];
+    write(limit, 100);
+    write(["memory.current", "memory/memory.usage_in_bytes"], 85);
+    let _server = ChildGuard::spawn(
+        Command::new("unshare")
+            .args(["-m", "sh", "-c", r#"mount --bind "$0" /sys/fs/cgroup && exec "$@""#])
+            .args([groups.clone(), oxkeeper_program(), server.configuration()])
+            .envs(server.options.environment.iter().cloned())
+            .stderr(fs::File::options().append(true).open(server.log_path()).expect("a log")),
+    );
+    patient.warns("memory", "the container uses 85 %");
+    write(limit, 200);
+    patient.becomes_well();
+}
+
+fn children() {
+    let directory = TemporaryDirectory::new();
+    let (server, patient) = alone(&directory, Options::usual());
+    let mut session = ReadSession::open(server.address());
+    let path = |number: usize| format!("/many/{number:09996}");
+    let creates = |numbers: std::ops::Range<usize>| -> Vec<Request> {
+        numbers.map(|number| request::create(&path(number), "")).collect()
+    };
+    succeed(&mut session, &[request::create("/many", "")]);
+    succeed(&mut session, &creates(0..83));
+    assert_eq!(patient.says(Hlth), "well all.");
+    succeed(&mut session, &creates(83..84));
+    patient.warns("child-list", "the list of the children");
+    succeed(&mut session, &[request::read(op::CHILDREN, "/many", false)]);
+    patient.warns("reply-size", "the reply to getChildren");
+    let named =
+        [(Readyz, "of znode /many takes 820.4 KiB, 80 %"), (Readyz, "/many from 127.0.0.1")];
+    patient.expect("path and client", &named, || {});
+    succeed(&mut session, &creates(84..105));
+    patient.expect("it cannot be listed", &[(Hlth, "critical all child-list")], || {});
+    let deletes: Vec<Request> = (0..30).map(|number| request::delete(&path(number), -1)).collect();
+    succeed(&mut session, &deletes);
+    patient.becomes_well();
+}
+
+fn data() {
+    let directory = TemporaryDirectory::new();
+    let (server, patient) = alone(&directory, Options::usual().property("jute.maxbuffer", "10000"));
+    let mut session = ReadSession::open(server.address());
+    let set = |bytes: usize| request::set_data("/secret", Some(&vec![0; bytes]), -1);
+    succeed(&mut session, &[request::create("/secret", ""), set(8000)]);
+    patient.warns("data-size", "znode /secret holds 7.8 KiB");
+    session.become_super();
+    succeed(&mut session, &[request::set_acl("/secret", &[acl(31, "ip", "10.1.2.3")], -1)]);
+    let address = server.address();
+    for said in [patient.says(Readyz), four_letter(address, b"hlth").expect("an answer")] {
+        assert!(said.contains("(named in the server's log)") && !said.contains("secret"), "{said}");
+    }
+    succeed(&mut session, &[set(7999)]);
+    patient.becomes_well();
+    succeed(&mut session, &[request::multi(op::MULTI, &[set(4500), set(4500)])]);
+    patient.warns("request-size", "the request multi from");
+}
+
+fn ephemerals() {
+    const EPHEMERAL: i32 = 1;
+    const QUOTA_EXCEEDED: i32 = -125;
+    let directory = TemporaryDirectory::new();
+    let options = Options::usual()
+        .property("jute.maxbuffer", "10000")
+        .property("zookeeper.jute.maxbuffer.extrasize", "10000");
+    let (server, patient) = alone(&directory, options);
+    let mut session = ReadSession::open(server.address());
+    let creates: Vec<Request> = (0..20)
+        .map(|number| request::create_flags(&format!("/{number:0995}"), EPHEMERAL))
+        .collect();
+    succeed(&mut session, &creates[..15]);
+    assert_eq!(patient.says(Hlth), "well all.");
+    succeed(&mut session, &creates[15..16]);
+    patient.warns("ephemerals", "the ephemeral znodes of");
+    // The warning is about the limit that is really enforced.
+    assert_eq!(session.ask(&creates[16..]).last().expect("replies").0, QUOTA_EXCEEDED);
+    succeed(&mut session, &[request::bare(op::CLOSE_SESSION)]);
+    patient.becomes_well();
+}
+
+/// Returns a transaction log with these operations and records.
+fn log_of(txns: Vec<(i32, Writer)>) -> Vec<u8> {
+    let adler32 = |bytes: &[u8]| {
+        let sums = |(a, b): (i64, i64), byte: &u8| {
+            let a = (a + i64::from(*byte)) % 65_521;
+            (a, (b + a) % 65_521)
+        };
+        let (a, b) = bytes.iter().fold((1, 0), sums);
+        b << 16 | a
+    };
+    let mut log = Writer::new().raw(b"ZKLG").int(2).long(0);
+    for (zxid, (code, record)) in (1..).zip(txns) {
+        let txn =
+            Writer::new().long(1).int(0).long(zxid).long(0).int(code).raw(&record.bytes).bytes;
+        log = log.long(adler32(&txn)).buffer(Some(&txn)).byte(b'B');
+    }
+    log.bytes
+}
+
+/// Two thousand million writes are put into a log, since no test can wait for them.
+fn counters() {
+    const HIGH: i32 = 2_000_000_000;
+    let directory = TemporaryDirectory::new();
+    let (mut server, patient) = alone(&directory, Options::usual());
+    server.terminate();
+    let create = |path: &str, cversion: i32| {
+        let record = Writer::new().string(path).buffer(None).acls(&open()).boolean(false);
+        (op::CREATE, record.int(cversion))
+    };
+    let log = log_of(vec![
+        create("/lock", 1),
+        create("/lock/a", HIGH),
+        create("/count", 2),
+        (op::SET_DATA, Writer::new().string("/count").buffer(None).int(HIGH)),
+    ]);
+    fs::write(server.data_directory().join("version-2/log.1"), log).expect("a file");
+    server.restart();
+    patient.warns("sequence-counter", "the sequence counter of");
+    patient.warns("version-counter", "the version of znode /count");
+    let mut session = ReadSession::open(server.address());
+    succeed(&mut session, &["/lock/a", "/lock", "/count"].map(|path| request::delete(path, -1)));
+    succeed(&mut session, &["/lock", "/count"].map(|path| request::create(path, "")));
+    patient.becomes_well();
+}
