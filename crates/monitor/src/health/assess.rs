@@ -339,10 +339,12 @@ fn writes(facts: &Facts) -> Option<Draft> {
     let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
     // The leader, which looks twice in a tick, notices a stall within the same time.
     let longest_ms = stall_ms(facts.tick_ms) * 3 / 2;
-    let waits = facts
+    let since_ms = facts
         .write_waits_since_ms
-        .is_some_and(|since_ms| waited_ms(facts, since_ms.max(service.since_ms)) > longest_ms);
-    if !service.is_serving || !(waits || ensemble.is_some_and(|ensemble| ensemble.is_stalled)) {
+        .map(|since_ms| since_ms.max(service.since_ms).max(facts.awake_since_ms))
+        .filter(|since_ms| age_ms(facts, *since_ms) > longest_ms);
+    let is_told = ensemble.is_some_and(|ensemble| ensemble.is_stalled);
+    if !service.is_serving || !(since_ms.is_some() || is_told) {
         return None;
     }
     let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
@@ -355,7 +357,9 @@ fn writes(facts: &Facts) -> Option<Draft> {
                     missing, and look at the disks of this one and of those that are behind"
             .to_owned(),
     };
-    Some(Draft::new(Kind::WritesStalled, Severity::Critical, "writes do not complete", remedy))
+    let draft =
+        Draft::new(Kind::WritesStalled, Severity::Critical, "writes do not complete", remedy);
+    Some(Draft { since_ms, ..draft })
 }
 
 fn reactors(facts: &Facts) -> Option<Draft> {
@@ -387,8 +391,7 @@ fn disk(facts: &Facts) -> Vec<Draft> {
     let remedy = "find out what else uses the disk, or give the log a disk of its own (dataLogDir)";
     if running_ms > syncs.threshold_ms {
         let severity = if running_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-        let what =
-            format!("a sync of the transaction log has not ended for {}", duration(running_ms));
+        let what = "a sync of the transaction log has not ended";
         let since_ms = facts.now.mono_ms - running_ms;
         drafts.push(Draft::new(Kind::SlowSyncs, severity, what, remedy).since(since_ms));
     } else if syncs.slow > 0 && age_ms(facts, syncs.last_ms) < SYNCS_LAST_MS {
