@@ -139,7 +139,7 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                     field("Connections"),
                     field("Node count"),
                     field("Zxid"),
-                    field("Latency min/avg/max"),
+                    health::latencies(&field("Latency min/avg/max")),
                     version.split(',').next().unwrap_or_default()
                 );
             }

@@ -29,6 +29,7 @@ impl ServerConfig {
             extended_types: self.nodes.extended_types_enabled,
             emulate_353_ttl: self.nodes.emulate_353_ttl_nodes,
             digest_enabled: self.nodes.digest_enabled,
+            large_data_bytes: self.jute_max_buffer_bytes as usize / 5 * 4,
         }
     }
 
