@@ -42,6 +42,16 @@ fn members_and_clients_of_both_kinds_work_with_the_files() {
     let mut ensemble = Ensemble::at("certs", &plan, site);
     ensemble.start_all();
 
+    let status =
+        output(Command::new(oxkeeper_program()).args(["status", &ensemble.address(1).to_string()]));
+    let secure_port = servers[1].rsplit(':').next().expect("a port");
+    let ports = format!(
+        "ports: clients {}: plain; clients {secure_port}: TLS with certificate; members: TLS with \
+         certificate\n",
+        ensemble.address(1).port()
+    );
+    assert!(status.contains(&ports), "{status}");
+
     let shell = |is_java: bool, server: &str, words: &[&str]| {
         let mut command = Command::new(if is_java { "java".into() } else { oxkeeper_program() });
         if is_java {

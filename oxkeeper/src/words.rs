@@ -115,6 +115,7 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
     let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
     let mut code = 0;
     let mut findings: Vec<(&str, Finding)> = Vec::new();
+    let mut ports: Vec<(&str, String)> = Vec::new();
     for (server, (host, port)) in addresses {
         let answer = ask(&host, port, "srvr", timeout);
         // Java's servers do not know this word. One that does not serve does not tell its version.
@@ -126,6 +127,7 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
         };
         if let Some(health) = health {
             code = if health.serves_all { code } else { 1 };
+            ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
             findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
         }
         match answer {
@@ -155,6 +157,14 @@ pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                 code = 1;
             }
         }
+    }
+    match &ports[..] {
+        [(_, line), others @ ..]
+            if ports.len() == servers.len() && others.iter().all(|(_, other)| other == line) =>
+        {
+            say!("ports: {line}")
+        }
+        _ => ports.iter().for_each(|(server, line)| say!("ports of {server}: {line}")),
     }
     for (finding, text) in
         health::lines(findings.iter().map(|(server, finding)| (*server, finding)))

@@ -14,6 +14,8 @@ pub struct Health {
     pub summary: String,
     /// What is wrong, the worst first.
     pub findings: Vec<Finding>,
+    /// How the ports are protected, in one line. Empty if the server does not say.
+    pub ports: String,
 }
 
 /// Something that is wrong with a server or its ensemble.
@@ -43,7 +45,13 @@ impl Health {
                 now_ms.saturating_sub(finding["since_ms"].as_u64().unwrap_or(now_ms)),
             ),
         };
+        let port = |port: &Value| {
+            let number = port["port"].as_u64().map_or(String::new(), |number| format!(" {number}"));
+            format!("{}{number}: {}", text(&port["purpose"]), text(&port["protection"]))
+        };
+        let ports: Vec<String> = told["ports"].as_array().into_iter().flatten().map(port).collect();
         Some(Self {
+            ports: ports.join("; "),
             is_well: told["verdict"].as_str()? == "well",
             serves_all: told["serving"] == "all",
             summary: text(&told["summary"]),

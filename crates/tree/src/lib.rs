@@ -33,8 +33,8 @@ pub use apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult,
 pub use blocks::Ahead;
 pub use digest::NodeDigest;
 pub use near::Near;
-pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
 pub use outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure};
+pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
 pub use plan::{ChildKey, Known, NodeId, Plan, compare_plans};
 pub use quota::{QuotaStatus, StatsTrack};
 pub use tree::{Node, Tree, TreeOptions};

@@ -36,7 +36,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         let waits_since_ms = notes.watch_writes(&core, now.mono_ms);
         (ensemble, core.is_read_only(), services.status.get(), waits_since_ms, notes.service())
     };
-    notes.assess(&Facts {
+    let health = notes.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
         started_ms: notes.started_ms,
@@ -58,7 +58,8 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         certificates: certificates(),
         dropped: config.security.dropped.clone(),
         misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
-    })
+    });
+    Health { ports: super::ports::list(services), ..health }
 }
 
 /// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait

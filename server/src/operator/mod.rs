@@ -8,4 +8,5 @@ mod https;
 pub mod limits;
 mod loopback;
 pub mod metrics_server;
+mod ports;
 mod views;

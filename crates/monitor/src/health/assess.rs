@@ -164,6 +164,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         findings,
         members,
         headroom,
+        ports: Vec::new(),
     }
 }
 

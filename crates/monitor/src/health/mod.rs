@@ -6,17 +6,20 @@
 //! |---|---|
 //! | `facts` | what the runtime knows at one moment |
 //! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
+//! | `ports` | how the ports are protected |
 //! | `text` | the value as text and as JSON |
 //! | `units` | durations and sizes for people |
 
 mod assess;
 mod facts;
+mod ports;
 mod text;
 mod units;
 
 pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
 pub use facts::{Certificate, ClockFacts, Contact, EnsembleFacts, Facts, ServiceFacts, SyncFacts};
 pub use facts::{Limit, Usage};
+pub use ports::{Port, PortTls};
 pub use text::shown_time;
 
 use oxkeeper_zab::Sid;
@@ -207,6 +210,8 @@ pub struct Health {
     pub members: Vec<MemberHealth>,
     /// The resources of the process, and the znodes and clients that are near a limit.
     pub headroom: Vec<Headroom>,
+    /// How the ports are protected. The runtime fills this in; it is no matter of judgement.
+    pub ports: Vec<Port>,
 }
 
 impl Health {
@@ -232,6 +237,7 @@ impl Health {
             findings,
             members: Vec::new(),
             headroom: Vec::new(),
+            ports: Vec::new(),
         }
     }
 

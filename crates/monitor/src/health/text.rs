@@ -169,6 +169,8 @@ impl Health {
         json.key("members").array(|json| {
             self.members.iter().for_each(|one| json.object(|json| member(json, one)))
         });
+        json.key("ports")
+            .array(|json| self.ports.iter().for_each(|port| json.object(|json| port.write(json))));
     }
 }
 

@@ -1,0 +1,70 @@
+//! Finds out how each port of the running server is protected.
+
+use crate::dispatch::services::Services;
+use crate::tls::{self, ClientAuth, Family};
+use oxkeeper_config::MetricsProvider;
+use oxkeeper_monitor::health::{Port, PortTls};
+
+pub fn list(services: &Services) -> Vec<Port> {
+    let config = &services.config;
+    let needs_certificate = |family| {
+        tls::options(config, family).is_ok_and(|options| options.client_auth() == ClientAuth::Need)
+    };
+    let port = |purpose, number, tls| Port {
+        purpose,
+        number,
+        tls,
+        needs_certificate: false,
+        needs_login: false,
+    };
+    let mut ports = Vec::new();
+
+    let needs_login = config.security.enforced_schemes.is_some();
+    if services.client_port() != 0 {
+        let tls = mode(false, config.security.client_port_unification);
+        ports.push(Port { needs_login, ..port("clients", Some(services.client_port()), tls) });
+    }
+    if let Some(number) = services.secure_client_port {
+        let secure = port("clients", Some(number), PortTls::Required);
+        ports.push(Port {
+            needs_login,
+            needs_certificate: needs_certificate(Family::Client),
+            ..secure
+        });
+    }
+    if let Some(options) = config.ensemble.as_ref().map(|ensemble| &ensemble.options) {
+        let tls = mode(options.tls.dials && !options.tls.accepts_both, options.tls.accepts_both);
+        ports.push(Port {
+            needs_certificate: tls == PortTls::Required && needs_certificate(Family::Quorum),
+            needs_login: options.logins.server_requires,
+            ..port("members", None, tls)
+        });
+    }
+    if let Some(admin) = &config.operator.admin {
+        let plain =
+            port("admin", Some(admin.port), mode(admin.force_https, admin.port_unification));
+        ports.push(Port { needs_certificate: admin.need_client_auth, ..plain });
+    }
+    if let MetricsProvider::Prometheus { port: number, .. } = config.operator.metrics {
+        let secured = config.operator.metrics_tls.as_ref();
+        if secured.is_none_or(|secured| !secured.is_only_port && secured.port != number) {
+            ports.push(port("metrics", Some(number), PortTls::Off));
+        }
+        if let Some(secured) = secured {
+            let tls = mode(secured.is_only_port || secured.port != number, true);
+            ports.push(Port {
+                needs_certificate: secured.client_auth == ClientAuth::Need,
+                ..port("metrics", Some(secured.port), tls)
+            });
+        }
+    }
+    ports
+}
+
+fn mode(is_required: bool, is_offered: bool) -> PortTls {
+    match (is_required, is_offered) {
+        (true, _) => PortTls::Required,
+        (false, true) => PortTls::Optional,
+        (false, false) => PortTls::Off,
+    }
+}
