@@ -1,11 +1,12 @@
 //! Why options do not make a TLS context.
 
+use crate::lifetime::Date;
 use oxkeeper_keystore::StoreError;
 use std::fmt;
 use std::path::PathBuf;
 
-/// What an authority's key may be.
-pub(crate) const KEYS: &str = "use RSA, P-256, P-384, P-521 or Ed25519";
+/// The remedy for a key of another kind.
+pub(crate) const KEYS: &str = "use RSA from 2048 bits, P-256, P-384, P-521 or Ed25519";
 
 /// An option that cannot be honoured, on one line: option, file, cause, remedy. No secret is in it.
 #[derive(Clone, Debug)]
@@ -46,12 +47,12 @@ pub enum Cause {
     NobodyTrusted,
     /// A trust store whose keys are all of kinds that are not supported; the text names one.
     OtherKeys(String),
-    /// The certificate's last day was so many days ago.
+    /// The certificate has ended at this time, in seconds since 1970.
     Expired(i64),
-    /// The certificate's first day is in so many days.
+    /// The certificate, or that of an issuer, begins at this time, in seconds since 1970.
     NotYetValid(i64),
-    /// A certificate of version 1.
-    FirstVersion,
+    /// A file of revocation lists cannot be used; the text gives cause and remedy.
+    RevocationList(&'static str),
     /// The private key does not belong to the certificate.
     OtherKey,
     /// The key or a certificate is of a kind that is not supported; the text is the library's.
@@ -84,9 +85,12 @@ impl fmt::Display for OptionError {
             }
             Cause::File(kind) => write!(f, "the file cannot be read: {kind}"),
             Cause::Store(error) => write!(f, "{error}"),
-            Cause::NoKey => {
-                write!(f, "the store has no private key with a certificate; put both into it")
-            }
+            Cause::NoKey => write!(
+                f,
+                "the store has no private key with a certificate; put both into it, or name the \
+                 certificate's PEM file with keyStore.location and the key's with \
+                 keyStore.keyLocation"
+            ),
             Cause::NobodyTrusted => write!(
                 f,
                 "the store has no trusted certificate; add one with keytool -importcert (openssl \
@@ -99,29 +103,20 @@ impl fmt::Display for OptionError {
                      {KEYS}"
                 )
             }
-            Cause::Expired(days) => write!(f, "the certificate expired {days} days ago; renew it"),
-            Cause::NotYetValid(days) => write!(
+            Cause::Expired(end) => write!(f, "the certificate expired on {}; renew it", Date(*end)),
+            Cause::NotYetValid(start) => write!(
                 f,
-                "the certificate is valid only in {days} days; check the clock, or renew it"
+                "the certificate is not valid before {}; wait, or check the clocks",
+                Date(*start)
             ),
-            Cause::FirstVersion => {
-                write!(
-                    f,
-                    "a certificate has version 1; make it with extensions, for instance with \
-                     openssl x509 -req -extfile"
-                )
-            }
+            Cause::RevocationList(text) => f.write_str(text),
             Cause::OtherKey => write!(
                 f,
                 "the private key does not belong to the first certificate; put the key's own \
                  certificate first"
             ),
             Cause::Refused(text) => {
-                write!(
-                    f,
-                    "the key or certificate is not supported ({text}); use RSA from 2048 bits, \
-                     P-256, P-384, P-521 or Ed25519"
-                )
+                write!(f, "the key or certificate is not supported ({text}); {KEYS}")
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Reads stores from files, and notices when those change.
 
+use crate::context::Reload;
 use crate::error::{Cause, OptionError};
-use crate::options::{Options, StoreFile};
+use crate::options::StoreFile;
 use oxkeeper_keystore::{Contents, KeyEntry};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,8 @@ struct Mark {
     device: u64,
     inode: u64,
     modified: (i64, i64),
+    /// Differs even after a copy that preserves the time of modification.
+    changed: (i64, i64),
     length: u64,
 }
 
@@ -26,27 +29,66 @@ impl Mark {
             device: data.dev(),
             inode: data.ino(),
             modified: (data.mtime(), data.mtime_nsec()),
+            changed: (data.ctime(), data.ctime_nsec()),
             length: data.len(),
         })
     }
 }
 
-/// The files behind some options, as they were at one time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Marks(Vec<Option<Mark>>);
+/// The last usable content of some files.
+pub(crate) struct Followed<T> {
+    files: Vec<PathBuf>,
+    marks: Vec<Option<Mark>>,
+    pub value: T,
+    /// Why the present content of the files is not in use.
+    pub problem: Option<OptionError>,
+}
 
-impl Marks {
-    pub fn of(options: &Options) -> Self {
-        let stores = [&options.key_store, &options.trust_store];
-        let files = stores
-            .into_iter()
-            .flatten()
-            .flat_map(|store| [Some(&store.path), store.password_file.as_ref()]);
-        Self(files.flatten().map(|path| Mark::of(path)).collect())
+impl<T> Followed<T> {
+    pub fn open(
+        files: Vec<PathBuf>,
+        read: impl FnOnce() -> Result<T, OptionError>,
+    ) -> Result<Self, OptionError> {
+        // Record the state of the files before reading them, so that a change during the read is
+        // noticed next time.
+        let marks = files.iter().map(|path| Mark::of(path)).collect();
+        Ok(Self { files, marks, value: read()?, problem: None })
+    }
+
+    /// Reads the files again if they have changed. `read` gets the value in use.
+    ///
+    /// Files that could not be used are read again even if they have not changed, since the cause
+    /// may lie elsewhere: in the clock, in a lack of descriptors, or in another file.
+    pub fn refresh(&mut self, read: impl FnOnce(&T) -> Result<T, OptionError>) -> Reload {
+        let marks: Vec<_> = self.files.iter().map(|path| Mark::of(path)).collect();
+        let has_changed = marks != self.marks;
+        if !has_changed && self.problem.is_none() {
+            return Reload::Unchanged;
+        }
+        self.marks = marks;
+        match read(&self.value) {
+            Ok(value) => {
+                (self.value, self.problem) = (value, None);
+                Reload::Done
+            }
+            Err(error) => {
+                let before = self.problem.replace(error.clone()).map(|known| known.to_string());
+                if has_changed || before != Some(error.to_string()) {
+                    Reload::Failed(error)
+                } else {
+                    Reload::Unchanged
+                }
+            }
+        }
     }
 }
 
 impl StoreFile {
+    /// All files that [`Self::read_keys`] reads.
+    pub fn files(&self) -> Vec<PathBuf> {
+        [&self.path].into_iter().chain(&self.password_file).chain(&self.key_file).cloned().collect()
+    }
+
     pub fn error(&self, cause: Cause) -> OptionError {
         OptionError { option: self.option.clone(), file: Some(self.path.clone()), cause }
     }
@@ -78,6 +120,14 @@ impl StoreFile {
     /// `remarks`.
     pub fn read_keys(&self, remarks: &mut Vec<String>) -> Result<Vec<KeyEntry>, OptionError> {
         let mut contents = self.read()?;
+        if let Some(path) = &self.key_file {
+            let chain = contents.trusted;
+            let option = self.option.replace(".location", ".keyLocation");
+            let key_file = Self { option, path: path.clone(), kind: None, ..self.clone() };
+            contents = key_file.read()?;
+            contents.keys.truncate(1);
+            contents.keys.first_mut().ok_or_else(|| key_file.error(Cause::NoKey))?.chain = chain;
+        }
         if contents.has_needless_password {
             remarks.push(
                 self.remark("the private key is not encrypted, and its password is not used"),

@@ -5,28 +5,36 @@
 //! a [`Session`], a state machine over byte buffers. Sockets, threads and time limits are the
 //! caller's. The example `echo` shows all of it. After the handshake [`Session::into_records`]
 //! gives the protection of an `oxkeeper_net::Stream`, which is faster.
+//! `docs/internals/tls.md` describes the design for auditors.
 
 #![forbid(unsafe_code)]
 
-mod algorithms;
+mod configurations;
 mod context;
 mod detect;
 mod error;
 mod files;
+mod groups;
+mod lifetime;
 mod options;
 mod own;
 mod random;
 mod records;
+mod refusal;
+mod revocation;
+mod schemes;
 mod session;
-mod signing;
 mod suites;
+mod trust;
 mod verify;
 
 pub use context::{Context, Misfit, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
+pub use lifetime::{Date, Lifetime, Part};
 pub use options::{ClientAuth, Family, Options};
 pub use oxkeeper_keystore::Certificate;
 pub use random::random;
 pub use records::Records;
+pub use revocation::decode_revocation_lists;
 pub use session::{Established, Phase, PortMode, Session, SessionError};

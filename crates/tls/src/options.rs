@@ -60,6 +60,8 @@ pub(crate) struct StoreFile {
     pub password: Secret,
     /// Wins over the password, which is in this file.
     pub password_file: Option<PathBuf>,
+    /// The file of the private key, if `path` has only the certificates.
+    pub key_file: Option<PathBuf>,
 }
 
 /// Values of one family of options, checked as far as that is possible without their files.
@@ -68,6 +70,7 @@ pub struct Options {
     pub(crate) family: Family,
     pub(crate) key_store: Option<StoreFile>,
     pub(crate) trust_store: Option<StoreFile>,
+    pub(crate) revocation_lists: Option<PathBuf>,
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) suites: Vec<SupportedCipherSuite>,
     pub(crate) client_auth: ClientAuth,
@@ -123,6 +126,7 @@ impl Texts<'_> {
             path: path.into(),
             password: Secret(self.get(&format!("{name}.password")).unwrap_or_default()),
             password_file: self.get(&format!("{name}.passwordPath")).map(PathBuf::from),
+            key_file: self.get(&format!("{name}.keyLocation")).map(PathBuf::from),
         }))
     }
 
@@ -212,8 +216,8 @@ impl Options {
         for (name, remedy) in [
             (
                 "crl",
-                "revocation lists are not supported; remove the option, and issue certificates \
-                 with a short life",
+                "revocation lists are not fetched from the addresses in certificates; remove the \
+                 option, and name a file with revocationList.location",
             ),
             (
                 "ocsp",
@@ -229,6 +233,9 @@ impl Options {
             let remedy = "Java classes cannot be loaded; remove the option, and name the stores \
                           with keyStore.location and trustStore.location";
             return Err(texts.error("context.supplier.class", Cause::Unsupported(remedy)));
+        }
+        if texts.get("keyStore.keyLocation").is_some() && texts.get("keyStore.location").is_none() {
+            return Err(texts.error("keyStore.location", Cause::Missing));
         }
         let mut remarks = Vec::new();
         if texts.is_true("allowReverseDnsLookup", false)? {
@@ -257,6 +264,7 @@ impl Options {
             family,
             key_store: texts.store("keyStore")?,
             trust_store: texts.store("trustStore")?,
+            revocation_lists: texts.get("revocationList.location").map(PathBuf::from),
             suites: texts.suites(&versions, &mut remarks)?,
             versions,
             client_auth,
@@ -302,6 +310,11 @@ impl Options {
     /// one.
     pub fn detection_ms(&self) -> u64 {
         self.detection_ms
+    }
+
+    /// Returns an error of the option with this name, which is given without the prefix.
+    pub(crate) fn error(&self, name: &str, cause: Cause) -> OptionError {
+        OptionError { option: format!("{}{name}", self.family.prefix()), file: None, cause }
     }
 
     /// What is left out or without effect, one line each.

@@ -1,11 +1,16 @@
-//! Which key of a store is shown. Java chooses for each connection; here the choice is made when it
-//! can change.
+//! Which key of a store is presented. Java chooses for each connection; here the choice is made at
+//! each look at the files.
 
+use crate::context::Side;
 use crate::error::{Cause, OptionError};
-use crate::options::StoreFile;
-use oxkeeper_keystore::{Certificate, KeyEntry, Usage};
-use rustls::crypto::KeyProvider;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use crate::options::{Options, StoreFile};
+use crate::refusal::is_supported_signature;
+use crate::schemes::{self, OwnKey};
+use oxkeeper_keystore::{Certificate, KeyEntry, Usage, algorithm_name};
+use oxkeeper_x509::{self as x509, KeyKind, PrivateKey};
+use rustls::sign::{CertifiedKey, SigningKey};
+use rustls::{SignatureAlgorithm, SupportedCipherSuite};
+use std::sync::Arc;
 
 /// What a certificate is needed for: as `extendedKeyUsage` names it, and whether one may be used
 /// for it.
@@ -14,100 +19,186 @@ pub(crate) type Purpose = (&'static str, fn(Usage) -> bool);
 pub(crate) const OF_SERVER: Purpose = ("serverAuth", |usage| usage.servers);
 pub(crate) const OF_CLIENT: Purpose = ("clientAuth", |usage| usage.clients);
 
-/// The keys of a store that have certificates: one at least.
-pub(crate) struct Keys<'a> {
-    pub store: &'a StoreFile,
-    entries: Vec<KeyEntry>,
-    /// Seconds since 1970.
-    now: i64,
+/// The indices of the keys that are presented to clients and to servers.
+pub(crate) type Choice = [Option<usize>; 2];
+
+/// The usable keys of a store: one at least.
+pub(crate) struct Keys {
+    store: StoreFile,
+    entries: Vec<Entry>,
+    remarks: Vec<String>,
 }
 
-impl<'a> Keys<'a> {
-    pub fn read(
-        store: &'a StoreFile,
-        now: i64,
-        remarks: &mut Vec<String>,
-    ) -> Result<Self, OptionError> {
-        let entries = store.read_keys(remarks)?;
+struct Entry {
+    alias: String,
+    chain: Vec<Certificate>,
+    key: Arc<OwnKey>,
+}
+
+impl Keys {
+    /// Returns `None` if the options name no key store.
+    pub fn read(options: &Options, side: Side, now: i64) -> Result<Option<Self>, OptionError> {
+        let Some(store) = options.key_store.clone() else { return Ok(None) };
+        let (mut entries, mut remarks, mut first_error) = (Vec::new(), Vec::new(), None);
+        for entry in store.read_keys(&mut remarks)? {
+            match load(&entry) {
+                Ok(key) => entries.push(Entry { alias: entry.alias, chain: entry.chain, key }),
+                Err(cause) => {
+                    let error = store.error(cause);
+                    remarks.push(format!("{error}. The key {:?} is left out", entry.alias));
+                    first_error.get_or_insert(error);
+                }
+            }
+        }
         if entries.is_empty() {
-            Err(store.error(Cause::NoKey))
-        } else {
-            Ok(Self { store, entries, now })
+            return Err(first_error.unwrap_or_else(|| store.error(Cause::NoKey)));
         }
+        let keys = Self { store, entries, remarks };
+        if let [Some(index), _] = keys.choose(side, now) {
+            check_suites(options, &keys.entries[index].key)?;
+        }
+        Ok(Some(keys))
     }
 
-    /// The first key that suits best, as in Java: the purpose of its certificate counts more than
-    /// the dates.
-    ///
-    /// # Errors
-    /// Not even this one can be used today.
-    pub fn choose(
-        &self,
-        provider: &dyn KeyProvider,
-        (purpose, suits): Purpose,
-        remarks: &mut Vec<String>,
-    ) -> Result<&KeyEntry, OptionError> {
-        let faults = |entry: &KeyEntry| {
-            let leaf = &entry.chain[0];
-            let is_unknown =
-                self.entries.len() > 1 && provider.load_private_key(for_rustls(entry)).is_err();
-            (
-                is_unknown,
-                !(suits(leaf.usage()) && leaf.usage().signatures),
-                problem(leaf, self.now).is_some(),
-            )
-        };
-        let chosen = self.entries.iter().min_by_key(|entry| faults(entry)).expect("one at least");
-        if let Some(cause) = problem(&chosen.chain[0], self.now) {
-            return Err(self.store.error(cause));
-        }
-        let first = &self.entries[0];
-        if first != chosen {
-            let reason = match faults(first) {
-                (true, ..) => "is of a kind that is not supported",
-                (_, true, _) => "has a certificate for another purpose",
-                _ => "has a certificate that is not valid today",
+    /// Chooses the first key that suits best, as in Java: the purpose of its certificate counts
+    /// more than the dates. If none is valid, it is the next to begin or else the last to end.
+    pub fn choose(&self, side: Side, now: i64) -> Choice {
+        [(Side::Client, OF_SERVER), (Side::Server, OF_CLIENT)].map(|(other, purpose)| {
+            let rank = |index: &usize| {
+                let entry = &self.entries[*index];
+                let dates = match entry.lapse(now) {
+                    None => (0, 0),
+                    Some(Cause::NotYetValid(start)) => (1, start),
+                    Some(_) => (2, -entry.chain[0].not_after()),
+                };
+                (!entry.suits(purpose), dates)
             };
-            remarks.push(self.store.remark(&format!(
-                "the key {:?} is used, since {:?} {reason}",
-                chosen.alias, first.alias
-            )));
-        }
-        if faults(chosen).1 {
-            remarks.push(self.store.remark(&format!(
-                "the certificate of {:?} is for another purpose, and the other side may refuse \
-                 it; issue it again with extendedKeyUsage={purpose} and \
-                 keyUsage=digitalSignature, or without these extensions",
-                chosen.chain[0].subject()
-            )));
-        }
-        Ok(chosen)
+            (0..self.entries.len()).min_by_key(rank).filter(|_| side != other)
+        })
     }
 
-    /// When another key may be the right one, in seconds since 1970.
-    pub fn next_choice(&self) -> Option<i64> {
-        let leaves =
-            self.entries.iter().map(|entry| &entry.chain[0]).filter(|_| self.entries.len() > 1);
-        leaves
-            .flat_map(|leaf| [leaf.not_before(), leaf.not_after() + 1])
-            .filter(|&time| time > self.now)
-            .min()
+    /// Says why peers refuse the chosen certificates at this time.
+    pub fn lapse(&self, side: Side, now: i64) -> Option<OptionError> {
+        let mut chosen = self.choose(side, now).into_iter().flatten();
+        chosen.find_map(|index| self.entries[index].lapse(now)).map(|cause| self.store.error(cause))
+    }
+
+    pub fn certified(&self, index: usize) -> CertifiedKey {
+        let Entry { chain, key, .. } = &self.entries[index];
+        let chain = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
+        CertifiedKey::new(chain, key.clone())
+    }
+
+    pub fn chains(&self, choice: Choice) -> Vec<Vec<Certificate>> {
+        let mut chains: Vec<_> =
+            choice.into_iter().flatten().map(|index| self.entries[index].chain.clone()).collect();
+        chains.dedup();
+        chains
+    }
+
+    /// What is odd about the store and the chosen keys, as lines for the log.
+    pub fn remarks(&self, side: Side, now: i64) -> Vec<String> {
+        let mut texts = Vec::new();
+        for (index, purpose) in self.choose(side, now).into_iter().zip([OF_SERVER, OF_CLIENT]) {
+            let Some(index) = index else { continue };
+            let (first, chosen) = (&self.entries[0], &self.entries[index]);
+            if index > 0 {
+                let reason = if first.suits(purpose) {
+                    "that is not valid today"
+                } else {
+                    "for another purpose"
+                };
+                texts.push(format!(
+                    "the key {:?} is used, since {:?} has a certificate {reason}",
+                    chosen.alias, first.alias
+                ));
+            }
+            if !chosen.suits(purpose) {
+                texts.push(format!(
+                    "the certificate of {:?} is for another purpose, and the other side may \
+                     refuse it; issue it again with extendedKeyUsage={} and \
+                     keyUsage=digitalSignature, or without these extensions",
+                    chosen.chain[0].subject(),
+                    purpose.0
+                ));
+            }
+            texts.extend(chosen.weaknesses());
+        }
+        let mut remarks = self.remarks.clone();
+        for remark in texts.iter().map(|text| self.store.remark(text)) {
+            if !remarks.contains(&remark) {
+                remarks.push(remark);
+            }
+        }
+        remarks.extend(self.lapse(side, now).map(|error| error.to_string()));
+        remarks
     }
 }
 
-pub(crate) fn for_rustls(entry: &KeyEntry) -> PrivateKeyDer<'static> {
-    PrivatePkcs8KeyDer::from(entry.key.pkcs8().to_vec()).into()
+impl Entry {
+    fn suits(&self, (_, suits): Purpose) -> bool {
+        let usage = self.chain[0].usage();
+        suits(usage) && usage.signatures
+    }
+
+    /// An issuer that has ended does not count, since peers may know its successor.
+    fn lapse(&self, now: i64) -> Option<Cause> {
+        let start = self.chain.iter().map(Certificate::not_before).max()?;
+        match self.chain[0].not_after() {
+            end if end < now => Some(Cause::Expired(end)),
+            _ => (start > now).then_some(Cause::NotYetValid(start)),
+        }
+    }
+
+    fn weaknesses(&self) -> impl Iterator<Item = String> {
+        let key = self.key.public();
+        let is_short = matches!(key.kind(), KeyKind::Rsa | KeyKind::RsaPss) && key.bits() < 2048;
+        let short = is_short.then(|| {
+            format!(
+                "the RSA key has only {} bits, which many peers refuse; make one with 2048 or more",
+                key.bits()
+            )
+        });
+        // Nobody checks the signature of a root.
+        let unchecked =
+            self.chain.iter().filter(|one| !one.is_issued_by(one) && !is_supported_signature(one));
+        short.into_iter().chain(unchecked.map(|one| {
+            let (subject, name) = (one.subject(), algorithm_name(one.signature_algorithm()));
+            format!(
+                "the certificate of {subject:?} is signed with {name}, which Oxkeeper's servers \
+                 and tools refuse; issue it again with SHA-256"
+            )
+        }))
+    }
 }
 
-/// Why every peer would refuse the certificate.
-fn problem(leaf: &Certificate, now: i64) -> Option<Cause> {
-    const DAY: i64 = 86_400;
-    match leaf {
-        _ if leaf.not_after() < now => Some(Cause::Expired((now - leaf.not_after()) / DAY)),
-        _ if leaf.not_before() > now => {
-            Some(Cause::NotYetValid((leaf.not_before() - now) / DAY + 1))
-        }
-        _ if leaf.version() < 3 => Some(Cause::FirstVersion),
-        _ => None,
+fn load(entry: &KeyEntry) -> Result<Arc<OwnKey>, Cause> {
+    let leaf = &entry.chain[0];
+    let refused = || Cause::Refused(algorithm_name(leaf.key_algorithm()));
+    let public = x509::Certificate::from_der(leaf.der()).and_then(|leaf| leaf.key());
+    let public = public.filter(schemes::is_supported).ok_or_else(refused)?;
+    let key = PrivateKey::from_pkcs8(entry.key.pkcs8()).filter(|key| *key.public() == public);
+    OwnKey::new(key.ok_or(Cause::OtherKey)?).map(Arc::new).ok_or_else(refused)
+}
+
+/// Suites of TLS 1.2 are for RSA or for elliptic curves. A server whose key fits none of them would
+/// serve nobody.
+fn check_suites(options: &Options, key: &OwnKey) -> Result<(), OptionError> {
+    let fits = |suite: &SupportedCipherSuite| match suite {
+        SupportedCipherSuite::Tls12(suite) => key.choose_scheme(suite.sign).is_some(),
+        SupportedCipherSuite::Tls13(_) => true,
+    };
+    if options.suites.iter().any(|suite| options.versions.contains(&suite.version()) && fits(suite))
+    {
+        return Ok(());
     }
+    if key.public().kind() == KeyKind::RsaPss {
+        let remedy = "a key of the type RSA-PSS needs TLSv1.3; enable it, or use another key";
+        return Err(options.error("enabledProtocols", Cause::Unsupported(remedy)));
+    }
+    let (own, other, example) = match key.algorithm() {
+        SignatureAlgorithm::RSA => ("RSA", "ECDSA", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"),
+        _ => ("an elliptic curve", "RSA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
+    };
+    Err(options.error("ciphersuites", Cause::OtherSuites { own, other, example }))
 }

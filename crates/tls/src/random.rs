@@ -7,8 +7,6 @@
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    #[allow(deprecated, reason = "the same provider as for connections")]
-    let provider = rustls::crypto::ring::default_provider();
-    provider.secure_random.fill(&mut bytes).expect("the system has random numbers");
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system has random numbers");
     bytes
 }

@@ -3,6 +3,7 @@
 //!
 //! The library has made the keys and makes new ones; its ciphers do the work. Left to the library
 //! as a whole, each record would be copied twice, and an idle connection would be larger.
+//! `docs/internals/tls.md` has the figures and the rules that this file keeps.
 
 use crate::session::SessionError;
 use oxkeeper_net::{Opened, Protection};
@@ -114,9 +115,20 @@ impl Records {
     pub(crate) fn new(secrets: ExtractedSecrets, keys: Keys) -> Self {
         let suite = keys.suite();
         let ((received, rx), (sent, tx)) = (secrets.rx, secrets.tx);
+        let mut encrypter = encrypter(suite, tx);
+        if sent > 0 {
+            // AWS-LC refuses nonces that do not increase, and works out a record's number by
+            // assuming that the first nonce it sees is that of record 0. rustls has already sent
+            // that record, so this cipher would fail at some later one. An empty record 0 sets it
+            // right. Its nonce has been used, so it must never be sent. If this fails, so does a
+            // later record, which ends the connection.
+            let (typ, version) = (ContentType::ApplicationData, ProtocolVersion::TLSv1_2);
+            let payload = OutboundChunks::new_empty();
+            let _ = encrypter.encrypt(OutboundPlainMessage { typ, version, payload }, 0);
+        }
         Self {
             decrypter: decrypter(suite, rx),
-            encrypter: encrypter(suite, tx),
+            encrypter,
             keys,
             received,
             sent,

@@ -1,24 +1,28 @@
 //! One connection's TLS over byte buffers: bytes that were received go in, plaintext and bytes to
 //! send come out.
 
-use crate::context::{Misfits, now};
+use crate::context::Misfits;
 use crate::detect::{FirstBytes, first_bytes};
-use crate::error::KEYS;
+use crate::lifetime::{Date, now};
 use crate::records::{Keys, Records};
-use oxkeeper_keystore::{Certificate, algorithm_name};
+use crate::trust::Trust;
+use oxkeeper_keystore::Certificate;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{
     ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic,
 };
-use rustls::{CertificateError, ClientConfig, CommonState, ServerConfig};
+use rustls::{CertificateError, ClientConfig, CommonState, PeerIncompatible, ServerConfig};
 use std::fmt;
 use std::sync::{Arc, PoisonError};
 
 /// An incomplete record and the parts of a handshake message before it are shorter than this,
 /// however they are cut.
 const LONGEST_WAITING: usize = 96 * 1024;
+
+/// The longest beginning of a client's first message that is kept for a [`SecondTry`].
+const LONGEST_HELLO: usize = 32 * 1024;
 
 /// What a port takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,46 +85,27 @@ impl fmt::Display for SessionError {
             Self::Protocol(InvalidCertificate(CertificateError::UnknownIssuer)) => f.write_str(
                 "the trust store has no authority that has signed the peer's certificate",
             ),
-            Self::Protocol(InvalidCertificate(CertificateError::Other(error)))
-                if format!("{error:?}").contains("UnsupportedCertVersion") =>
-            {
-                f.write_str(
-                    "the peer's certificate has version 1; make it with extensions, for instance \
-                     with openssl x509 -req -extfile",
-                )
-            }
-            Self::Protocol(InvalidCertificate(
-                CertificateError::UnsupportedSignatureAlgorithmContext {
-                    signature_algorithm_id,
-                    ..
-                },
-            )) => {
-                let name = algorithm_name(signature_algorithm_id);
-                write!(
-                    f,
-                    "a certificate of the peer is signed with {name}, which is not supported; \
-                     issue it again with SHA-256"
-                )
-            }
-            Self::Protocol(InvalidCertificate(
-                CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
-                    public_key_algorithm_id,
-                    ..
-                },
-            )) => {
-                let name = algorithm_name(public_key_algorithm_id);
-                write!(
-                    f,
-                    "a certificate of the peer is signed by a key of {name}, which is not \
-                     supported; {KEYS}"
-                )
-            }
-            Self::Protocol(InvalidCertificate(
-                CertificateError::ExpiredContext { .. }
-                | CertificateError::NotValidYetContext { .. },
-            )) => f.write_str(
-                "the peer's certificate, or one of its issuers', is not valid today; renew it or \
-                 check the clock",
+            Self::Protocol(InvalidCertificate(CertificateError::Revoked)) => f.write_str(
+                "the peer's certificate, or one of its issuers', has been revoked; give it a new \
+                 key and certificate",
+            ),
+            Self::Protocol(InvalidCertificate(CertificateError::ExpiredContext {
+                not_after,
+                ..
+            })) => write!(
+                f,
+                "the peer's certificate, or one of its issuers', is not valid today: it ended on \
+                 {}; renew it or check the clock",
+                Date(not_after.as_secs().cast_signed())
+            ),
+            Self::Protocol(InvalidCertificate(CertificateError::NotValidYetContext {
+                not_before,
+                ..
+            })) => write!(
+                f,
+                "the peer's certificate, or one of its issuers', is not valid today: it begins on \
+                 {}; check the clocks",
+                Date(not_before.as_secs().cast_signed())
             ),
             Self::Protocol(InvalidCertificate(CertificateError::Other(error))) => {
                 write!(f, "{error}")
@@ -150,12 +135,28 @@ enum Machine {
 }
 
 impl Machine {
+    fn server(config: Arc<ServerConfig>) -> Self {
+        let server = UnbufferedServerConnection::new(config);
+        Self::Server(server.expect("a configuration without limits on sizes"))
+    }
+
     fn common(&self) -> &CommonState {
         match self {
             Self::Server(server) => server,
             Self::Client(client) => client,
         }
     }
+}
+
+/// What a server needs to answer a client's first message once more, with further curves.
+///
+/// rustls prefers P-384 and P-521 whenever both sides have them. Nearly all clients list these
+/// curves and send a key for X25519 only, so each would pay for a second round trip and a slower
+/// curve. The first configuration therefore lacks them.
+struct SecondTry {
+    config: Arc<ServerConfig>,
+    /// A copy of the client's bytes, which rustls changes.
+    received: Vec<u8>,
 }
 
 /// The state of a session after its handshake.
@@ -181,18 +182,23 @@ pub struct Session {
     names: Option<Vec<String>>,
     /// Set if a certificate without these names is noted there instead of being refused.
     misfits: Option<Arc<Misfits>>,
+    /// Set until a server has answered the client's first message.
+    second_try: Option<SecondTry>,
+    /// Set on a server, for the certificates of resumed sessions.
+    trust: Option<Arc<Trust>>,
 }
 
 impl Session {
     pub(crate) fn accept(
-        config: Arc<ServerConfig>,
+        [usual, with_all_curves]: [Arc<ServerConfig>; 2],
+        trust: Option<Arc<Trust>>,
         mode: PortMode,
         names: Option<Vec<String>>,
     ) -> Self {
-        let server = UnbufferedServerConnection::new(config)
-            .expect("a configuration without limits on sizes");
         Self {
-            machine: Box::new(Machine::Server(server)),
+            machine: Box::new(Machine::server(usual)),
+            second_try: Some(SecondTry { config: with_all_curves, received: Vec::new() }),
+            trust,
             phase: Phase::Detecting,
             mode,
             waiting: Vec::new(),
@@ -210,6 +216,8 @@ impl Session {
             .expect("a configuration without limits on sizes");
         Self {
             machine: Box::new(Machine::Client(client)),
+            second_try: None,
+            trust: None,
             phase: Phase::Handshake,
             mode: PortMode::Tls,
             waiting: Vec::new(),
@@ -303,7 +311,7 @@ impl Session {
 
     /// Bytes that the session holds because more have to come. A peer decides how many.
     pub fn waiting_bytes(&self) -> usize {
-        self.waiting.capacity()
+        self.waiting.capacity() + self.second_try.as_ref().map_or(0, |it| it.received.capacity())
     }
 
     /// Tells the peer that nothing more will be sent.
@@ -330,13 +338,45 @@ impl Session {
                     FirstBytes::Plain => self.become_plain(plain)?,
                     FirstBytes::Tls => {
                         self.phase = Phase::Handshake;
-                        self.decrypt(&mut [], plain, unsent)?;
+                        let mut received = std::mem::take(&mut self.waiting);
+                        self.greet(&mut received, plain, unsent)?;
                     }
                 }
             }
-            Phase::Handshake | Phase::Open => self.decrypt(received, plain, unsent)?,
+            Phase::Handshake => self.greet(received, plain, unsent)?,
+            Phase::Open => self.decrypt(received, plain, unsent)?,
         }
         Ok(self.phase)
+    }
+
+    /// Goes on with the handshake, and makes the [`SecondTry`] if the client needs it.
+    fn greet(
+        &mut self,
+        received: &mut [u8],
+        plain: &mut Vec<u8>,
+        unsent: &mut Vec<u8>,
+    ) -> Result<(), SessionError> {
+        let Some(mut second) = self.second_try.take() else {
+            return self.decrypt(received, plain, unsent);
+        };
+        second.received.reserve_exact(received.len());
+        second.received.extend_from_slice(received);
+        let before = unsent.len();
+        match self.decrypt(received, plain, unsent) {
+            Err(SessionError::Protocol(rustls::Error::PeerIncompatible(
+                PeerIncompatible::NoKxGroupsInCommon,
+            ))) => {
+                unsent.truncate(before);
+                *self.machine = Machine::server(second.config);
+                self.waiting = Vec::new();
+                self.decrypt(&mut second.received, plain, unsent)
+            }
+            result => {
+                let is_needed = unsent.len() == before && second.received.len() <= LONGEST_HELLO;
+                self.second_try = is_needed.then_some(second);
+                result
+            }
+        }
     }
 
     fn become_plain(&mut self, plain: &mut Vec<u8>) -> Result<(), SessionError> {
@@ -382,11 +422,12 @@ impl Session {
         Ok(())
     }
 
-    /// Checks what rustls does not: host names, and the dates of certificates in resumed sessions
-    /// and trust stores.
+    /// Checks what rustls does not: host names, and the dates of a resumed session's certificate.
     fn check_peer(&self) -> Result<(), SessionError> {
         let Some(peer) = self.shown() else { return Ok(()) };
-        if !(peer.not_before()..=peer.not_after()).contains(&now()) {
+        if !(peer.not_before()..=peer.not_after()).contains(&now())
+            && self.trust.as_ref().is_some_and(|trust| !trust.has(&peer))
+        {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
         let Some(names) = &self.names else { return Ok(()) };

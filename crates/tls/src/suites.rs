@@ -1,7 +1,7 @@
 //! Cipher suites by Java's names.
 
 use rustls::SupportedCipherSuite;
-use rustls::crypto::ring::cipher_suite as suite;
+use rustls::crypto::aws_lc_rs::cipher_suite as suite;
 
 /// The supported suites. The client's preference decides among those that both sides have.
 const SUITES: [(&str, SupportedCipherSuite); 9] = [

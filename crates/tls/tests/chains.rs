@@ -3,6 +3,7 @@
 
 mod common;
 
+use common::issued::{Files, Issued};
 use common::{STORES, context, options, stores, talk, with_first_certificate};
 use oxkeeper_tls::{Context, Family, Phase, PortMode, Side};
 
@@ -37,7 +38,9 @@ fn meet(name: &str, authority: &str) -> [Result<(), String>; 2] {
 }
 
 /// How certificates are signed.
-const SIGNED: [&str; 19] = [
+const SIGNED: [&str; 21] = [
+    "sha1",
+    "sha224",
     "p256-sha256",
     "p256-sha384",
     "p256-sha512",
@@ -72,7 +75,7 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
         let own = with_first_certificate(&chain(name), |bytes| *bytes.last_mut().unwrap() ^= 1);
         for result in meet(own.path(), name) {
             assert!(
-                result.as_ref().is_err_and(|error| error.contains("BadSignature")),
+                result.as_ref().is_err_and(|error| error.contains("signature does not fit")),
                 "{name}: {result:?}"
             );
         }
@@ -81,43 +84,19 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
 
 #[test]
 fn what_is_not_supported_is_named_with_a_remedy() {
-    for (name, own, expected) in [
-        (
-            "sha1",
-            "signed with RSA and SHA-1, which",
-            "a certificate of the peer is signed with RSA and SHA-1, which is not supported; \
-             issue it again",
-        ),
-        (
-            "sha224",
-            "signed with ECDSA and SHA-224, which",
-            "a certificate of the peer is signed with ECDSA and SHA-224, which",
-        ),
-        (
-            "ed448",
-            "signed with Ed448, which",
-            "the trusted certificates have keys of kinds that are not supported (Ed448); use RSA",
-        ),
-    ] {
-        for result in meet(name, name) {
-            assert!(
-                result.as_ref().is_err_and(|error| error.contains(expected)),
-                "{name}: {result:?}"
-            );
-        }
+    let expected =
+        "the trusted certificates have keys of kinds that are not supported (Ed448); use";
+    for result in meet("ed448", "ed448") {
+        assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{result:?}");
+    }
+    for (name, expected) in
+        [("ed448", "signed with Ed448, which"), ("own-rsa1024", "only 1024 bits")]
+    {
         let own_chain = [("ssl.keyStore.location", &*chain(name)), ("ssl.clientAuth", "none")];
         let remarks = context(Family::Client, Side::Server, &own_chain).remarks();
-        assert!(
-            remarks.len() == 1 && remarks[0].contains(own) && remarks[0].contains("issue it again"),
-            "{remarks:?}"
-        );
+        assert!(remarks.len() == 1 && remarks[0].contains(expected), "{remarks:?}");
     }
-    let short = meet("own-rsa1024", "own-rsa1024");
-    assert!(short.iter().all(|result| {
-        result
-            .as_ref()
-            .is_err_and(|error| error.contains("not supported (RSA); use RSA from 2048 bits"))
-    }));
+    assert_eq!(meet("own-rsa1024", "own-rsa1024"), [Ok(()), Ok(())]);
     // One that can be used makes the others a mere remark.
     let read = |name: &str| std::fs::read_to_string(format!("{STORES}{name}")).unwrap();
     let both = common::PemFile::new(&(read("chains/ed448-ca.pem") + &read("ca.pem")));
@@ -230,5 +209,66 @@ fn the_best_key_of_a_store_is_shown() {
             (dialled.peer().unwrap().subject(), accepted.peer().unwrap().subject()),
             (of_server.to_owned(), of_client.to_owned())
         );
+    }
+}
+
+/// A certificate is public, so presenting it proves nothing without its key.
+#[test]
+fn a_peer_must_hold_the_key_of_its_certificate() {
+    let root = Issued::authority("root", None);
+    let (own, other) = (root.issue("own"), root.issue("other"));
+    let files = Files::new();
+    files.write("trust", &root.pem());
+    files.write("key", &own.store());
+    let server = files.open(Side::Server, &[]);
+    for version in [&rustls::version::TLS13, &rustls::version::TLS12] {
+        for (key, is_served) in [(&own, true), (&other, false)] {
+            let client = own.client(key, &root, version, None);
+            let result = common::issued::connect(&server, &client);
+            assert_eq!(result.is_ok(), is_served, "{result:?}");
+            assert!(result.err().is_none_or(|error| error.contains("BadSignature")));
+        }
+    }
+}
+
+/// The client sends a key for its first curve only.
+#[test]
+fn a_client_needs_no_second_round_for_its_curve() {
+    use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
+    let root = Issued::authority("root", None);
+    let (own, files) = (root.issue("own"), Files::new());
+    files.write("trust", &root.pem());
+    files.write("key", &own.store());
+    let server = files.open(Side::Server, &[]);
+    for version in [&rustls::version::TLS13, &rustls::version::TLS12] {
+        for groups in [vec![X25519, SECP384R1], vec![SECP256R1, SECP384R1], vec![SECP384R1]] {
+            let client = own.client(&own, &root, version, Some(groups.clone()));
+            let done = common::issued::connect(&server, &client).unwrap();
+            assert_eq!(done.handshake_kind(), Some(rustls::HandshakeKind::Full));
+            assert_eq!(done.negotiated_key_exchange_group().unwrap().name(), groups[0].name());
+        }
+    }
+}
+
+#[test]
+fn certificates_may_have_the_name_of_their_issuer() {
+    let root = Issued::authority("same", None);
+    let (middle, stranger) =
+        (Issued::authority("same", Some(&root)), Issued::authority("same", None));
+    // The search among these must end, although they can be put in any order.
+    let many: String = (0..15).map(|_| Issued::authority("same", Some(&stranger)).pem()).collect();
+    let files = Files::new();
+    files.write("trust", &root.pem());
+    for (store, is_served) in [
+        (root.issue("same").store(), true),
+        (middle.issue("same").store() + &middle.pem(), true),
+        (middle.issue("same").store(), false),
+        (stranger.store(), false),
+        (stranger.issue("same").store() + &stranger.pem(), false),
+        (stranger.issue("same").store() + &many, false),
+    ] {
+        files.write("key", &store);
+        let both = files.open(Side::Both, &[]);
+        assert_eq!(common::meet(&both, &both).is_ok(), is_served, "{store}");
     }
 }

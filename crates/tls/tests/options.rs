@@ -25,7 +25,7 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
         (&[key, ("ssl.clientAuth", "want")], "ssl.trustStore.location: the option is not set"),
         (
             &[key, trust, ("ssl.crl", "true")],
-            "ssl.crl: revocation lists are not supported; remove the option",
+            "ssl.crl: revocation lists are not fetched from the addresses in certificates; remove",
         ),
         (&[key, trust, ("ssl.ocsp", "TRUE")], "ssl.ocsp: OCSP is not supported; remove the option"),
         (
@@ -155,18 +155,48 @@ fn certificates_and_keys_are_checked_at_the_start() {
     let directory = tempfile::tempdir().unwrap();
     let mixed = directory.path().join("mixed.pem");
     fs::write(&mixed, text("client.crt") + &text("server.key")).unwrap();
-    for (store, expected) in [
-        ("first-version.pem", "a certificate has version 1; make it with extensions"),
-        ("expired.p12", "days ago; renew it"),
-        ("future.p12", "days; check the clock, or renew it"),
-        (mixed.to_str().unwrap(), "the private key does not belong to the first certificate"),
-    ] {
+    let with = |store: &str| {
+        let key = [("ssl.keyStore.location", store), ("ssl.keyStore.password", "changeit")];
+        open(&[key[0], key[1], ("ssl.clientAuth", "none")], Side::Server)
+    };
+    let error = with(mixed.to_str().unwrap()).err().unwrap();
+    assert!(error.contains("the private key does not belong to the first certificate"), "{error}");
+    for (store, expected) in
+        [("expired.p12", "expired on 20"), ("future.p12", "is not valid before 2")]
+    {
+        let remarks = with(store).unwrap().remarks();
+        assert!(remarks.len() == 1 && remarks[0].contains(expected), "{remarks:?}");
+    }
+}
+
+#[test]
+fn a_certificate_and_its_key_may_be_two_files() {
+    let with = |certificate: &str, key: &str, password: &str| {
+        let key = format!("{STORES}{key}");
         let values = [
-            ("ssl.keyStore.location", store),
-            ("ssl.keyStore.password", "changeit"),
+            ("ssl.keyStore.location", certificate),
+            ("ssl.keyStore.keyLocation", &key),
+            ("ssl.keyStore.password", password),
             ("ssl.clientAuth", "none"),
         ];
-        let error = open(&values, Side::Server).err().unwrap();
+        open(&values, Side::Server)
+    };
+    for (key, password) in [("client.key", ""), ("key-sec1.pem", ""), ("key-pbes2.pem", "changeit")]
+    {
+        let server = with("client.crt", key, password).unwrap();
+        let trust = [("ssl.trustStore.location", "ca.pem"), ("ssl.hostnameVerification", "false")];
+        let client = open(&trust, Side::Client).unwrap();
+        assert_eq!(common::meet(&server, &client), Ok(()), "{key}");
+        assert_eq!(server.remarks(), [""; 0]);
+    }
+    for (certificate, key, expected) in [
+        ("server.crt", "client.key", "the private key does not belong to the first certificate"),
+        ("server.crt", "ca.pem", "ssl.keyStore.keyLocation="),
+        ("server.crt", "nowhere.key", "nowhere.key: there is no such file"),
+        ("server.key", "server.key", "no private key with a certificate"),
+        ("", "server.key", "ssl.keyStore.location: the option is not set"),
+    ] {
+        let error = with(certificate, key, "").err().unwrap();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -1,5 +1,40 @@
-//! See `oxkeeper_fuzz::certificate`.
+//! See `oxkeeper_fuzz::certificate`. The input also goes to AWS-LC, as a peer's certificate and as
+//! a file of revocation lists. The fuzzer sees no coverage inside that library, so this mainly
+//! tests our calls of it.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| oxkeeper_fuzz::certificate(bytes));
+use oxkeeper_x509::{Certificate, Hash, Method, validate};
+use std::sync::LazyLock;
+
+/// The beginning of 2030.
+const NOW: i64 = 1_893_456_000;
+
+/// It has signed one of the seeds.
+static AUTHORITY: LazyLock<Certificate> = LazyLock::new(|| {
+    let file = include_bytes!("../../../crates/keystore/tests/stores/ca.pem");
+    let store = oxkeeper_keystore::read(file, "", None).expect("a store");
+    Certificate::from_der(store.trusted[0].der()).expect("a certificate")
+});
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    oxkeeper_fuzz::certificate(bytes);
+    if let Some(peer) = Certificate::of_peer(bytes) {
+        let _ = (peer.subject(), AUTHORITY.is_ruled_out_by(&peer));
+        if validate(&[&peer, &AUTHORITY], NOW).is_ok() {
+            assert!(AUTHORITY.is_named_as_issuer_by(&peer));
+        }
+        assert!(validate(&[&AUTHORITY, &peer], NOW).is_err() || peer.key() == AUTHORITY.key());
+        if let Some(key) = peer.key() {
+            let _ = (key.kind(), key.bits());
+            for method in [Method::Hashed(Hash::Sha256), Method::Pss(Hash::Sha512), Method::Pure] {
+                let _ = key.verify(method, b"message", bytes);
+            }
+        }
+    }
+    for list in oxkeeper_tls::decode_revocation_lists(bytes).into_iter().flatten() {
+        let _ = (list.issuer(), list.updates(), list.has_unknown_meaning());
+        let _ = list.is_signed_by(&AUTHORITY.key().expect("a key"));
+        assert!(!list.lists(&AUTHORITY) || list.names_as_issuer(&AUTHORITY));
+    }
+});

@@ -25,6 +25,13 @@ options! {
         status: Supported(ByTls),
     }
 
+    /// A PEM file with the private key, if `ssl.keyStore.location` has only the
+    /// certificates. (Oxkeeper only.)
+    "ssl.keyStore.keyLocation" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
     /// The password of the key store.
     "ssl.keyStore.password" => {
         place: FileOrProperty, kind: Secret,
@@ -64,6 +71,13 @@ options! {
     /// The format of the trust store.
     "ssl.trustStore.type" => {
         place: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// A file with revocation lists for the certificates of clients. It is read again when it
+    /// changes. (Oxkeeper only.)
+    "ssl.revocationList.location" => {
+        place: FileOrProperty, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
     }
 
@@ -132,7 +146,7 @@ options! {
         status: Ignored("Reverse DNS proves no host name."),
     }
 
-    /// Checks client certificates against revocation lists.
+    /// Checks client certificates against the revocation lists at the addresses that they name.
     "ssl.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
         status: Protective(NO_CRL),

@@ -57,6 +57,13 @@ options! {
         status: Supported(ByTls),
     }
 
+    /// A PEM file with the private key, if `metricsProvider.ssl.keyStore.location` has only the
+    /// certificates. (Oxkeeper only.)
+    "metricsProvider.ssl.keyStore.keyLocation" => {
+        place: File, kind: Path,
+        status: Supported(ByTls),
+    }
+
     /// The format of the key store: `JKS`, `PKCS12` or `PEM`. If unset, the file name decides.
     "metricsProvider.ssl.keyStore.type" => {
         place: File, kind: Text,
@@ -78,6 +85,13 @@ options! {
     /// The format of the trust store.
     "metricsProvider.ssl.trustStore.type" => {
         place: File, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// A file with revocation lists for the certificates of clients. It is read again when it
+    /// changes. (Oxkeeper only.)
+    "metricsProvider.ssl.revocationList.location" => {
+        place: File, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
     }
 

@@ -27,6 +27,13 @@ options! {
         status: Supported(ByTls),
     }
 
+    /// A PEM file with the private key, if `ssl.quorum.keyStore.location` has only the
+    /// certificates. (Oxkeeper only.)
+    "ssl.quorum.keyStore.keyLocation" => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
     /// The password of the key store.
     "ssl.quorum.keyStore.password" => {
         place: FileOrProperty, kind: Secret,
@@ -66,6 +73,13 @@ options! {
     /// The format of the trust store.
     "ssl.quorum.trustStore.type" => {
         place: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// A file with revocation lists for the certificates of servers. It is read again when it
+    /// changes. (Oxkeeper only.)
+    "ssl.quorum.revocationList.location" => {
+        place: FileOrProperty, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
     }
 
@@ -172,7 +186,8 @@ options! {
         ),
     }
 
-    /// Checks the certificates of servers against revocation lists.
+    /// Checks the certificates of servers against the revocation lists at the addresses that they
+    /// name.
     "ssl.quorum.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
         status: Protective(NO_CRL),

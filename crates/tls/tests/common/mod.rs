@@ -2,8 +2,12 @@
 
 #![allow(dead_code, reason = "each test takes what it needs")]
 
+pub mod issued;
+
 use base64::Engine;
-use oxkeeper_tls::{Context, Family, OptionError, Options, Session, SessionError, Side};
+use oxkeeper_tls::{
+    Context, Family, OptionError, Options, Phase, PortMode, Session, SessionError, Side,
+};
 use std::sync::Arc;
 
 pub const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
@@ -33,6 +37,15 @@ pub fn talk(
         }
     }
     Ok(arrived)
+}
+
+/// Makes a whole handshake, and returns why one side has refused it.
+pub fn meet(server: &Context, client: &Context) -> Result<(), String> {
+    let (mut accepted, mut dialled) =
+        (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
+    talk(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
+    assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open));
+    Ok(())
 }
 
 /// Options whose stores are named without their directory.
@@ -121,9 +134,8 @@ pub fn resuming_client() -> Arc<rustls::ClientConfig> {
     roots.add(authority.der().to_vec().into()).unwrap();
     let chain = key.chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
     let secret = rustls::pki_types::PrivatePkcs8KeyDer::from(key.key.pkcs8().to_vec()).into();
-    #[allow(deprecated, reason = "the same provider as in the crate")]
-    let mut provider = rustls::crypto::ring::default_provider();
-    provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.kx_groups = vec![rustls::crypto::aws_lc_rs::kx_group::X25519];
     let builder = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .unwrap();

@@ -1,0 +1,98 @@
+//! The configurations of rustls, from options, keys and trusted certificates.
+
+use crate::context::Side;
+use crate::error::{Cause, OptionError};
+use crate::groups;
+use crate::options::{ClientAuth, Options};
+use crate::trust::Trust;
+use crate::verify::Verifier;
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, Error, ServerConfig};
+use std::sync::Arc;
+
+pub(crate) struct Configurations {
+    /// With the usual curves, and with all of them.
+    pub server: Option<[Arc<ServerConfig>; 2]>,
+    pub client: Option<Arc<ClientConfig>>,
+}
+
+impl Configurations {
+    pub fn new(
+        options: &Options,
+        side: Side,
+        to_clients: Option<CertifiedKey>,
+        to_servers: Option<CertifiedKey>,
+        trust: &Option<Arc<Trust>>,
+    ) -> Result<Self, OptionError> {
+        let refused = |error: Error| options.error("*", Cause::Refused(error.to_string()));
+        let is_mandatory = options.client_auth == ClientAuth::Need;
+        let verifier = trust.clone().map(|trust| Arc::new(Verifier { trust, is_mandatory }));
+        let server = to_clients.map(|key| server(options, key, verifier.clone()));
+        let verifier = verifier.filter(|_| side != Side::Server);
+        let client = verifier.map(|verifier| client(options, to_servers, verifier));
+        Ok(Self {
+            server: server.transpose().map_err(refused)?,
+            client: client.transpose().map_err(refused)?,
+        })
+    }
+}
+
+fn provider(
+    options: &Options,
+    kx_groups: Vec<&'static dyn SupportedKxGroup>,
+) -> Arc<CryptoProvider> {
+    let cipher_suites = options.suites.clone();
+    Arc::new(CryptoProvider { cipher_suites, kx_groups, ..aws_lc_rs::default_provider() })
+}
+
+fn server(
+    options: &Options,
+    key: CertifiedKey,
+    verifier: Option<Arc<Verifier>>,
+) -> Result<[Arc<ServerConfig>; 2], Error> {
+    let key = Arc::new(SingleCertAndKey::from(key));
+    let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
+    // Clients keep the state of their sessions, so that after an outage all can resume them. New
+    // stores and revocation lists come with new keys for tickets: whoever is not trusted any more
+    // cannot resume.
+    let ticketer = aws_lc_rs::Ticketer::new()?;
+    let with = |groups| {
+        let builder = ServerConfig::builder_with_provider(provider(options, groups))
+            .with_protocol_versions(&options.versions)?;
+        let builder = match verifier.clone() {
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
+            // Without a trust store clients of the port for metrics are not asked: no certificate
+            // would be trusted.
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(key.clone());
+        config.ticketer = Arc::clone(&ticketer);
+        // A client has one connection, and needs one ticket.
+        config.send_tls13_tickets = 1;
+        // For `Session::into_records`.
+        config.enable_secret_extraction = true;
+        Ok::<_, Error>(Arc::new(config))
+    };
+    Ok([with(groups::usual())?, with(groups::all())?])
+}
+
+fn client(
+    options: &Options,
+    key: Option<CertifiedKey>,
+    verifier: Arc<Verifier>,
+) -> Result<Arc<ClientConfig>, Error> {
+    let builder = ClientConfig::builder_with_provider(provider(options, groups::all()))
+        .with_protocol_versions(&options.versions)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let mut config = match key {
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+        None => builder.with_no_client_auth(),
+    };
+    // A resumed session would not check the server's certificate again.
+    config.resumption = Resumption::disabled();
+    config.enable_secret_extraction = true;
+    Ok(Arc::new(config))
+}

@@ -1,0 +1,59 @@
+//! The curves for the key exchange. rustls has all but P-521.
+
+use aws_lc_rs::agreement::{self, ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey};
+use aws_lc_rs::rand::SystemRandom;
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
+use rustls::{Error, NamedGroup, PeerMisbehaved};
+
+/// The fast curves, which nearly every peer has.
+pub(crate) fn usual() -> Vec<&'static dyn SupportedKxGroup> {
+    vec![X25519, SECP256R1]
+}
+
+/// In TLS 1.2 a client must also list the curve of the server's certificate (RFC 8422, 5.3).
+pub(crate) fn all() -> Vec<&'static dyn SupportedKxGroup> {
+    vec![X25519, SECP256R1, SECP384R1, &P521]
+}
+
+#[derive(Debug)]
+struct P521;
+
+impl SupportedKxGroup for P521 {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        let failed = |_| Error::FailedToGetRandomBytes;
+        let secret =
+            EphemeralPrivateKey::generate(&ECDH_P521, &SystemRandom::new()).map_err(failed)?;
+        let public = secret.compute_public_key().map_err(failed)?;
+        Ok(Box::new(Exchange { secret, public }))
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}
+
+struct Exchange {
+    secret: EphemeralPrivateKey,
+    public: PublicKey,
+}
+
+impl ActiveKeyExchange for Exchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        let invalid = Error::from(PeerMisbehaved::InvalidKeyShare);
+        // TLS allows only uncompressed points, and the library takes other forms as well.
+        if peer.first() != Some(&4) {
+            return Err(invalid);
+        }
+        let peer = UnparsedPublicKey::new(&ECDH_P521, peer);
+        agreement::agree_ephemeral(self.secret, peer, invalid, |secret| Ok(secret.into()))
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        self.public.as_ref()
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}

@@ -1,0 +1,78 @@
+//! The dates of certificates and revocation lists. Whether they are alarming is for the crate
+//! `monitor` to say.
+
+use oxkeeper_java_text::Civil;
+use oxkeeper_keystore::Certificate;
+use std::fmt;
+use std::time::SystemTime;
+
+/// Something that handshakes depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The certificate that we present.
+    Own,
+    /// A certificate of an authority that we send along with it.
+    Issuer,
+    /// A certificate of the trust store.
+    Trusted,
+    /// A revocation list, which lasts until its next update is due.
+    RevocationList,
+}
+
+/// The validity of one [`Part`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lifetime {
+    /// What it is.
+    pub part: Part,
+    /// The subject of a certificate, or the file of a list.
+    pub name: String,
+    /// Its first second, since 1970.
+    pub begins: i64,
+    /// Its last second, since 1970.
+    pub ends: i64,
+}
+
+impl Lifetime {
+    pub(crate) fn of(part: Part, certificate: &Certificate) -> Self {
+        let (begins, ends) = (certificate.not_before(), certificate.not_after());
+        Self { part, name: certificate.subject(), begins, ends }
+    }
+
+    /// Returns one lifetime for each subject, so that a certificate does not count beside its
+    /// renewal.
+    pub(crate) fn of_latest<'a>(
+        part: Part,
+        certificates: impl IntoIterator<Item = &'a Certificate>,
+    ) -> Vec<Self> {
+        let mut all: Vec<Self> = certificates.into_iter().map(|one| Self::of(part, one)).collect();
+        all.sort_by(|one, other| (&one.name, other.ends).cmp(&(&other.name, one.ends)));
+        all.dedup_by(|older, latest| {
+            let is_renewed = older.name == latest.name;
+            if is_renewed && older.ends >= latest.begins && latest.begins > now() {
+                // The older one serves until the renewal begins.
+                latest.begins = latest.begins.min(older.begins);
+            }
+            is_renewed
+        });
+        all
+    }
+}
+
+/// Shows seconds since 1970 as `2026-12-23 16:15:00 UTC`.
+#[derive(Clone, Copy, Debug)]
+pub struct Date(pub i64);
+
+impl fmt::Display for Date {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Civil { year, month, day, hour, minute, second, .. } =
+            Civil::from_epoch_seconds(self.0);
+        write!(f, "{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    }
+}
+
+/// Seconds since 1970.
+pub(crate) fn now() -> i64 {
+    SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs().cast_signed())
+}

@@ -1,0 +1,145 @@
+//! The revocation lists of a file, and what they say about a path.
+//!
+//! A list stays in force after its next update was due. Refusing everybody would turn a failed
+//! download into an outage, so health reports the list instead.
+
+use crate::error::{Cause, OptionError};
+use crate::lifetime::{Lifetime, Part};
+use crate::options::Options;
+use crate::refusal::Refusal;
+use crate::trust::{Anchors, Decoded};
+use oxkeeper_x509::{PublicKey, RevocationList};
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{CertificateError, Error};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
+
+const NO_LIST: &str = "the file has no revocation list, or a damaged one; write one list in DER \
+                       form, or any number in PEM form (openssl ca -gencrl)";
+const UNKNOWN_MEANING: &str = "a revocation list has a critical extension that is not supported, \
+                               as delta lists have; use the complete list";
+const OTHER_SIGNER: &str = "a revocation list is not signed by the trusted authority whose name it \
+                            has; get the list again, or add its issuer to the trust store";
+
+pub(crate) struct Revocations {
+    file: PathBuf,
+    lists: Vec<List>,
+}
+
+struct List {
+    content: RevocationList,
+    /// The key that has been found to have signed it. A large list is too costly to hash in each
+    /// handshake.
+    signer: OnceLock<PublicKey>,
+}
+
+impl List {
+    fn is_by(&self, issuer: &Decoded) -> bool {
+        let key = self.content.names_as_issuer(&issuer.x509).then(|| issuer.x509.key());
+        let Some(key) = key.flatten() else { return false };
+        match self.signer.get() {
+            Some(signer) => *signer == key,
+            None if self.content.is_signed_by(&key) => {
+                // Another thread may have been faster.
+                let _ = self.signer.set(key);
+                true
+            }
+            None => false,
+        }
+    }
+}
+
+impl Revocations {
+    /// Returns `None` if the options name no file.
+    pub fn read(
+        options: &Options,
+        anchors: Option<&Anchors>,
+    ) -> Result<Option<Arc<Self>>, OptionError> {
+        let Some(file) = options.revocation_lists.clone() else { return Ok(None) };
+        let failed = |cause| OptionError {
+            file: Some(file.clone()),
+            ..options.error("revocationList.location", cause)
+        };
+        let unusable = |text| failed(Cause::RevocationList(text));
+        let bytes = std::fs::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
+        let mut lists = Vec::new();
+        for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_LIST))? {
+            if content.has_unknown_meaning() {
+                return Err(unusable(UNKNOWN_MEANING));
+            }
+            let list = List { content, signer: OnceLock::new() };
+            // The list of an intermediate authority is checked when a peer sends its certificate.
+            let trusted = anchors.into_iter().flat_map(Anchors::certificates);
+            let mut named = trusted.filter(|it| list.content.names_as_issuer(&it.x509)).peekable();
+            if named.peek().is_some() && !named.any(|issuer| list.is_by(issuer)) {
+                return Err(unusable(OTHER_SIGNER));
+            }
+            lists.push(list);
+        }
+        Ok(Some(Arc::new(Self { file, lists })))
+    }
+
+    /// Checks a validated path. The issuer of the leaf must have a list. Those above it need none,
+    /// since the key of a root is often kept offline.
+    pub fn check(&self, path: &[&Decoded]) -> Result<(), Error> {
+        for (index, pair) in path.windows(2).enumerate() {
+            let mut lists = self.lists.iter().filter(|list| list.is_by(pair[1])).peekable();
+            if index == 0 && lists.peek().is_none() {
+                return Err(Refusal::NoRevocationList(pair[1].fields.subject()).into());
+            }
+            if lists.any(|list| list.content.lists(&pair[0].x509)) {
+                return Err(CertificateError::Revoked.into());
+            }
+        }
+        // An intermediate authority may be in the trust store beside the root that has revoked it.
+        match path.last() {
+            Some(anchor) if self.name(anchor) => Err(CertificateError::Revoked.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a list names a certificate of the trust store. The certificate's issuer may be
+    /// unknown, so the list is believed without its signature. A root cannot be revoked, and its
+    /// serial number may be that of a certificate which it has issued.
+    pub fn name(&self, trusted: &Decoded) -> bool {
+        !trusted.fields.is_issued_by(&trusted.fields)
+            && self.lists.iter().any(|list| list.content.lists(&trusted.x509))
+    }
+
+    /// The dates of each issuer's newest list.
+    pub fn lifetimes(&self) -> Vec<Lifetime> {
+        let mut newest = BTreeMap::new();
+        for List { content, .. } in &self.lists {
+            let Some(updates) = content.updates() else { continue };
+            let known = newest.entry(content.issuer()).or_insert(updates);
+            *known = updates.max(*known);
+        }
+        let lifetime = |(begins, ends)| Lifetime {
+            part: Part::RevocationList,
+            name: self.file.display().to_string(),
+            begins,
+            ends,
+        };
+        newest.into_values().map(lifetime).collect()
+    }
+}
+
+/// Decodes all revocation lists of a file in PEM or DER form, or none.
+pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
+    // The reader of PEM skips a block that does not begin its line, as after a byte order mark or
+    // in files that were joined without a line end. So each block is cut out for it.
+    let find = |text: &[u8], word: &[u8]| text.windows(word.len()).position(|part| part == word);
+    let (mut rest, mut lists) = (bytes, Vec::new());
+    while let Some(start) = find(rest, BEGIN) {
+        rest = &rest[start..];
+        let end = find(&rest[1..], BEGIN).map_or(rest.len(), |next| next + 1);
+        let der = CertificateRevocationListDer::from_pem_slice(&rest[..end]).ok()?;
+        lists.push(RevocationList::from_der(&der)?);
+        rest = &rest[end..];
+    }
+    if lists.is_empty() { Some(vec![RevocationList::from_der(bytes)?]) } else { Some(lists) }
+}

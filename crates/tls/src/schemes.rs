@@ -1,0 +1,158 @@
+//! The signature schemes of handshakes, and which keys they are for. AWS-LC signs and verifies.
+//!
+//! The helpers of rustls are not used, since they refuse certificates of version 1, RSA keys below
+//! 2048 bits and keys of the type RSA-PSS.
+
+use oxkeeper_x509::Hash::{Sha256, Sha384, Sha512};
+use oxkeeper_x509::{KeyKind, Method, PrivateKey, PublicKey};
+use rustls::sign::{Signer, SigningKey};
+use rustls::{Error, ProtocolVersion, SignatureAlgorithm, SignatureScheme as Scheme};
+use std::fmt;
+use std::sync::Arc;
+
+/// Java refuses shorter RSA keys.
+const LEAST_BITS: u32 = 1024;
+
+/// What is offered and accepted, in the order in which our own key prefers it.
+const SCHEMES: [(Scheme, KeyKind, Method); 13] = [
+    (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, Method::Hashed(Sha256)),
+    (Scheme::ECDSA_NISTP384_SHA384, KeyKind::P384, Method::Hashed(Sha384)),
+    (Scheme::ECDSA_NISTP521_SHA512, KeyKind::P521, Method::Hashed(Sha512)),
+    (Scheme::ED25519, KeyKind::Ed25519, Method::Pure),
+    (Scheme::RSA_PSS_SHA256, KeyKind::Rsa, Method::Pss(Sha256)),
+    (Scheme::RSA_PSS_SHA384, KeyKind::Rsa, Method::Pss(Sha384)),
+    (Scheme::RSA_PSS_SHA512, KeyKind::Rsa, Method::Pss(Sha512)),
+    // `rsa_pss_pss_*`. rustls has no names for these, and allows them in TLS 1.3 only.
+    (Scheme::Unknown(0x0809), KeyKind::RsaPss, Method::Pss(Sha256)),
+    (Scheme::Unknown(0x080a), KeyKind::RsaPss, Method::Pss(Sha384)),
+    (Scheme::Unknown(0x080b), KeyKind::RsaPss, Method::Pss(Sha512)),
+    (Scheme::RSA_PKCS1_SHA256, KeyKind::Rsa, Method::Hashed(Sha256)),
+    (Scheme::RSA_PKCS1_SHA384, KeyKind::Rsa, Method::Hashed(Sha384)),
+    (Scheme::RSA_PKCS1_SHA512, KeyKind::Rsa, Method::Hashed(Sha512)),
+];
+
+pub(crate) fn offered() -> Vec<Scheme> {
+    SCHEMES.iter().map(|(scheme, ..)| *scheme).collect()
+}
+
+/// Whether a certificate of a chain may have this key.
+pub(crate) fn is_supported(key: &PublicKey) -> bool {
+    match key.kind() {
+        KeyKind::Rsa | KeyKind::RsaPss => key.bits() >= LEAST_BITS,
+        KeyKind::P256 | KeyKind::P384 | KeyKind::P521 | KeyKind::Ed25519 => true,
+        KeyKind::Other => false,
+    }
+}
+
+/// Returns how a peer's key signs in this scheme. `None` if the scheme was not offered, or is not
+/// for this key or version.
+pub(crate) fn method(scheme: Scheme, key: KeyKind, version: ProtocolVersion) -> Option<Method> {
+    let &(_, kind, method) = SCHEMES.iter().find(|(known, ..)| *known == scheme)?;
+    let is_curve = |kind| matches!(kind, KeyKind::P256 | KeyKind::P384 | KeyKind::P521);
+    let fits = if version == ProtocolVersion::TLSv1_2 {
+        // Here a scheme says nothing about the curve.
+        kind == key || is_curve(kind) && is_curve(key)
+    } else {
+        kind == key && !matches!((kind, method), (KeyKind::Rsa, Method::Hashed(_)))
+    };
+    fits.then_some(method)
+}
+
+/// Our own key, as rustls uses it.
+pub(crate) struct OwnKey {
+    key: Arc<PrivateKey>,
+    schemes: Vec<(Scheme, Method)>,
+}
+
+impl OwnKey {
+    /// Returns `None` if the key cannot sign a handshake.
+    pub fn new(key: PrivateKey) -> Option<Self> {
+        let own = key.public().kind();
+        // A key of the type RSA-PSS may be bound to one hash, and a short one has no room for
+        // SHA-512 with its salt.
+        let is_limited =
+            own == KeyKind::RsaPss || own == KeyKind::Rsa && key.public().bits() < 2048;
+        let schemes: Vec<_> = SCHEMES
+            .iter()
+            .filter(|(_, kind, method)| {
+                *kind == own && (!is_limited || key.sign(*method, b"").is_some())
+            })
+            .map(|&(scheme, _, method)| (scheme, method))
+            .collect();
+        (is_supported(key.public()) && !schemes.is_empty())
+            .then(|| Self { key: Arc::new(key), schemes })
+    }
+
+    pub fn public(&self) -> &PublicKey {
+        self.key.public()
+    }
+}
+
+impl SigningKey for OwnKey {
+    fn choose_scheme(&self, offered: &[Scheme]) -> Option<Box<dyn Signer>> {
+        let &(scheme, method) = self.schemes.iter().find(|(scheme, _)| offered.contains(scheme))?;
+        Some(Box::new(Chosen { key: Arc::clone(&self.key), scheme, method }))
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        match self.public().kind() {
+            KeyKind::Rsa | KeyKind::RsaPss => SignatureAlgorithm::RSA,
+            KeyKind::Ed25519 => SignatureAlgorithm::ED25519,
+            _ => SignatureAlgorithm::ECDSA,
+        }
+    }
+}
+
+impl fmt::Debug for OwnKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.public().kind().fmt(f)
+    }
+}
+
+struct Chosen {
+    key: Arc<PrivateKey>,
+    scheme: Scheme,
+    method: Method,
+}
+
+impl Signer for Chosen {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
+        let signature = self.key.sign(self.method, message);
+        signature.ok_or_else(|| Error::General(format!("our key cannot sign with {self:?}")))
+    }
+
+    fn scheme(&self) -> Scheme {
+        self.scheme
+    }
+}
+
+impl fmt::Debug for Chosen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.scheme.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scheme_must_be_offered_and_fit_the_key_and_the_version() {
+        for (scheme, key, in_older, in_newer) in [
+            (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, true, true),
+            (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P384, true, false),
+            (Scheme::ECDSA_NISTP256_SHA256, KeyKind::Rsa, false, false),
+            (Scheme::ECDSA_NISTP256_SHA256, KeyKind::Other, false, false),
+            (Scheme::ECDSA_SHA1_Legacy, KeyKind::P256, false, false),
+            (Scheme::RSA_PKCS1_SHA1, KeyKind::Rsa, false, false),
+            (Scheme::RSA_PKCS1_SHA256, KeyKind::Rsa, true, false),
+            (Scheme::RSA_PSS_SHA256, KeyKind::Rsa, true, true),
+            (Scheme::RSA_PSS_SHA256, KeyKind::RsaPss, false, false),
+            (Scheme::Unknown(0x0809), KeyKind::Rsa, false, false),
+        ] {
+            let found = [ProtocolVersion::TLSv1_2, ProtocolVersion::TLSv1_3]
+                .map(|version| method(scheme, key, version).is_some());
+            assert_eq!(found, [in_older, in_newer], "{scheme:?} {key:?}");
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Whether a peer's chain is trusted. AWS-LC validates a path by RFC 5280. This file finds the
+//! paths, and adds the rules of Java's trust manager.
+
+use crate::context::Side;
+use crate::error::{Cause, KEYS, OptionError};
+use crate::lifetime::{Lifetime, Part};
+use crate::options::Options;
+use crate::own::Purpose;
+use crate::refusal::{Refusal, is_supported_signature};
+use crate::revocation::Revocations;
+use crate::schemes;
+use oxkeeper_keystore::{Certificate, algorithm_name};
+use oxkeeper_x509::{self as x509, Fault, PathError};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::{CertificateError, DistinguishedName, Error};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Where systems keep the certificates of public authorities, as PEM.
+const SYSTEM_AUTHORITIES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+/// The longest chain that a peer may send. Java allows 10.
+const MOST_CERTIFICATES: usize = 16;
+/// Bounds the search for a path, in which each issuer that is tried is a step. Certificates that
+/// all have one name can be put in very many orders.
+const MOST_STEPS: usize = 64;
+/// A larger trust store is taken for a bundle of public authorities, of which some have always
+/// ended. Only its certificates that are in use have their dates reported.
+const MOST_CHOSEN: usize = 20;
+
+/// A certificate in both of its decoded forms.
+pub(crate) struct Decoded {
+    pub fields: Certificate,
+    pub x509: x509::Certificate,
+}
+
+impl Decoded {
+    fn of_peer(der: &[u8]) -> Option<Self> {
+        Some(Self {
+            fields: Certificate::from_der(der).ok()?,
+            x509: x509::Certificate::of_peer(der)?,
+        })
+    }
+
+    fn has_supported_key(&self) -> bool {
+        self.x509.key().is_some_and(|key| schemes::is_supported(&key))
+    }
+}
+
+struct Anchor {
+    certificate: Decoded,
+    /// Whether a peer has been accepted because of it.
+    is_used: AtomicBool,
+}
+
+/// The certificates of a trust store.
+#[derive(Default)]
+pub(crate) struct Anchors {
+    all: Vec<Anchor>,
+    /// Clients choose by these which certificate to present.
+    pub subjects: Vec<DistinguishedName>,
+    pub remarks: Vec<String>,
+}
+
+impl Anchors {
+    /// Reads the trust store. Without one, whoever dials trusts the system's authorities, and a
+    /// server trusts nobody.
+    pub fn read(options: &Options, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
+        let mut anchors = Self::default();
+        let Some(store) = &options.trust_store else {
+            if side == Side::Server {
+                return Ok(None);
+            }
+            let file = SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok());
+            let found = oxkeeper_keystore::read(&file.unwrap_or_default(), "", None);
+            for certificate in found.unwrap_or_default().trusted {
+                anchors.add(&certificate);
+            }
+            return Ok(Some(Arc::new(anchors)));
+        };
+        let mut cause = Cause::NobodyTrusted;
+        for certificate in store.read()?.trusted {
+            if !anchors.add(&certificate) {
+                let name = algorithm_name(certificate.key_algorithm());
+                anchors.remarks.push(store.remark(&format!(
+                    "the key of {:?} is of {name}, which is not supported in this size or form, \
+                     so nobody is trusted by it; {KEYS}",
+                    certificate.subject()
+                )));
+                cause = Cause::OtherKeys(name);
+            }
+        }
+        if anchors.all.is_empty() { Err(store.error(cause)) } else { Ok(Some(Arc::new(anchors))) }
+    }
+
+    /// Returns whether the certificate can be used.
+    fn add(&mut self, fields: &Certificate) -> bool {
+        let decoded = x509::Certificate::from_der(fields.der())
+            .map(|x509| Decoded { fields: fields.clone(), x509 });
+        let Some(certificate) = decoded.filter(Decoded::has_supported_key) else { return false };
+        self.subjects.push(certificate.x509.subject().to_vec().into());
+        self.all.push(Anchor { certificate, is_used: AtomicBool::new(false) });
+        true
+    }
+
+    pub fn certificates(&self) -> impl Iterator<Item = &Decoded> {
+        self.all.iter().map(|anchor| &anchor.certificate)
+    }
+
+    fn entry_of(&self, certificate: &Certificate) -> Option<&Anchor> {
+        self.all.iter().find(|anchor| anchor.certificate.fields.der() == certificate.der())
+    }
+}
+
+/// Everything that decides on a peer's chain.
+pub(crate) struct Trust {
+    pub anchors: Arc<Anchors>,
+    pub revocations: Option<Arc<Revocations>>,
+}
+
+impl Trust {
+    /// Checks a peer's chain at a time in seconds since 1970.
+    pub fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: i64,
+        (purpose, suits): Purpose,
+    ) -> Result<(), Error> {
+        if others.len() >= MOST_CERTIFICATES {
+            return Err(Refusal::TooManyCertificates(MOST_CERTIFICATES).into());
+        }
+        let leaf = Decoded::of_peer(leaf).ok_or(CertificateError::BadEncoding)?;
+        if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
+            // Java looks neither at the dates nor at the purposes of such a certificate.
+            if self.revocations.as_ref().is_some_and(|lists| lists.name(&entry.certificate)) {
+                return Err(CertificateError::Revoked.into());
+            }
+            entry.is_used.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        let others: Vec<Decoded> = others.iter().filter_map(|der| Decoded::of_peer(der)).collect();
+        let mut search = Search { trust: self, others: &others, now, steps: 0, refusal: None };
+        if !search.extend(&mut vec![&leaf]) {
+            return Err(search.refusal.unwrap_or_else(|| CertificateError::UnknownIssuer.into()));
+        }
+        // Java asks for a purpose only in the peer's own certificate.
+        let usage = leaf.fields.usage();
+        if !suits(usage) {
+            return Err(Refusal::Purpose(purpose).into());
+        }
+        if usage.signatures { Ok(()) } else { Err(Refusal::NoSignatures.into()) }
+    }
+
+    /// Whether the certificate is trusted by itself, whatever its dates.
+    pub fn has(&self, certificate: &Certificate) -> bool {
+        self.anchors.entry_of(certificate).is_some()
+    }
+
+    /// The dates of the trusted certificates and of the lists. `own` are our own chains.
+    pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<Lifetime> {
+        let matters = |anchor: &&Anchor| {
+            self.anchors.all.len() <= MOST_CHOSEN
+                || anchor.is_used.load(Ordering::Relaxed)
+                || own.iter().flatten().any(|own| own.is_issued_by(&anchor.certificate.fields))
+        };
+        let trusted = self.anchors.all.iter().filter(matters);
+        let mut found =
+            Lifetime::of_latest(Part::Trusted, trusted.map(|it| &it.certificate.fields));
+        found.extend(self.revocations.iter().flat_map(|lists| lists.lifetimes()));
+        found
+    }
+}
+
+/// Tries each path from a leaf to an anchor whose names fit.
+///
+/// The library alone would take the first issuer of a name and never go back. That fails while an
+/// authority is being renewed or is cross-signed, when several certificates have one name.
+struct Search<'a> {
+    trust: &'a Trust,
+    /// What the peer has sent besides its own certificate.
+    others: &'a [Decoded],
+    now: i64,
+    steps: usize,
+    /// The most telling reason for which a path has failed.
+    refusal: Option<Error>,
+}
+
+impl<'a> Search<'a> {
+    /// Returns whether the path can be completed to a valid one.
+    fn extend(&mut self, path: &mut Vec<&'a Decoded>) -> bool {
+        let last = path[path.len() - 1];
+        let is_issuer = |issuer: &Decoded| issuer.x509.is_named_as_issuer_by(&last.x509);
+        for anchor in self.trust.anchors.all.iter().filter(|it| is_issuer(&it.certificate)) {
+            let Decoded { fields, x509 } = &anchor.certificate;
+            // Java compares key identifiers and serial numbers only for anchors of version 3.
+            if fields.version() >= 3 && x509.is_ruled_out_by(&last.x509) || !self.take_step() {
+                continue;
+            }
+            match self.validate(&[&path[..], &[&anchor.certificate]].concat()) {
+                Ok(()) => {
+                    anchor.is_used.store(true, Ordering::Relaxed);
+                    return true;
+                }
+                Err(error) => self.note(error),
+            }
+        }
+        for issuer in self.others.iter().filter(|other| is_issuer(other)) {
+            if path.iter().any(|used| std::ptr::eq(*used, issuer)) || !self.take_step() {
+                continue;
+            }
+            path.push(issuer);
+            if self.extend(path) {
+                return true;
+            }
+            path.pop();
+        }
+        false
+    }
+
+    fn take_step(&mut self) -> bool {
+        self.steps += 1;
+        self.steps <= MOST_STEPS
+    }
+
+    /// Keeps the first reason, unless it only says that a namesake of the issuer was tried.
+    fn note(&mut self, error: Error) {
+        let is_namesake = |error: &Error| match error {
+            Error::InvalidCertificate(CertificateError::Other(other)) => {
+                matches!(other.0.downcast_ref(), Some(Refusal::Signature(_)))
+            }
+            _ => false,
+        };
+        if self.refusal.as_ref().is_none_or(is_namesake) {
+            self.refusal = Some(error);
+        }
+    }
+
+    fn validate(&self, path: &[&Decoded]) -> Result<(), Error> {
+        if path[1..].iter().any(|issuer| !issuer.x509.is_authority()) {
+            return Err(Refusal::NoAuthority.into());
+        }
+        if let Some(Decoded { fields, .. }) = path.iter().find(|one| !one.has_supported_key()) {
+            let algorithm = algorithm_name(fields.key_algorithm());
+            return Err(Refusal::Key { subject: fields.subject(), algorithm }.into());
+        }
+        let certificates: Vec<_> = path.iter().map(|one| &one.x509).collect();
+        x509::validate(&certificates, self.now)
+            .map_err(|PathError { index, fault }| refusal(&path[index].fields, fault, self.now))?;
+        self.trust.revocations.as_ref().map_or(Ok(()), |lists| lists.check(path))
+    }
+}
+
+/// Uses the errors of rustls where it has some, so that the peer gets the right alert.
+fn refusal(certificate: &Certificate, fault: Fault, now: i64) -> Error {
+    let unix = |seconds: i64| {
+        UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+    };
+    let (subject, time) = (certificate.subject(), unix(now));
+    match fault {
+        Fault::Dates if now < certificate.not_before() => {
+            let not_before = unix(certificate.not_before());
+            CertificateError::NotValidYetContext { time, not_before }.into()
+        }
+        Fault::Dates => {
+            let not_after = unix(certificate.not_after());
+            CertificateError::ExpiredContext { time, not_after }.into()
+        }
+        Fault::Signature if is_supported_signature(certificate) => {
+            Refusal::Signature(subject).into()
+        }
+        Fault::Signature => {
+            let algorithm = algorithm_name(certificate.signature_algorithm());
+            Refusal::Algorithm { subject, algorithm }.into()
+        }
+        Fault::NoAuthority => Refusal::NoAuthority.into(),
+        Fault::Rule(rule) => Refusal::Rule(subject, rule).into(),
+    }
+}

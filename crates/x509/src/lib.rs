@@ -1,0 +1,31 @@
+//! Safe calls of the parts of AWS-LC that `aws-lc-rs` does not offer: the validation of a
+//! certificate path (RFC 5280), revocation lists, and signatures with every key that Java takes.
+//!
+//! This crate holds the `unsafe` code. It reads no file and no clock. Which paths are tried and who
+//! is trusted is decided by the crate `tls`.
+//!
+//! The library also notes each failure in a queue of the thread. Nothing reads that queue, which
+//! keeps only its last 16 entries.
+
+#![deny(clippy::undocumented_unsafe_blocks)]
+
+mod certificate;
+mod key;
+mod owned;
+mod path;
+mod revocation;
+
+pub use certificate::Certificate;
+pub use key::{Hash, KeyKind, Method, PrivateKey, PublicKey};
+pub use path::{Fault, PathError, validate};
+pub use revocation::RevocationList;
+
+#[cfg(test)]
+mod tests {
+    /// With two versions, the program would contain the library twice.
+    #[test]
+    fn rustls_uses_the_same_library() {
+        let lock = include_str!("../../../Cargo.lock");
+        assert_eq!(lock.matches("name = \"aws-lc-sys\"").count(), 1);
+    }
+}

@@ -1,0 +1,83 @@
+//! Certificate revocation lists.
+
+use crate::certificate::{Certificate, name_der};
+use crate::key::PublicKey;
+use crate::owned::Owned;
+use aws_lc_sys as lc;
+use std::ptr;
+
+/// A decoded revocation list. Nothing has checked its signature.
+pub struct RevocationList(Owned<lc::X509_CRL>);
+
+// SAFETY: only the library changes a list: it sorts the entries at the first search, under a lock.
+unsafe impl Send for RevocationList {}
+// SAFETY: as above.
+unsafe impl Sync for RevocationList {}
+
+impl RevocationList {
+    /// Decodes a list.
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        // SAFETY: these are the functions for `X509_CRL`.
+        unsafe { Owned::decode(der, lc::d2i_X509_CRL, lc::X509_CRL_free) }.map(Self)
+    }
+
+    /// The name of its issuer in DER form.
+    pub fn issuer(&self) -> &[u8] {
+        // SAFETY: the name is a part of the list, and lives as long.
+        unsafe { name_der(lc::X509_CRL_get_issuer(self.0.as_ptr())) }
+    }
+
+    /// When it was issued, and when the next one is due, in seconds since 1970.
+    pub fn updates(&self) -> Option<(i64, i64)> {
+        let seconds = |time: *const lc::ASN1_TIME| {
+            let mut seconds = 0;
+            // SAFETY: the time is a part of the list.
+            (!time.is_null() && unsafe { lc::ASN1_TIME_to_posix(time, &raw mut seconds) } == 1)
+                .then_some(seconds)
+        };
+        let list = self.0.as_ptr();
+        // SAFETY: the list is valid.
+        let (last, next) =
+            unsafe { (lc::X509_CRL_get0_lastUpdate(list), lc::X509_CRL_get0_nextUpdate(list)) };
+        seconds(last).zip(seconds(next))
+    }
+
+    /// Whether a critical extension changes what its entries mean, as in a delta list. One that
+    /// only names the list's distribution point does not.
+    pub fn has_unknown_meaning(&self) -> bool {
+        let list = self.0.as_ptr();
+        // SAFETY: each index is that of an extension of the list.
+        unsafe {
+            (0..lc::X509_CRL_get_ext_count(list)).any(|index| {
+                let extension = lc::X509_CRL_get_ext(list, index);
+                lc::X509_EXTENSION_get_critical(extension) == 1
+                    && lc::OBJ_obj2nid(lc::X509_EXTENSION_get_object(extension))
+                        != lc::NID_issuing_distribution_point
+            })
+        }
+    }
+
+    /// Whether its issuer is the subject of this certificate.
+    pub fn names_as_issuer(&self, authority: &Certificate) -> bool {
+        // SAFETY: both objects are valid, and always have these names.
+        unsafe {
+            let subject = lc::X509_get_subject_name(authority.as_ptr());
+            lc::X509_NAME_cmp(lc::X509_CRL_get_issuer(self.0.as_ptr()), subject) == 0
+        }
+    }
+
+    /// Whether this key has signed it. This hashes the whole list.
+    pub fn is_signed_by(&self, key: &PublicKey) -> bool {
+        // SAFETY: both objects are valid.
+        unsafe { lc::X509_CRL_verify(self.0.as_ptr(), key.0.as_ptr()) == 1 }
+    }
+
+    /// Whether it has the certificate's issuer and lists its serial number.
+    pub fn lists(&self, certificate: &Certificate) -> bool {
+        let mut entry = ptr::null_mut();
+        // SAFETY: both objects are valid. The entry stays a part of the list.
+        unsafe {
+            lc::X509_CRL_get0_by_cert(self.0.as_ptr(), &raw mut entry, certificate.as_ptr()) != 0
+        }
+    }
+}
