@@ -1,9 +1,12 @@
 //! TLS for all ports of the server: certificates from the files that the configuration names,
 //! followed while the server runs.
 
+use crate::system::clock;
 use crate::system::failure::Failure;
-use log::{error, info, warn};
+use log::{Level, info, log, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
+use oxkeeper_monitor::health::certificates::{Credentials, judge};
+use oxkeeper_tls::Cause;
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload,
     Session, SessionError, Side, first_bytes,
@@ -34,13 +37,17 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
 }
 
 /// Reads the stores, and reads them again when their files change, as long as somebody has the
-/// context. Old certificates stay in use if the new ones cannot be.
+/// context. Old certificates stay in use for as long as the new ones cannot be.
 ///
 /// # Errors
 /// Whatever would make every handshake fail, on one line with option, file, cause and remedy.
 pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     let context = Arc::new(Context::open(options, side).map_err(|error| refusal(&error))?);
     context.remarks().iter().for_each(|remark| warn!("{remark}"));
+    // `preflight` shows these, too.
+    for concern in judge(&[credentials(&context)], clock::now().wall_ms) {
+        warn!("{}: {}", concern.what, concern.remedy);
+    }
     let mut followed = lock();
     followed.contexts.retain(|context| context.strong_count() > 0);
     followed.contexts.push(Arc::downgrade(&context));
@@ -52,9 +59,20 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     Ok(context)
 }
 
-/// Returns the contexts that are in use, each with the end of its certificate.
+/// Returns the contexts that are in use.
 pub fn in_use() -> Vec<Arc<Context>> {
     lock().contexts.iter().filter_map(Weak::upgrade).collect()
+}
+
+/// Returns what the handshakes of a context depend on.
+pub fn credentials(context: &Context) -> Credentials {
+    let purpose = match (context.options().family(), context.side()) {
+        (Family::Client, _) => "the port for clients",
+        (Family::Quorum, Side::Server) => "the AdminServer",
+        (Family::Quorum, _) => "the links between servers",
+        (Family::Metrics, _) => "the port for metrics",
+    };
+    Credentials { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
 }
 
 fn lock() -> MutexGuard<'static, Followed> {
@@ -82,7 +100,12 @@ fn reload(context: &Context) {
             context.remarks().iter().for_each(|remark| warn!("{remark}"));
         }
         Reload::Failed(error) => {
-            error!("{error}. The files have changed; the certificates from before stay in use")
+            let is_early = matches!(error.cause, Cause::NotYetValid(_));
+            log!(
+                if is_early { Level::Warn } else { Level::Error },
+                "{error}. The files have changed; the certificates from before stay in use, and \
+                 the files are tried again"
+            );
         }
     }
 }

@@ -61,16 +61,21 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
     if !trusts_clients(config) {
         warn!(
             "x509 is refused by the AdminServer: ssl.trustStore.location and \
-             ssl.quorum.trustStore.location must name the same file for it"
+             ssl.quorum.trustStore.location must name the same file for it, and so must \
+             ssl.revocationList.location, if it is set, and ssl.quorum.revocationList.location"
         );
         return None;
     }
     crate::sasl::identify(&crate::sasl::x509_scheme(config), certificate)
 }
 
-/// Returns whether the AdminServer has the trust store of the port for clients.
+/// Returns whether the AdminServer has the trust store and the revocation lists of the port for
+/// clients.
 pub fn trusts_clients(config: &ServerConfig) -> bool {
     let texts = &config.security.tls.0;
     let of_servers = texts.get("ssl.quorum.trustStore.location");
-    of_servers.is_some() && of_servers == texts.get("ssl.trustStore.location")
+    let lists = texts.get("ssl.revocationList.location").filter(|file| !file.is_empty());
+    of_servers.is_some()
+        && of_servers == texts.get("ssl.trustStore.location")
+        && (lists.is_none() || lists == texts.get("ssl.quorum.revocationList.location"))
 }

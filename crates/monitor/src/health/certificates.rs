@@ -1,0 +1,187 @@
+//! Judges what TLS handshakes depend on: certificates, revocation lists, and their files.
+//!
+//! Dates are judged by the share of the life that is left, since certificates live for hours as
+//! well as for decades.
+
+use super::Severity;
+use oxkeeper_tls::{Cause, Date, Lifetime, OptionError, Part};
+
+const DAY: i64 = 86_400;
+
+/// A part of a life, and the most seconds that it may stand for.
+struct Share {
+    one_of: i64,
+    longest: i64,
+}
+
+/// Tools that renew certificates do so when a half, a third or a fifth is left. A later warning
+/// means that they have failed.
+const WARNING: Share = Share { one_of: 6, longest: 90 * DAY };
+const CRITICAL: Share = Share { one_of: 50, longest: 7 * DAY };
+/// Authorities publish the next list only shortly before it is due.
+const LIST_WARNING: Share = Share { one_of: 12, longest: 30 * DAY };
+
+/// What the handshakes of one kind of port depend on.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    /// What they are for, for instance `the port for clients`.
+    pub purpose: &'static str,
+    /// The dates of what is in use.
+    pub lifetimes: Vec<Lifetime>,
+    /// Why files cannot be used at present.
+    pub problems: Vec<OptionError>,
+}
+
+/// A finding of the kind `certificate`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Concern {
+    /// How bad it is.
+    pub severity: Severity,
+    /// What is wrong.
+    pub what: String,
+    /// What to do.
+    pub remedy: &'static str,
+}
+
+/// Returns what is wrong at a time in ms since 1970, the worst first.
+#[must_use]
+pub fn judge(all: &[Credentials], now_ms: i64) -> Vec<Concern> {
+    let mut concerns = Vec::new();
+    // The AdminServer and the links between servers share their files.
+    let mut seen = Vec::new();
+    for Credentials { purpose, lifetimes, problems } in all {
+        let dates = lifetimes.iter().filter(|lifetime| !seen.contains(lifetime));
+        let dates = dates.filter_map(|lifetime| of_dates(purpose, lifetime, now_ms / 1000));
+        for concern in dates.chain(problems.iter().map(of_file)) {
+            if !concerns.contains(&concern) {
+                concerns.push(concern);
+            }
+        }
+        seen.extend(lifetimes);
+    }
+    concerns.sort_by_key(|concern| std::cmp::Reverse(concern.severity));
+    concerns
+}
+
+fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
+    let &Lifetime { part, ref name, begins, ends } = lifetime;
+    let is_within = |share: Share| ends - now < ((ends - begins) / share.one_of).min(share.longest);
+    if part == Part::RevocationList {
+        let (severity, state) = match now > ends {
+            true => (Severity::Critical, "is out of date"),
+            false if is_within(LIST_WARNING) => (Severity::Warning, "is nearly out of date"),
+            false => return None,
+        };
+        let what = format!(
+            "a revocation list of {purpose} in {name} {state} (next update on {})",
+            Date(ends)
+        );
+        let remedy = "write a newer list into the file; until then, later revocations are unknown";
+        return Some(Concern { severity, what, remedy });
+    }
+    let (severity, state) = if now < begins {
+        (Severity::Critical, format!("is not valid yet (it begins on {})", Date(begins)))
+    } else if now > ends {
+        (Severity::Critical, format!("has ended (on {})", Date(ends)))
+    } else if is_within(WARNING) {
+        let severity = if is_within(CRITICAL) { Severity::Critical } else { Severity::Warning };
+        (severity, format!("is near its end (on {})", Date(ends)))
+    } else {
+        return None;
+    };
+    let (noun, worst, remedy) = match part {
+        Part::Own => (
+            "certificate",
+            Severity::Critical,
+            "renew it; changed files are read without a restart",
+        ),
+        Part::Issuer => (
+            "issuer's certificate",
+            Severity::Critical,
+            "put a newer chain into the key store, or remove this one if peers do not need it",
+        ),
+        // Oxkeeper and Java go on trusting it, but peers with OpenSSL or Go do not.
+        Part::Trusted | Part::RevocationList => (
+            "trusted certificate",
+            Severity::Warning,
+            "renew it, also in the trust stores of peers, or remove it if it is not needed",
+        ),
+    };
+    let remedy =
+        if now < begins { "check the clocks of this machine and the issuer" } else { remedy };
+    let what = format!("the {noun} {name:?} of {purpose} {state}");
+    Some(Concern { severity: severity.min(worst), what, remedy })
+}
+
+fn of_file(problem: &OptionError) -> Concern {
+    let (severity, remedy) = match problem.cause {
+        Cause::NotYetValid(_) => (Severity::Note, "it is taken into use when it becomes valid"),
+        _ => (Severity::Warning, "correct the file, which is tried again every few seconds"),
+    };
+    let what = format!("a file cannot be used, and its earlier content stays in use ({problem})");
+    Concern { severity, what, remedy }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Severity::{Critical, Note, Warning};
+
+    /// 2026-12-23 16:15:00 UTC.
+    const NOW: i64 = 1_798_042_500;
+
+    fn credentials(part: Part, life: i64, left: i64) -> Credentials {
+        let (begins, ends) = (NOW + left - life, NOW + left);
+        let lifetimes = vec![Lifetime { part, name: "CN=zk".to_owned(), begins, ends }];
+        Credentials { purpose: "the port for clients", lifetimes, problems: Vec::new() }
+    }
+
+    #[test]
+    fn dates_are_judged_by_the_share_of_life_that_is_left() {
+        for (part, life, left, expected) in [
+            (Part::Own, DAY, DAY - 300, None),
+            (Part::Own, DAY, 4 * 3600, None),
+            (Part::Own, DAY, 4 * 3600 - 1, Some(Warning)),
+            (Part::Own, DAY, 600, Some(Critical)),
+            (Part::Own, 90 * DAY, 29 * DAY, None),
+            (Part::Own, 90 * DAY, 9 * DAY, Some(Warning)),
+            (Part::Own, 3650 * DAY, 91 * DAY, None),
+            (Part::Own, 3650 * DAY, 8 * DAY, Some(Warning)),
+            (Part::Own, 3650 * DAY, 6 * DAY, Some(Critical)),
+            (Part::Own, DAY, -1, Some(Critical)),
+            (Part::Own, DAY, DAY + 1, Some(Critical)),
+            (Part::Own, -DAY, -1, Some(Critical)),
+            (Part::Issuer, 365 * DAY, 30 * DAY, Some(Warning)),
+            (Part::Issuer, 365 * DAY, -1, Some(Critical)),
+            (Part::Trusted, 365 * DAY, 100 * DAY, None),
+            (Part::Trusted, 365 * DAY, -1, Some(Warning)),
+            (Part::RevocationList, DAY, 3 * 3600, None),
+            (Part::RevocationList, DAY, DAY + 60, None),
+            (Part::RevocationList, DAY, 3600, Some(Warning)),
+            (Part::RevocationList, DAY, -1, Some(Critical)),
+        ] {
+            let found = judge(&[credentials(part, life, left)], NOW * 1000);
+            let found: Vec<_> = found.iter().map(|concern| concern.severity).collect();
+            assert_eq!(found, Vec::from_iter(expected), "{part:?} {life} {left}");
+        }
+    }
+
+    #[test]
+    fn each_concern_is_told_once_and_with_its_date() {
+        let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause };
+        let problems = vec![problem(Cause::NotYetValid(NOW + 8)), problem(Cause::OtherKey)];
+        let one = Credentials { problems, ..credentials(Part::Own, DAY, -60) };
+        let other = Credentials { purpose: "the AdminServer", ..one.clone() };
+        let found = judge(&[one, other], NOW * 1000);
+        assert_eq!(
+            found.iter().map(|it| it.severity).collect::<Vec<_>>(),
+            [Critical, Warning, Note]
+        );
+        assert_eq!(
+            found[0].what,
+            "the certificate \"CN=zk\" of the port for clients has ended (on 2026-12-23 16:14:00 \
+             UTC)"
+        );
+        assert!(found[2].what.contains("not valid before 2026-12-23 16:15:08 UTC"), "{found:?}");
+    }
+}
