@@ -162,8 +162,9 @@ const SMALL: Profile = Profile { name: capi::PROFILE, directory: capi::PROFILE }
 const RELEASE: Profile = Profile { name: "release", directory: "release" };
 const DEBUG: Profile = Profile { name: "dev", directory: "debug" };
 
-/// Builds the static program with musl if Rust's target for it is installed or can be, else with
-/// this machine's static glibc. The latter resolves names by files and DNS only (since 2.34).
+/// Builds the static program with musl if there is a C compiler for it, and Rust's target is
+/// installed or can be. Otherwise it takes this machine's static glibc, which resolves names by
+/// files and DNS only (since 2.34).
 fn build_statically(root: &Path, profile: Profile) -> Result<PathBuf, String> {
     let musl = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     let is_there = || {
@@ -175,10 +176,18 @@ fn build_statically(root: &Path, profile: Profile) -> Result<PathBuf, String> {
         .unwrap_or_default();
         Path::new(String::from_utf8_lossy(&library).trim()).exists()
     };
-    let has_musl = is_there()
-        || (output(Command::new("rustup").args(["target", "add", &musl]).current_dir(root))
-            .is_ok()
-            && is_there());
+    // AWS-LC calls the C library, so it must be compiled with the headers of musl.
+    let variable = format!("CC_{}", musl.replace('-', "_"));
+    let compiler = std::env::var(&variable).unwrap_or_else(|_| "musl-gcc".to_owned());
+    let has_compiler = output(Command::new(&compiler).arg("--version")).is_ok();
+    if !has_compiler {
+        println!("{compiler} is missing; for a program with musl, install the package musl-tools");
+    }
+    let has_musl = has_compiler
+        && (is_there()
+            || output(Command::new("rustup").args(["target", "add", &musl]).current_dir(root))
+                .is_ok()
+                && is_there());
     let triple =
         if has_musl { musl } else { format!("{}-unknown-linux-gnu", std::env::consts::ARCH) };
     println!("the static program is built for {triple}");
@@ -187,13 +196,10 @@ fn build_statically(root: &Path, profile: Profile) -> Result<PathBuf, String> {
         .args(["build", "--profile", profile.name, "-p", "oxkeeper", "--target", &triple])
         .envs(commit(root))
         .current_dir(root);
-    if !has_musl {
-        build.env("RUSTFLAGS", "-C target-feature=+crt-static");
-    } else if Command::new("musl-gcc").arg("--version").output().is_err() {
-        // The C code of `ring` needs no libc, so the system's compiler serves for musl, too.
-        let variable = format!("CC_{}", triple.replace('-', "_"));
-        let compiler = std::env::var(&variable).unwrap_or_else(|_| "gcc".to_owned());
+    if has_musl {
         build.env(variable, compiler);
+    } else {
+        build.env("RUSTFLAGS", "-C target-feature=+crt-static");
     }
     output(&mut build)?;
     Ok(target().join(triple).join(profile.directory).join("oxkeeper"))
