@@ -526,16 +526,6 @@ fn a_start_that_fails_names_the_cause_and_no_secret() {
             "password",
         ),
         (
-            [
-                tls[0],
-                ("ssl.keyStore.location", &store("expired.p12")),
-                ("ssl.keyStore.password", "changeit"),
-            ],
-            &[],
-            "",
-            "the certificate expired",
-        ),
-        (
             [tls[0], tls[1], ("ssl.context.supplier.class", "my.Supplier")],
             &[],
             "",

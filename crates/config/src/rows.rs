@@ -168,8 +168,9 @@ const NO_DEAD_WATCHERS: &str = "Dead watchers are removed at once.";
 const NO_REPLY_CACHE: &str = "Replies are encoded faster than they would be looked up.";
 const ONE_LEVEL: &str = "The level is root.logger's.";
 const ALWAYS_RELOADS: &str = "Changed certificates are always read anew.";
-const NO_CRL: &str = "Revocation lists are not supported; remove the option, and issue \
-    certificates with a short life.";
+const NO_CRL: &str = "Revocation lists are not fetched from the addresses in certificates; remove \
+    the option, and name a file with ssl.revocationList.location or \
+    ssl.quorum.revocationList.location.";
 const NO_OCSP: &str =
     "OCSP is not supported; remove the option, and issue certificates with a short life.";
 const OWN_PATH_STATS: &str = "The busiest paths are told by the word `busy`, `oxkeeper cli top` \

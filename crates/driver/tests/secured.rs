@@ -344,13 +344,6 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
             ),
             ["keytool17.p12", "password"],
         ),
-        (
-            format!(
-                "zookeeper.client.secure=true zookeeper.ssl.keyStore.location={STORES}expired.p12 \
-                 zookeeper.ssl.keyStore.password=changeit"
-            ),
-            ["expired", "renew it"],
-        ),
     ] {
         let text = text(&definition);
         assert!(
@@ -360,6 +353,18 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
             "{text}"
         );
     }
+}
+
+/// A server that has the certificate in its trust store still takes it.
+#[test]
+fn an_ended_certificate_is_a_remark() {
+    let store = format!("zookeeper.ssl.keyStore.location={STORES}expired.p12");
+    let mut properties = Properties::default();
+    for definition in [TLS[0], &store, "zookeeper.ssl.keyStore.password=changeit"] {
+        properties.define(definition);
+    }
+    let remarks = Security::from_properties(&properties).expect("a store").remarks().concat();
+    assert!(remarks.contains("expired on") && remarks.contains("renew it"), "{remarks}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::context::Reload;
 use crate::error::{Cause, OptionError};
 use crate::options::StoreFile;
-use oxkeeper_keystore::{Contents, KeyEntry};
+use oxkeeper_keystore::{Contents, KeyEntry, StoreError, StoreType};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -98,33 +98,41 @@ impl StoreFile {
         format!("{}={}: {text}", self.option, self.path.display())
     }
 
-    pub fn read(&self) -> Result<Contents, OptionError> {
-        let password = match &self.password_file {
-            Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| OptionError {
-                    option: self.option.replace(".location", ".passwordPath"),
-                    file: Some(path.clone()),
-                    cause: Cause::File(error.kind()),
-                })?;
-                text.strip_suffix('\n').unwrap_or(&text).to_owned()
-            }
-            None => self.password.0.clone(),
-        };
+    /// Reads the file with `oxkeeper_keystore::read` or `read_trusted`.
+    pub fn read(
+        &self,
+        reader: impl Fn(&[u8], &str, Option<StoreType>) -> Result<Contents, StoreError>,
+        remarks: &mut Vec<String>,
+    ) -> Result<Contents, OptionError> {
+        let saved = self.password_file.as_ref().map(|path| {
+            std::fs::read(path).map_err(|error| OptionError {
+                option: self.option.replace(".location", ".passwordPath"),
+                file: Some(path.clone()),
+                cause: Cause::File(error.kind()),
+            })
+        });
+        let saved = saved.transpose()?;
         let bytes =
             std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
-        oxkeeper_keystore::read(&bytes, &password, self.kind)
-            .map_err(|error| self.error(Cause::Store(error)))
+        let open = |password: &str| reader(&bytes, password, self.kind);
+        let contents = match saved {
+            Some(file) => oxkeeper_keystore::with_password_file(&file, open),
+            None => open(&self.password.0),
+        };
+        let contents = contents.map_err(|error| self.error(Cause::Store(error)))?;
+        remarks.extend(contents.remarks.iter().map(|remark| self.remark(remark)));
+        Ok(contents)
     }
 
     /// The keys that have certificates. What is odd about the store, and no error, is added to
     /// `remarks`.
     pub fn read_keys(&self, remarks: &mut Vec<String>) -> Result<Vec<KeyEntry>, OptionError> {
-        let mut contents = self.read()?;
+        let mut contents = self.read(oxkeeper_keystore::read, remarks)?;
         if let Some(path) = &self.key_file {
             let chain = contents.trusted;
             let option = self.option.replace(".location", ".keyLocation");
             let key_file = Self { option, path: path.clone(), kind: None, ..self.clone() };
-            contents = key_file.read()?;
+            contents = key_file.read(oxkeeper_keystore::read, remarks)?;
             contents.keys.truncate(1);
             contents.keys.first_mut().ok_or_else(|| key_file.error(Cause::NoKey))?.chain = chain;
         }

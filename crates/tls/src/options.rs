@@ -115,11 +115,6 @@ impl Texts<'_> {
         let kind = self.get(&kind_option).map(|kind| kind.parse::<StoreType>()).transpose();
         let kind =
             kind.map_err(|_| self.error(&kind_option, Cause::Value("JKS, PKCS12 or PEM")))?;
-        if kind == Some(StoreType::Bcfks) {
-            return Err(
-                self.error(&kind_option, Cause::Store(oxkeeper_keystore::StoreError::Bcfks))
-            );
-        }
         Ok(Some(StoreFile {
             option: format!("{}{name}.location", self.prefix),
             kind: kind.or_else(|| StoreType::of_file_name(&path)),

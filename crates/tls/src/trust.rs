@@ -80,7 +80,9 @@ impl Anchors {
             return Ok(Some(Arc::new(anchors)));
         };
         let mut cause = Cause::NobodyTrusted;
-        for certificate in store.read()?.trusted {
+        for certificate in
+            store.read(oxkeeper_keystore::read_trusted, &mut anchors.remarks)?.trusted
+        {
             if !anchors.add(&certificate) {
                 let name = algorithm_name(certificate.key_algorithm());
                 anchors.remarks.push(store.remark(&format!(

@@ -33,10 +33,6 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
             "ssl.context.supplier.class: Java classes cannot be loaded",
         ),
         (
-            &[key, trust, ("ssl.keyStore.type", "bcfks")],
-            "ssl.keyStore.type: BCFKS stores are not supported; convert",
-        ),
-        (
             &[key, trust, ("ssl.keyStore.type", "x")],
             "ssl.keyStore.type: the value is not valid; use JKS, PKCS12 or PEM",
         ),

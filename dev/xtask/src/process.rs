@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 /// Starts this program anew without what `cargo run` has told it of its package. The build of
-/// `ring` depends on these variables: cargo would build it, and all that needs it, whenever a
+/// `aws-lc-sys` depends on these variables: cargo would build it, and all that needs it, whenever a
 /// command of xtask follows one of the developer's.
 ///
 /// # Errors

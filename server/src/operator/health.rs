@@ -8,13 +8,10 @@ use crate::operator::limits::{self, Audience};
 use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
-use oxkeeper_monitor::health::{
-    Certificate, Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time,
-};
+use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time};
 use oxkeeper_monitor::service_manager;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Interval between two looks at the server, if nobody asks.
@@ -55,7 +52,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         usages: limits::usages(dispatcher, audience, now.mono_ms),
         syncs: notes.fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),
         clock: notes.clock(now),
-        certificates: certificates(),
+        certificates: super::certificates::in_use(),
         dropped: config.security.dropped.clone(),
         misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
     });
@@ -72,19 +69,6 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
         .filter_map(ReactorHandle::turn_began_ms)
         .min()
         .map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
-}
-
-/// Returns the certificates that this process shows to others.
-fn certificates() -> Vec<Certificate> {
-    let certificate = |context: Arc<tls::Context>| {
-        let purpose = match context.options().family() {
-            tls::Family::Client => "the port for clients",
-            tls::Family::Quorum => "the links between servers",
-            tls::Family::Metrics => "the port for metrics",
-        };
-        Some(Certificate { purpose: purpose.to_owned(), ends_ms: context.not_after()? * 1000 })
-    };
-    tls::in_use().into_iter().filter_map(certificate).collect()
 }
 
 /// Tells who leads, and what the way there has cost. The log and the console have it.

@@ -2,6 +2,7 @@
 //! `oxkeeper-monitor` renders.
 
 pub mod admin;
+mod certificates;
 pub mod four_letter;
 pub mod health;
 mod https;

@@ -3,7 +3,8 @@
 mod joining;
 mod limits;
 
-use super::facts::{Certificate, Contact, EnsembleFacts, Facts};
+use super::certificates;
+use super::facts::{Contact, EnsembleFacts, Facts};
 use super::units::duration;
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use oxkeeper_proto::Zxid;
@@ -45,9 +46,6 @@ const CLOCK_TOLERANCE_MS: i64 = 1_000;
 /// More terms than this within the period mean that leaders do not last.
 const MOST_TERMS: usize = 3;
 const TERMS_PERIOD_MS: u64 = 900_000;
-/// A certificate that ends sooner is a finding.
-const CERTIFICATE_DAYS: i64 = 30;
-const DAY_MS: i64 = 86_400_000;
 
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
@@ -120,9 +118,10 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(reactors(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
-    drafts.extend(
-        facts.certificates.iter().filter_map(|certificate| ending(certificate, now.wall_ms)),
-    );
+    for concern in certificates::judge(&facts.certificates, now.wall_ms) {
+        let draft = Draft::new(Kind::Certificate, concern.severity, concern.what, concern.remedy);
+        drafts.push(Draft { subject: concern.subject, ..draft });
+    }
     drafts.extend(
         facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)),
     );
@@ -438,32 +437,6 @@ fn clock(facts: &Facts) -> Option<Draft> {
     Some(draft(format!("the clock jumped {direction} by {}", seconds(jump_ms))).since(at_ms))
 }
 
-fn ending(certificate: &Certificate, now_ms: i64) -> Option<Draft> {
-    let (purpose, left_ms) = (&certificate.purpose, certificate.ends_ms - now_ms);
-    let remedy = "renew it; changed files are read without a restart";
-    match left_ms / DAY_MS {
-        _ if left_ms <= 0 => Some(Draft::new(
-            Kind::Certificate,
-            Severity::Critical,
-            format!("the certificate of {purpose} has ended"),
-            remedy,
-        )),
-        0 => Some(Draft::new(
-            Kind::Certificate,
-            Severity::Critical,
-            format!("the certificate of {purpose} ends within a day"),
-            remedy,
-        )),
-        days if days < CERTIFICATE_DAYS => Some(Draft::new(
-            Kind::Certificate,
-            Severity::Warning,
-            format!("the certificate of {purpose} ends in {days} days"),
-            remedy,
-        )),
-        _ => None,
-    }
-}
-
 /// Reports a certificate as long as its host is that of a member.
 fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
     let mut members = ensemble
@@ -694,9 +667,11 @@ mod tests {
 
     #[test]
     fn a_server_alone_is_judged_by_reactors_disk_clock_and_certificates() {
-        let certificate = |days: i64| Certificate {
-            purpose: "the port for clients".to_owned(),
-            ends_ms: NOW.wall_ms + days * DAY_MS + 1,
+        let certificate = |days: i64| {
+            let (part, ends) = (oxkeeper_tls::Part::Own, NOW.wall_ms / 1000 + days * 86_400);
+            let (name, begins) = ("CN=zk".to_owned(), ends - 180 * 86_400);
+            let lifetimes = vec![oxkeeper_tls::Lifetime { part, name, begins, ends }];
+            certificates::Credentials { purpose: "clients", lifetimes, problems: Vec::new() }
         };
         let cases: [(Facts, Option<(Kind, Severity)>); 16] = [
             (Facts { longest_turn_ms: 3_000, ..alone() }, None),

@@ -37,6 +37,8 @@ pub struct Credentials {
 pub struct Concern {
     /// How bad it is.
     pub severity: Severity,
+    /// The certificate, list or option that it is about.
+    pub subject: String,
     /// What is wrong.
     pub what: String,
     /// What to do.
@@ -77,7 +79,7 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
             Date(ends)
         );
         let remedy = "write a newer list into the file; until then, later revocations are unknown";
-        return Some(Concern { severity, what, remedy });
+        return Some(Concern { severity, subject: name.clone(), what, remedy });
     }
     let (severity, state) = if now < begins {
         (Severity::Critical, format!("is not valid yet (it begins on {})", Date(begins)))
@@ -110,7 +112,7 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
     let remedy =
         if now < begins { "check the clocks of this machine and the issuer" } else { remedy };
     let what = format!("the {noun} {name:?} of {purpose} {state}");
-    Some(Concern { severity: severity.min(worst), what, remedy })
+    Some(Concern { severity: severity.min(worst), subject: name.clone(), what, remedy })
 }
 
 fn of_file(problem: &OptionError) -> Concern {
@@ -119,7 +121,7 @@ fn of_file(problem: &OptionError) -> Concern {
         _ => (Severity::Warning, "correct the file, which is tried again every few seconds"),
     };
     let what = format!("a file cannot be used, and its earlier content stays in use ({problem})");
-    Concern { severity, what, remedy }
+    Concern { severity, subject: problem.option.clone(), what, remedy }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! for those of certificates.
 
 use super::Kind;
+use super::certificates::Credentials;
 use oxkeeper_config::wishes::Wish;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
@@ -38,7 +39,7 @@ pub struct Facts {
     /// What is known of the clock.
     pub clock: ClockFacts,
     /// The certificates in use.
-    pub certificates: Vec<Certificate>,
+    pub certificates: Vec<Credentials>,
     /// The certificates of members that do not name their hosts.
     pub misfits: Vec<Misfit>,
     /// The protection that was asked for and is not in force.
@@ -211,13 +212,4 @@ impl Usage {
     pub fn ratio(&self) -> f64 {
         self.used as f64 / self.most as f64
     }
-}
-
-/// A certificate in use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificate {
-    /// What it is for, for instance `the port for clients`.
-    pub purpose: String,
-    /// When it ends, ms since 1970.
-    pub ends_ms: i64,
 }

@@ -6,19 +6,20 @@
 //! |---|---|
 //! | `facts` | what the runtime knows at one moment |
 //! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
+//! | `certificates` | the rules for certificates, revocation lists and their files |
 //! | `ports` | how the ports are protected |
 //! | `text` | the value as text and as JSON |
 //! | `units` | durations and sizes for people |
 
 mod assess;
+pub mod certificates;
 mod facts;
 mod ports;
 mod text;
 mod units;
 
 pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
-pub use facts::{Certificate, ClockFacts, Contact, EnsembleFacts, Facts, ServiceFacts, SyncFacts};
-pub use facts::{Limit, Usage};
+pub use facts::{ClockFacts, Contact, EnsembleFacts, Facts, Limit, ServiceFacts, SyncFacts, Usage};
 pub use ports::{Port, PortTls};
 pub use text::shown_time;
 
@@ -68,7 +69,7 @@ kinds! {
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
-    Certificate     "certificate"    "A certificate ends soon, or has ended.";
+    Certificate     "certificate"    "A certificate or revocation list is near its end or not valid, or its file cannot be used.";
     CertificateHost "certificate-host" "The certificate of a member does not name its host.";
     Protection      "protection"     "Protection was asked for, and is not in force.";
     Elections       "elections"      "Leaders do not last.";
