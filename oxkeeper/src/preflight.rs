@@ -165,6 +165,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
+        report.add(start::check_room(&loaded.config));
     }
     if let Some(places) = &places {
         let is_member = loaded.as_ref().is_some_and(|loaded| loaded.config.ensemble.is_some());

@@ -1,6 +1,7 @@
 //! The parts of a start that `oxkeeper preflight` makes, too: it reads the files for TLS, SASL and
 //! Kerberos, and binds the ports for a moment.
 
+use crate::operator::limits;
 use crate::peers::security::LinkSecurity;
 use crate::sasl;
 use crate::system::failure::Failure;
@@ -12,6 +13,7 @@ use oxkeeper_config::{
     MetricsProvider, ServerConfig,
 };
 use oxkeeper_monitor::admin::http;
+use oxkeeper_monitor::health::Usage;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
 use std::any::Any;
@@ -103,6 +105,16 @@ fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
         message: error.to_string(),
     })?;
     Ok(has_files.then_some(()))
+}
+
+/// Warns of disks that the running server would report as `disk-low` or `inodes-low`.
+#[must_use]
+pub fn check_room(config: &ServerConfig) -> Vec<Finding> {
+    let disks = limits::disks(config);
+    limits::of_disks(&disks)
+        .filter(Usage::is_near)
+        .map(|usage| Finding::Odd(usage.warning()))
+        .collect()
 }
 
 /// Binds the ports of the server in the order of a start, and closes all of them at the end. A port

@@ -56,6 +56,10 @@ fn disk() {
     patient.warns("disk-low", "the disk of /");
     let told = [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the present rate")];
     patient.expect("the path and the time", &told, || {});
+    let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_program());
+    let said = preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
+    let warning = format!("the disk of {data} is 8");
+    assert!(String::from_utf8_lossy(&said.stdout).contains(&warning), "{said:?}");
     disk.make_room();
     (0..80).for_each(|number| fs::write(junk.join(number.to_string()), "").expect("a file"));
     patient.warns("inodes-low", "the disk of /");

@@ -5,11 +5,13 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::health_notes::Resources;
 use crate::dispatch::services::Services;
 use oxkeeper_auth::Identity;
-use oxkeeper_kernel::resources::{self, Share};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_kernel::resources::{self, Disk, Share};
 use oxkeeper_monitor::health::{Limit, Usage};
 use oxkeeper_proto::{OpCode, perms};
 use oxkeeper_replica::front::LongFrame;
 use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure, Tree};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// So many znodes or clients are named for each limit.
@@ -62,20 +64,27 @@ pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) 
 /// has a thread of its own, because a disk that does not answer must hold up neither probes nor the
 /// expiry of sessions.
 pub fn watch_resources(services: &Services) {
-    let directories = [&services.config.data_log_dir, &services.config.data_dir];
     while !services.is_stopping() {
         let begun = Instant::now();
-        // `version-2` may be a mount or a link of its own.
-        let disk = |directory: &std::path::PathBuf| {
-            Some((directory.clone(), resources::disk(&directory.join("version-2"))?))
-        };
-        let mut disks: Vec<_> = directories.into_iter().filter_map(disk).collect();
-        disks.dedup_by_key(|(_, disk)| disk.device);
+        let disks = disks(&services.config);
         let (descriptors, memory) = (resources::descriptors(), resources::memory());
         services.health.limits.set_resources(Resources { disks, descriptors, memory });
         let interval = begun.elapsed() * PAUSES_PER_LOOK;
         std::thread::park_timeout(interval.clamp(LEAST_INTERVAL, LONGEST_INTERVAL));
     }
+}
+
+/// Looks at the disks of the log and of the snapshots.
+pub fn disks(config: &ServerConfig) -> Vec<(PathBuf, Disk)> {
+    // `version-2` may be a mount or a link of its own. Before the first start it may be missing.
+    let disk = |directory: &PathBuf| {
+        let disk = resources::disk(&directory.join("version-2"));
+        Some((directory.clone(), disk.or_else(|| resources::disk(directory))?))
+    };
+    let mut disks: Vec<_> =
+        [&config.data_log_dir, &config.data_dir].into_iter().filter_map(disk).collect();
+    disks.dedup_by_key(|(_, disk)| disk.device);
+    disks
 }
 
 /// Returns what is used of each limit. Takes the core and then the tree, each for a moment.
@@ -124,20 +133,26 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
 }
 
 fn of_resources(Resources { disks, descriptors, memory }: Resources) -> Vec<Usage> {
-    let of_disks = disks.iter().flat_map(|(directory, disk)| {
-        let name = directory.display().to_string();
-        [(Limit::Disk, name.clone(), disk.bytes), (Limit::Inodes, name, disk.inodes)]
-    });
-    let usage = |(limit, subject, share): (Limit, String, Option<Share>)| {
-        share.map(|Share { used, most }| Usage { limit, subject, is_visible: true, used, most })
-    };
-    of_disks
-        .chain([
-            (Limit::Descriptors, String::new(), descriptors),
-            (Limit::Memory, String::new(), memory),
-        ])
-        .filter_map(usage)
+    of_disks(&disks)
+        .chain(usage(Limit::Descriptors, "", descriptors))
+        .chain(usage(Limit::Memory, "", memory))
         .collect()
+}
+
+/// Returns the bytes and inodes that are used on these disks.
+pub fn of_disks(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
+    disks
+        .iter()
+        .flat_map(|(directory, disk)| {
+            let name = directory.display().to_string();
+            [usage(Limit::Disk, &name, disk.bytes), usage(Limit::Inodes, &name, disk.inodes)]
+        })
+        .flatten()
+}
+
+fn usage(limit: Limit, subject: &str, share: Option<Share>) -> Option<Usage> {
+    let Share { used, most } = share?;
+    Some(Usage { limit, subject: subject.to_owned(), is_visible: true, used, most })
 }
 
 /// Returns false if the znode that has caused a long reply has shrunk since, or is gone.

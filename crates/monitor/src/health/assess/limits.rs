@@ -47,12 +47,26 @@ impl Trends {
     }
 }
 
-/// Returns the warning, if 80 % of the limit are used. Counters take years for a tenth of their
-/// range, and the tree reports them only from 90 % on.
+impl Usage {
+    /// Returns whether 80 % of the limit are used. Counters take years for a tenth of their range,
+    /// and the tree reports them only from 90 % on.
+    #[must_use]
+    pub fn is_near(&self) -> bool {
+        u128::from(self.used) * 5 >= u128::from(self.most) * 4
+    }
+
+    /// Says how much is used, and what to do.
+    #[must_use]
+    pub fn warning(&self) -> String {
+        format!("{}: {}", what(self), remedy(self.limit))
+    }
+}
+
+/// Returns the warning, if the limit is near.
 pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> Option<Draft> {
     let Usage { limit, used, most, .. } = *usage;
     let is_known_as_full = limit == Limit::Disk && facts.disk_full_since_ms.is_some();
-    if u128::from(used) * 5 < u128::from(most) * 4 || is_known_as_full {
+    if !usage.is_near() || is_known_as_full {
         return None;
     }
     let mut what = what(usage);
