@@ -88,14 +88,18 @@ impl AdminServer {
     pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
         let Some(admin) = &config.operator.admin else { return Ok(None) };
         let tls = https::of_admin_server(config, admin)?;
+        let outcome = match config.ensemble {
+            Some(_) => "This member runs without an AdminServer",
+            None => "Unable to start AdminServer, exiting abnormally",
+        };
         let config = admin;
         let shown = config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_ADMIN_SERVER,
             message: format!(
-                "Unable to start AdminServer, exiting abnormally: Problem starting AdminServer on \
-                 address {shown}, port {} and command URL {}: {error} (admin.serverPort sets \
-                 another port, admin.enableServer=false does without)",
+                "{outcome}: Problem starting AdminServer on address {shown}, port {} and command \
+                 URL {}: {error} (admin.serverPort sets another port, admin.enableServer=false \
+                 does without)",
                 config.port, config.command_url
             ),
         };
