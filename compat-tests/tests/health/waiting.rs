@@ -155,8 +155,12 @@ fn another_history(is_server_right: bool) {
     ward.spawn(&[0]);
     ward.patients[0].reports("history-differs:3", "this server holds ", Clients::Refused);
     if is_server_right {
-        ward.stop(&[1, 2]);
+        // If this server ran on, the last of the others could elect it while stopping. It would
+        // then wait for followers, and the emptied members would elect one of themselves.
+        ward.stop(&[0, 1, 2]);
         [1, 2].iter().for_each(|index| ward.move_aside(*index));
+        ward.spawn(&[0]);
+        ward.patients[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
         ward.spawn(&[1, 2]);
     } else {
         ward.patients[2].reports("member-outside:1", "server 1 runs, but", Clients::Served);

@@ -139,9 +139,9 @@ impl Obstacle {
                  {sid}, and start that server again"
             ),
             Self::LeaderLacks { .. } => format!(
-                "if the ensemble is right, {ASIDE}. If this server is right, stop all others, \
-                 move their version-2 directories aside, keep them, and start all of them again \
-                 while this server runs"
+                "if the ensemble is right, {ASIDE}. If this server is right, stop all servers, \
+                 move the version-2 directories of the others aside, keep them, start this \
+                 server, and then all others"
             ),
             Self::PromisedLater { .. } => {
                 format!("if its files come from another ensemble or an earlier life, {ASIDE}")
