@@ -640,7 +640,8 @@ fn the_list_is_complete() {
     let text = http::get(port, "/commands").expect("an answer").text();
     let listed: BTreeSet<&str> =
         text.split("\">").skip(1).filter_map(|rest| rest.split('<').next()).collect();
-    let known: BTreeSet<&str> = COMMANDS.iter().map(|names| names[0]).collect();
+    let known: BTreeSet<&str> =
+        COMMANDS.iter().map(|names| names[0]).chain(["shed_connections"]).collect();
     assert_eq!(listed, known);
 }
 

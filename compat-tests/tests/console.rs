@@ -58,8 +58,9 @@ fn create_many(client: &mut Conversation) {
 #[test]
 fn the_console_works_in_a_browser() {
     let port = free_port();
-    let server =
-        Server::start(Subject::Oxkeeper, &with_console(port).line("oxkeeper.console.edit", "true"));
+    // With the default limit, the long list of children would be a finding.
+    let options = with_console(port).property("jute.maxbuffer", "4000000");
+    let server = Server::start(Subject::Oxkeeper, &options.line("oxkeeper.console.edit", "true"));
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     for path in

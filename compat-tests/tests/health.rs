@@ -694,27 +694,19 @@ fn a_clock_is_wrong() {
     ward.patients[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
 }
 
-/// Makes a certificate that ends after so many days, with its key, and puts it in place in one
-/// step.
+/// Makes a certificate for a year of which so many days are left, with its key, and puts it in place
+/// in one step.
 fn certificate(file: &Path, days: u32) {
-    let [key, certificate, new] = ["key", "crt", "new"].map(|end| file.with_extension(end));
-    let mut openssl = Command::new("openssl");
-    openssl.args([
-        "req",
-        "-x509",
-        "-nodes",
-        "-newkey",
-        "ec",
-        "-pkeyopt",
-        "ec_paramgen_curve:P-256",
-        "-subj",
-        "/CN=localhost",
-    ]);
-    openssl.args(["-days", &days.to_string(), "-keyout"]).arg(&key).arg("-out").arg(&certificate);
-    let output = openssl.output().expect("openssl runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let parts = [key, certificate].map(|part| std::fs::read_to_string(part).expect("written"));
-    std::fs::write(&new, parts.concat()).expect("a file");
+    let day = Duration::from_secs(86_400);
+    let now = std::time::UNIX_EPOCH.elapsed().expect("a clock after 1970");
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, "localhost");
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + now + day * days;
+    params.not_before = params.not_after - day * 366;
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let certificate = params.self_signed(&key).expect("a certificate");
+    let new = file.with_extension("new");
+    std::fs::write(&new, key.serialize_pem() + &certificate.pem()).expect("a file");
     std::fs::rename(new, file).expect("a file");
 }
 
@@ -727,41 +719,34 @@ fn a_certificate_ends_soon() {
     let options = Options::usual()
         .line("secureClientPort", &free_port().to_string())
         .line("ssl.keyStore.location", &store)
-        .line("ssl.trustStore.location", &store);
+        .line("ssl.clientAuth", "none");
     let (_server, patient) = alone(&directory, options);
     certificate(&file, 10);
+    const NEAR: &str = " of the port for clients is near its end (on 20";
     const ENDING: Table = &[
         (Hlth, "warning all certificate."),
         (Srvr, "Mode: standalone"),
         (Mntr, "zk_oxkeeper_findings\t1"),
         (Monitor, "\"oxkeeper_findings\" : 1"),
-        (Status, "warning: the certificate of the port for clients ends in 9 days, for "),
-        (Top, "the certificate of the port for clients ends in 9 days, for "),
-        (Console, "the certificate of the port for clients ends in 9 days"),
-        (
-            Readyz,
-            "200 ok, standalone\nwarning: the certificate of the port for clients ends in 9 days \
-             since ",
-        ),
+        (Status, "warning: the certificate \"CN=localhost\""),
+        (Status, NEAR),
+        (Top, NEAR),
+        (Console, NEAR),
+        (Readyz, "200 ok, standalone\nwarning: the certificate \"CN=localhost\""),
+        (Readyz, NEAR),
         (Quorumz, "200 ok, standalone"),
         (Livez, "200 ok"),
         (Metrics, "oxkeeper_findings{kind=\"certificate\"} 1.0"),
-        (Log, "Health: the certificate of the port for clients ends in 9 days since "),
-        (Service, "standalone, but the certificate of the port for clients ends in 9 days since "),
+        (Log, "Health: the certificate \"CN=localhost\" of the port for clients is near its end"),
+        (Service, "standalone, but the certificate \"CN=localhost\""),
+        (Service, NEAR),
     ];
     patient.expect_everywhere("a certificate ends soon", ENDING, || {});
     certificate(&file, 1);
     const ENDS: Table = &[
         (Hlth, "critical all certificate."),
-        (
-            Readyz,
-            "200 ok, standalone\ncritical: the certificate of the port for clients ends within a \
-             day since ",
-        ),
-        (
-            Service,
-            "standalone, but the certificate of the port for clients ends within a day since ",
-        ),
+        (Readyz, "200 ok, standalone\ncritical: the certificate \"CN=localhost\""),
+        (Service, NEAR),
     ];
     patient.expect("a certificate ends today", ENDS, || {});
     certificate(&file, 365);

@@ -327,8 +327,9 @@ fn logins_that_fail_end_as_in_java() {
             let files = TemporaryDirectory::new();
             let jaas = files.path.join("server.jaas");
             fs::write(&jaas, JAAS).expect("a JAAS file");
-            let options =
-                lines.iter().fold(with_users(Options::usual(), &jaas), |options, (key, value)| {
+            let options = lines
+                .iter()
+                .fold(with_users(subject, Options::usual(), &jaas), |options, (key, value)| {
                     options.line(key, value)
                 });
             let server = Server::start(subject, &options);
@@ -360,7 +361,7 @@ fn kerberos_proves_who_java_clients_are() {
         (&[("kerberos.removeRealmFromPrincipal", "true")], "sasl: alice".to_owned()),
     ] {
         for subject in BOTH {
-            let options = with_users(Options::usual(), &server_jaas)
+            let options = with_users(subject, Options::usual(), &server_jaas)
                 .property("java.security.krb5.conf", &krb5);
             let server = Server::start(
                 subject,

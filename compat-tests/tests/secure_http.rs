@@ -100,6 +100,11 @@ fn top_asks_an_admin_server_that_takes_tls_alone() {
             subject,
             &admin(port).line("admin.forceHttps", "true").line("4lw.commands.whitelist", "srvr"),
         );
+        // A cold JVM can need longer for its first answer over TLS than `top` waits.
+        for command in ["stats", "monitor"] {
+            let url = format!("https://localhost:{port}/commands/{command}");
+            assert_eq!(curl(&["--insecure"], &url).0, 0, "{subject}");
+        }
         let top = |properties: &[&str]| {
             let mut command = Command::new(oxkeeper_program());
             command

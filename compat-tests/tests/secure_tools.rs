@@ -268,6 +268,7 @@ fn programs_for_the_c_client_log_in_over_tls_and_with_sasl() {
     let plain = Server::start(
         Subject::Java39,
         &Options::default()
+            .line("fips-mode", "false")
             .property(
                 "java.security.auth.login.config",
                 &server.files.path.join("server.conf").display().to_string(),

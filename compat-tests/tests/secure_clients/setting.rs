@@ -56,7 +56,11 @@ pub fn with_tls(options: Options, port: u16) -> Options {
 
 /// Options by which clients log in with DIGEST-MD5. The file must be written to the server's
 /// directory.
-pub fn with_users(options: Options, jaas: &Path) -> Options {
+pub fn with_users(subject: Subject, mut options: Options, jaas: &Path) -> Options {
+    // Java's server has no DIGEST-MD5 in FIPS mode. Ours must offer it by default.
+    if subject != Subject::Oxkeeper {
+        options = options.line("fips-mode", "false");
+    }
     options
         .line("authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
         .property("java.security.auth.login.config", &jaas.display().to_string())
@@ -75,12 +79,7 @@ impl SecureServer {
         let (files, tls_port) = (TemporaryDirectory::new(), free_port());
         let jaas = files.path.join("server.jaas");
         fs::write(&jaas, JAAS).expect("a JAAS file");
-        let mut options = with_users(with_tls(Options::usual(), tls_port), &jaas);
-        if subject != Subject::Oxkeeper {
-            // Java's server has no DIGEST-MD5 in FIPS mode. Ours must offer it by default.
-            options = options.line("fips-mode", "false");
-        }
-        let options = change(options);
+        let options = change(with_users(subject, with_tls(Options::usual(), tls_port), &jaas));
         let server = Server::start(subject, &options);
         // Java opens it after the plain one, which may already answer.
         server.wait_until("the port for TLS", || is_listening(tls_port));
