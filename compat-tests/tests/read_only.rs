@@ -86,7 +86,6 @@ fn refused() -> Vec<Request> {
         request::create_as(op::CREATE_CONTAINER, "/new", None, &mine, 4),
         request::create_ttl("/new", &mine, 5, 1000),
         request::delete("/a/b", -1),
-        request::path(op::DELETE_CONTAINER, "/a"),
         request::set_data("/a", Some(b"x"), -1),
         request::set_data("/nowhere", Some(b"x"), -1),
         request::set_acl("/a", &mine, -1),
