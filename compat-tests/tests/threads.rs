@@ -60,7 +60,7 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
         .arg(server.configuration())
         .env("NOTIFY_SOCKET", &socket)
         .env("WATCHDOG_USEC", "200000")
-        .env("RUST_LOG", "info");
+        .env("RUST_LOG", "debug");
     let mut running = ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped()));
     let mut log = running.stderr.take().expect("piped");
     // A dead server would fail its probes too.

@@ -531,15 +531,15 @@ fn a_failed_start_is_reported() {
         failed.output.contains("FAILED TO START") && failed.errors.contains("cannot bind"),
         "{failed:?}"
     );
-    drop(taken);
-    let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, place.port)).expect("free");
+    // The same listener now stands for a silent server. Closing it and binding the port again can
+    // fail, since a child that another test has just forked still holds the socket.
     let status = place.script("zkServer.sh", &["status"], &[]);
     assert!(
         status.code == Some(1)
             && status.output.contains("Error contacting service. It is probably not running."),
         "{status:?}"
     );
-    drop(silent);
+    drop(taken);
     let no_program = place.script("zkServer.sh", &["status"], &[("OXKEEPER", "/nowhere/oxkeeper")]);
     assert!(
         no_program.code == Some(1) && no_program.errors.contains("set OXKEEPER"),
