@@ -70,7 +70,7 @@ pub struct Authority {
 impl Authority {
     /// Makes an authority with a new key. Times are in seconds since 1970.
     pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let params = with_life(own_params(&key), now, ends);
         let pem = params.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(params, key), pem, ends })
@@ -111,7 +111,7 @@ impl Authority {
         let names =
             std::iter::once(first_name).chain(holder.other_names.iter().map(String::as_str));
         params.subject_alt_names = names.map(alternative_name).collect::<Result<_, _>>()?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(key.serialize_pem() + &params.signed_by(&key, &self.issuer)?.pem())
     }
 }
