@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub(crate) struct Configurations {
     /// With the usual curves, and with all of them.
-    pub server: Option<[Arc<ServerConfig>; 2]>,
+    pub server: Option<Arc<[Arc<ServerConfig>]>>,
     pub client: Option<Arc<ClientConfig>>,
 }
 
@@ -51,7 +51,7 @@ fn server(
     options: &Options,
     key: CertifiedKey,
     verifier: Option<Arc<Verifier>>,
-) -> Result<[Arc<ServerConfig>; 2], Error> {
+) -> Result<Arc<[Arc<ServerConfig>]>, Error> {
     let key = Arc::new(SingleCertAndKey::from(key));
     let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
     // Clients keep the state of their sessions, so that after an outage all can resume them. New
@@ -75,7 +75,7 @@ fn server(
         config.enable_secret_extraction = true;
         Ok::<_, Error>(Arc::new(config))
     };
-    Ok([with(groups::usual())?, with(groups::all())?])
+    groups::of_server().into_iter().map(with).collect()
 }
 
 fn client(

@@ -6,9 +6,13 @@ use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// The fast curves, which nearly every peer has.
-pub(crate) fn usual() -> Vec<&'static dyn SupportedKxGroup> {
-    vec![X25519, SECP256R1]
+/// The curves that a server tries, one list after the other, until the client has one.
+///
+/// rustls picks a curve by a ranking of its own, in which X25519 comes last. Nearly all clients
+/// list every curve and send a key for X25519 only, so each would pay for a second round trip and
+/// a slower curve.
+pub(crate) fn of_server() -> [Vec<&'static dyn SupportedKxGroup>; 3] {
+    [vec![X25519], vec![SECP256R1], all()]
 }
 
 /// In TLS 1.2 a client must also list the curve of the server's certificate (RFC 8422, 5.3).

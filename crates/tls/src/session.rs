@@ -148,13 +148,10 @@ impl Machine {
     }
 }
 
-/// What a server needs to answer a client's first message once more, with further curves.
-///
-/// rustls prefers P-384 and P-521 whenever both sides have them. Nearly all clients list these
-/// curves and send a key for X25519 only, so each would pay for a second round trip and a slower
-/// curve. The first configuration therefore lacks them.
+/// What a server needs to answer a client's first message once more, with other curves.
 struct SecondTry {
-    config: Arc<ServerConfig>,
+    /// One for each list of [`of_server`](crate::groups::of_server). The first has been tried.
+    configs: Arc<[Arc<ServerConfig>]>,
     /// A copy of the client's bytes, which rustls changes.
     received: Vec<u8>,
 }
@@ -190,14 +187,14 @@ pub struct Session {
 
 impl Session {
     pub(crate) fn accept(
-        [usual, with_all_curves]: [Arc<ServerConfig>; 2],
+        configs: Arc<[Arc<ServerConfig>]>,
         trust: Option<Arc<Trust>>,
         mode: PortMode,
         names: Option<Vec<String>>,
     ) -> Self {
         Self {
-            machine: Box::new(Machine::server(usual)),
-            second_try: Some(SecondTry { config: with_all_curves, received: Vec::new() }),
+            machine: Box::new(Machine::server(Arc::clone(&configs[0]))),
+            second_try: Some(SecondTry { configs, received: Vec::new() }),
             trust,
             phase: Phase::Detecting,
             mode,
@@ -362,21 +359,20 @@ impl Session {
         second.received.reserve_exact(received.len());
         second.received.extend_from_slice(received);
         let before = unsent.len();
-        match self.decrypt(received, plain, unsent) {
-            Err(SessionError::Protocol(rustls::Error::PeerIncompatible(
-                PeerIncompatible::NoKxGroupsInCommon,
-            ))) => {
-                unsent.truncate(before);
-                *self.machine = Machine::server(second.config);
-                self.waiting = Vec::new();
-                self.decrypt(&mut second.received, plain, unsent)
+        let no_curve = Err(SessionError::Protocol(PeerIncompatible::NoKxGroupsInCommon.into()));
+        let mut result = self.decrypt(received, plain, unsent);
+        for config in &second.configs[1..] {
+            if result != no_curve {
+                break;
             }
-            result => {
-                let is_needed = unsent.len() == before && second.received.len() <= LONGEST_HELLO;
-                self.second_try = is_needed.then_some(second);
-                result
-            }
+            unsent.truncate(before);
+            *self.machine = Machine::server(Arc::clone(config));
+            self.waiting = Vec::new();
+            result = self.decrypt(&mut second.received.clone(), plain, unsent);
         }
+        let is_needed = unsent.len() == before && second.received.len() <= LONGEST_HELLO;
+        self.second_try = is_needed.then_some(second);
+        result
     }
 
     fn become_plain(&mut self, plain: &mut Vec<u8>) -> Result<(), SessionError> {

@@ -241,7 +241,8 @@ fn a_client_needs_no_second_round_for_its_curve() {
     files.write("key", &own.store());
     let server = files.open(Side::Server, &[]);
     for version in [&rustls::version::TLS13, &rustls::version::TLS12] {
-        for groups in [vec![X25519, SECP384R1], vec![SECP256R1, SECP384R1], vec![SECP384R1]] {
+        let usual = [X25519, SECP256R1, SECP384R1];
+        for groups in (0..usual.len()).map(|first| usual[first..].to_vec()) {
             let client = own.client(&own, &root, version, Some(groups.clone()));
             let done = common::issued::connect(&server, &client).unwrap();
             assert_eq!(done.handshake_kind(), Some(rustls::HandshakeKind::Full));
