@@ -26,6 +26,7 @@ pub mod mask;
 pub mod network;
 pub mod random;
 pub mod scripts;
+mod shared_classes;
 pub mod small_disk;
 pub mod subject;
 pub mod tools;

@@ -100,8 +100,17 @@ pub fn oxkeeper_program() -> PathBuf {
         .map_or_else(|| target_directory().join("release/oxkeeper"), PathBuf::from)
 }
 
-/// The class path of a Java release, beginning with the configuration of its logger.
+/// The class path of a Java release, with the configuration of its logger. The jars come first,
+/// since a class path must begin with that of its archive of shared classes.
 pub fn class_path(subject: Subject) -> String {
+    match subject {
+        Subject::Java38 => jars(subject),
+        _ => format!("{}:{}", jars(subject), workspace().join("compat-tests/java").display()),
+    }
+}
+
+/// The jars of a Java release, as a class path.
+pub(crate) fn jars(subject: Subject) -> String {
     match subject {
         Subject::Java38 => "/usr/share/java/zookeeper.jar".to_owned(),
         _ => {
@@ -111,7 +120,7 @@ pub fn class_path(subject: Subject) -> String {
                 "{} is missing: run `cargo xtask prerequisites`",
                 jars.display()
             );
-            format!("{}:{}/*", workspace().join("compat-tests/java").display(), jars.display())
+            format!("{}/*", jars.display())
         }
     }
 }
@@ -262,6 +271,7 @@ impl Server {
                 "-XX:TieredStopAtLevel=1",
                 "-Xshare:auto",
             ]);
+            command.args(crate::shared_classes::options(self.subject, &self.options));
         }
         for (key, value) in &self.options.properties {
             command.arg(format!("-D{key}={value}"));

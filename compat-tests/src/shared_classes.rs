@@ -1,0 +1,50 @@
+//! Archives of the classes that a Java server loads, for the JVM's class data sharing. With one, a
+//! start takes a third less processor time, and the tests start hundreds of servers.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+use crate::subject::{Options, Server, Subject, TemporaryDirectory, jars, target_directory};
+
+const RECORD: &str = "-XX:DumpLoadedClassList=";
+
+/// Returns the JVM's options for a server. The archive is made when it is first needed. A JVM for
+/// which it does not fit starts without it.
+pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
+    static ARCHIVES: [OnceLock<PathBuf>; 2] = [OnceLock::new(), OnceLock::new()];
+    if server.environment.iter().any(|(_, value)| value.starts_with(RECORD)) {
+        return Vec::new();
+    }
+    let archive = ARCHIVES[usize::from(subject == Subject::Java38)].get_or_init(|| {
+        let archive = target_directory().join(format!("compat-java/{subject}.jsa"));
+        if !archive.exists() {
+            make(subject, &archive);
+        }
+        archive
+    });
+    vec![format!("-XX:SharedArchiveFile={}", archive.display())]
+}
+
+fn make(subject: Subject, archive: &Path) {
+    let directory = TemporaryDirectory::new();
+    let list = directory.path.join("classes");
+    let mut options = Options::usual();
+    options.environment.push(("JAVA_TOOL_OPTIONS".into(), format!("{RECORD}{}", list.display())));
+    Server::start(subject, &options).terminate();
+
+    // Another test program may be making the same archive, and a JVM crashes on half of one.
+    let unfinished = archive.with_extension(std::process::id().to_string());
+    fs::create_dir_all(archive.parent().expect("a directory")).expect("the archive's directory");
+    let log = directory.path.join("log");
+    let status = Command::new("java")
+        .args(["-Xshare:dump", "-XX:+UseSerialGC", "-cp", &jars(subject)])
+        .arg(format!("-XX:SharedClassListFile={}", list.display()))
+        .arg(format!("-XX:SharedArchiveFile={}", unfinished.display()))
+        .stdout(File::create(&log).expect("a log"))
+        .status()
+        .expect("java runs");
+    assert!(status.success(), "{}", fs::read_to_string(log).unwrap_or_default());
+    fs::rename(unfinished, archive).expect("the archive gets its name");
+}
