@@ -92,6 +92,10 @@ pub fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
     execute(Command::new(&program).arg("audit").args(arguments).current_dir(root))
 }
 
+/// A setting for commands that only check the code, and need not optimise the C code of
+/// dependencies.
+pub const UNOPTIMISED: &str = "profile.dev.opt-level = 0";
+
 /// Runs `cargo check` of the oldest supported Rust: on the workspace, or with these arguments.
 ///
 /// # Errors
@@ -120,8 +124,7 @@ pub fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
     execute(oldest("rustc").arg("--version"))?;
     let mut check = oldest("cargo");
     check.args(["check", "--keep-going", "--target-dir"]).arg(target().join("oldest"));
-    // Nothing is run, so it is a waste to optimise macros and the C code of dependencies.
-    check.args(["--config", "profile.dev.package.'*'.opt-level = 0"]);
+    check.args(["--config", UNOPTIMISED]);
     if arguments.is_empty() {
         check.arg("--workspace");
     }

@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | first | debug builds, unit tests | prerequisites | release build |
 //! | then | black box | its patient files | lint, simulator, fuzzer and so on, when idle |
+//! | last | its files that run alone | | the same |
 
 use std::path::Path;
 
@@ -11,6 +12,7 @@ use super::black_box::{self, PREFIX};
 use super::step::{Lane, Programs, Scope, Step};
 use crate::bench;
 use crate::clients::target;
+use crate::dependencies::UNOPTIMISED;
 use crate::prerequisites::{COMPILERS, GSSAPI, VALGRIND};
 
 /// Names of the builds. The black box tests the release build; the tests themselves are debug
@@ -78,7 +80,7 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     let lint_directory = target().join("lint");
     let lint = |name, command: &[&str]| {
         Step::new(name, command)
-            .args(&["--workspace", "--keep-going", "--target-dir"])
+            .args(&["--workspace", "--keep-going", "--config", UNOPTIMISED, "--target-dir"])
             .args(&[&lint_directory])
     };
 
