@@ -25,8 +25,11 @@ const LIMIT_MINUTES: u64 = 20;
 enum Trait {
     /// It starts whole ensembles or depends on the machine's speed: its tests run one at a time.
     Sequential,
-    /// It mostly waits for servers or disks, so it runs beside the other files.
+    /// It bears a busy machine and builds nothing that another file uses, so it runs beside the
+    /// other files.
     Patient,
+    /// Its servers have short timers to keep, so it runs when the patient files have ended.
+    Alone,
     /// It exercises most of the server's threads and locks, so CI gives it a server with debug
     /// assertions.
     DebugServer,
@@ -36,48 +39,48 @@ enum Trait {
     CLibrary,
 }
 
-use Trait::{CLibrary, DebugServer, LoadGenerator, Patient, Sequential};
+use Trait::{Alone, CLibrary, DebugServer, LoadGenerator, Patient, Sequential};
 
 /// Each file with its prerequisites. All files of ensembles have [`JAVA`], since
 /// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on Java's servers.
 static FILES: &[(&str, &[&Need], &[Trait])] = &[
-    ("admin", &[&JAVA], &[]),
-    ("alerts", &[&PROMETHEUS], &[]),
-    ("audit", &[&JAVA], &[]),
-    ("backup", &[&JAVA], &[]),
+    ("admin", &[&JAVA], &[Patient]),
+    ("alerts", &[&PROMETHEUS], &[Patient]),
+    ("audit", &[&JAVA], &[Patient]),
+    ("backup", &[&JAVA], &[Patient]),
     ("batches", &[], &[]),
     ("capi", &[&JAVA, &C_CLIENT, &VALGRIND, &GO, &KAZOO], &[CLibrary]),
     ("capi_bindings", &[&JAVA, &BINDINGS], &[CLibrary]),
     ("capi_cases", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
     ("capi_fire", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
-    ("certificates", &[&JAVA, &TLS_TOOLS], &[]),
-    ("certs", &[&JAVA], &[]),
-    ("chaos", &[&JAVA, &NETWORK], &[Sequential]),
-    ("cli", &[&JAVA], &[]),
+    ("certificates", &[&JAVA, &TLS_TOOLS], &[Patient]),
+    ("certs", &[&JAVA], &[Patient]),
+    ("chaos", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("cli", &[&JAVA], &[Patient]),
     ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
-    ("collectors", &[&JAVA, &GO], &[]),
-    ("console", &[&JAVA, &BROWSER], &[]),
+    ("collectors", &[&JAVA, &GO], &[Patient]),
+    ("console", &[&JAVA, &BROWSER], &[Patient]),
     ("containers", &[&NETWORK, &TLS_TOOLS], &[]),
     ("cves", &[&JAVA], &[]),
     ("damage", &[], &[]),
     ("dashboard", &[], &[LoadGenerator]),
     ("directories", &[&JAVA], &[Patient]),
-    ("driver", &[&JAVA], &[]),
+    ("driver", &[&JAVA], &[Patient]),
     ("elections", &[&JAVA], &[]),
-    ("four_letter_words", &[&JAVA], &[]),
+    ("four_letter_words", &[&JAVA], &[Patient]),
     ("full_disk", &[], &[]),
     ("guards", &[&JAVA, &TLS_TOOLS], &[]),
     ("hazards", &[&JAVA], &[]),
     ("hbase", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential]),
     ("health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
-    ("healthy_leader", &[&JAVA, &NETWORK], &[Sequential]),
-    ("histories", &[&JAVA], &[]),
+    ("healthy_leader", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("histories", &[&JAVA], &[Patient]),
     ("kafka", &[&JAVA], &[]),
-    ("kerberos_tokens", &[&JAVA, &KDC], &[]),
+    ("kerberos_tokens", &[&JAVA, &KDC], &[Patient]),
     ("kill", &[&JAVA], &[]),
-    ("links", &[&JAVA, &COMPILERS], &[Sequential]),
+    ("links", &[&JAVA, &COMPILERS], &[Sequential, Alone]),
     ("local_sessions", &[&JAVA], &[Sequential]),
-    ("locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential]),
+    ("locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential, Alone]),
     ("long_acls", &[&JAVA], &[]),
     ("members", &[&JAVA], &[Sequential, DebugServer]),
     ("memory", &[&JAVA], &[]),
@@ -85,29 +88,29 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("mixed", &[&JAVA], &[Sequential]),
     ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
     ("process", &[&JAVA], &[]),
-    ("random", &[&JAVA], &[]),
+    ("random", &[&JAVA], &[Patient]),
     ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
-    ("readers", &[&JAVA, &KDC, &TLS_TOOLS], &[]),
+    ("readers", &[&JAVA, &KDC, &TLS_TOOLS], &[Patient]),
     ("reconfig", &[&JAVA, &C_CLIENT], &[Sequential, DebugServer, CLibrary]),
     ("resources", &[&COMPILERS, &EXT4], &[]),
-    ("scripts", &[&JAVA], &[]),
+    ("scripts", &[&JAVA], &[Patient]),
     (
         "secure_clients",
         &[&JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &KDC, &TLS_TOOLS],
         &[CLibrary],
     ),
-    ("secure_http", &[&JAVA, &TLS_TOOLS], &[]),
+    ("secure_http", &[&JAVA, &TLS_TOOLS], &[Patient]),
     ("secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential, Patient]),
     ("secure_tools", &[&JAVA, &C_CLIENT, &KDC, &TLS_TOOLS], &[Patient, CLibrary]),
-    ("sessions", &[&JAVA, &NETWORK], &[Sequential]),
-    ("silence", &[&JAVA, &NETWORK], &[]),
-    ("storm", &[], &[Sequential]),
-    ("successions", &[&JAVA], &[]),
+    ("sessions", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("silence", &[&JAVA, &NETWORK], &[Alone]),
+    ("storm", &[], &[Sequential, Alone]),
+    ("successions", &[&JAVA], &[Alone]),
     ("swap", &[&JAVA_CLIENTS, &KAZOO], &[Sequential]),
     ("syncs", &[&STRACE], &[]),
-    ("threads", &[&JAVA], &[]),
-    ("tools", &[&JAVA], &[LoadGenerator]),
-    ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary]),
+    ("threads", &[&JAVA], &[Alone]),
+    ("tools", &[&JAVA], &[LoadGenerator, Patient]),
+    ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
     ("wildcards", &[&JAVA, &NETWORK], &[]),
     ("zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
 ];
@@ -121,9 +124,11 @@ pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
         if has(&file, DebugServer) {
             step = step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD]);
         }
+        step.is_alone = has(&file, Alone);
         steps.push(if has(&file, Patient) { step.lane(Lane::Waiting) } else { step });
     }
     steps.push(optional("containers", "helm", &HELM, scope));
+    steps.sort_by_key(|step| step.is_alone);
     Ok(steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
 }
 

@@ -35,6 +35,16 @@ impl Group {
         !matches!(waitid(WaitId::Pid(self.id()), options), Ok(None))
     }
 
+    /// The processor time of the command and of the processes that it has waited for. It is known
+    /// only before [`end`](Self::end).
+    pub fn processor_time(&self) -> Option<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.leader.id())).ok()?;
+        // The fields `utime`, `stime`, `cutime` and `cstime` count hundredths of a second.
+        let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+        let ticks: u64 = fields.filter_map(|field| field.parse::<u64>().ok()).sum();
+        Some(Duration::from_millis(ticks * 10))
+    }
+
     /// Ends all processes that are left, and returns the status of the command.
     pub fn end(&mut self) -> io::Result<ExitStatus> {
         if let Some(status) = self.status {

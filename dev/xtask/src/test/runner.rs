@@ -79,7 +79,12 @@ fn run_lanes<'a>(
     while !is_interrupted.load(Ordering::Relaxed) && !has_failed_build(&ended) {
         if let Some(index) = next_to_start(&waiting, &running, &ended) {
             let step = waiting.remove(index);
-            let unstarted = |outcome| Ended { step, outcome, duration: Duration::ZERO };
+            let unstarted = |outcome| Ended {
+                step,
+                outcome,
+                duration: Duration::ZERO,
+                processor: Duration::ZERO,
+            };
             if step.only_with.and_then(Need::lack).is_some() {
                 ended.push(unstarted(Outcome::Skipped));
                 continue;
@@ -109,11 +114,14 @@ fn run_lanes<'a>(
 /// Finds a step that is the first of an idle lane, and whose builds have ended.
 fn next_to_start(waiting: &[&Step], running: &[Running<'_>], ended: &[Ended<'_>]) -> Option<usize> {
     let has_ended = |build: &&str| ended.iter().any(|one| one.step.name == *build);
+    let mut unfinished = waiting.iter().copied().chain(running.iter().map(|one| one.step));
+    let has_company = unfinished.any(|step| step.lane == Lane::Waiting);
     (0..waiting.len()).find(|&index| {
-        let Step { lane, after, .. } = waiting[index];
+        let Step { lane, after, is_alone, .. } = waiting[index];
         running.iter().all(|one| one.step.lane != *lane)
             && waiting[..index].iter().all(|earlier| earlier.lane != *lane)
             && after.iter().all(has_ended)
+            && !(*is_alone && has_company)
     })
 }
 
@@ -159,6 +167,7 @@ impl<'a> Running<'a> {
     fn finish(mut self) -> Ended<'a> {
         let step = self.step;
         let is_in_time = self.group.has_ended();
+        let processor = self.group.processor_time().unwrap_or_default();
         let status = self.group.end();
         if step.lane != Lane::Main {
             println!("== {}, in the background", step.name);
@@ -181,7 +190,7 @@ impl<'a> Running<'a> {
             let reason = format!("{reason}; its output is in {}", self.log.display());
             Outcome::Failed { reason, details: failures::in_output(&output) }
         });
-        Ended { step, outcome, duration: self.begun.elapsed() }
+        Ended { step, outcome, duration: self.begun.elapsed(), processor }
     }
 }
 
@@ -189,6 +198,8 @@ struct Ended<'a> {
     step: &'a Step,
     outcome: Outcome,
     duration: Duration,
+    /// The processor time of all its processes.
+    processor: Duration,
 }
 
 enum Outcome {
@@ -210,7 +221,7 @@ impl Ended<'_> {
 /// The end of a run's output: durations, what was not tested, and what failed.
 fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
     let (mut durations, mut printed, mut failed) = (String::new(), String::new(), String::new());
-    for Ended { step, outcome, duration } in ended {
+    for Ended { step, outcome, duration, processor } in ended {
         let lane = if step.lane == Lane::Main { "" } else { ", in the background" };
         let word = match outcome {
             Outcome::Passed => "ok",
@@ -221,10 +232,13 @@ fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
                 "FAILED"
             }
         };
-        let _ =
-            writeln!(durations, "{:8.1} s  {word:7}  {}{lane}", duration.as_secs_f64(), step.name);
+        let (seconds, used, name) = (duration.as_secs_f64(), processor.as_secs(), &step.name);
+        let _ = writeln!(durations, "{seconds:8.1} s {used:5} s  {word:7}  {name}{lane}");
     }
-    let mut text = format!("== durations\n{durations}{:8.1} s  total\n", total.as_secs_f64());
+    let mut text = format!(
+        "== durations and processor times\n{durations}{:8.1} s  total\n",
+        total.as_secs_f64()
+    );
     for lack in needs.iter().filter_map(|need| need.lack()) {
         let _ = writeln!(text, "== {lack}");
     }
@@ -359,6 +373,15 @@ mod tests {
             shell("user", "test -e built").lane(Lane::Waiting).after(&["build"]),
         ];
         assert_eq!(place.run(&steps), Ok(()));
+    }
+
+    #[test]
+    fn a_step_that_runs_alone_waits_for_the_waiting_lane_only() {
+        let patient = shell("patient", "true").lane(Lane::Waiting).after(&["build"]);
+        let idle = shell("idle", "true").lane(Lane::Computing).after(&["build"]);
+        let alone = Step { is_alone: true, ..shell("alone", "true") };
+        assert_eq!(next_to_start(&[&alone, &patient], &[], &[]), None);
+        assert_eq!(next_to_start(&[&alone, &idle], &[], &[]), Some(0));
     }
 
     #[test]

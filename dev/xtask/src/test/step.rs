@@ -16,7 +16,7 @@ const USUAL_LIMIT_MINUTES: u64 = 45;
 pub enum Lane {
     /// Its output is shown as it comes. That of the other lanes is shown when a step has ended.
     Main,
-    /// Steps that mostly wait: for downloads, servers or disks.
+    /// Steps that often wait, for downloads, servers or disks, and can bear being slowed down.
     Waiting,
     /// Steps that need nothing but a processor.
     Computing,
@@ -49,6 +49,8 @@ pub struct Step {
     pub needs: Vec<&'static Need>,
     /// Builds that must have ended before it starts.
     pub after: Vec<&'static str>,
+    /// Whether it starts only when [`Lane::Waiting`] has nothing left to do.
+    pub is_alone: bool,
     /// Whether other steps use what it makes, so that its failure ends the run.
     pub is_build: bool,
     /// Whether it fails unless a test program reports a result.
@@ -67,6 +69,7 @@ impl Step {
             limit: Duration::from_secs(USUAL_LIMIT_MINUTES * 60),
             needs: Vec::new(),
             after: Vec::new(),
+            is_alone: false,
             is_build: false,
             expects_tests: false,
             only_with: None,
