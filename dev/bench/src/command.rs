@@ -1,5 +1,5 @@
-//! The command line: `oxkeeper-bench compare | ensemble | elections | tls | document | counts |
-//! growth | peers | load | storm | echo`.
+//! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
+//! counts | growth | peers | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::counts;
@@ -10,9 +10,10 @@ use crate::frame::op;
 use crate::growth;
 use crate::peers;
 use crate::pool::{Opening, Pace, Pool, Stop};
-use crate::report::{Document, SERVERS, Subject, TRIOS};
+use crate::report::{Document, SERVERS, Subject, TRIOS, brief_head};
 use crate::secured;
 use crate::server::{self, Kind, Scratch};
+use crate::shapes::{self, SHAPES};
 use crate::source::{self, Creates, Source};
 use crate::trio;
 use crate::workload::{OVER_TLS, Workload};
@@ -33,6 +34,7 @@ oxkeeper-bench compare [workload...] [options]   measures servers in turn and co
   --heap SIZE           of Java (default 4g; collector G1)
   --directory DIR       parent of the servers' data (default: the system's temporary directory)
   --write FILE          update the measured workloads in this document
+  --brief               prints one row for each workload, and the details to standard error
 oxkeeper-bench ensemble [workload...] [options]  the same with ensembles of three servers; options as above, except
                         --quick (3 alternations of 1 s, one of the heavy ones) and --heap (depends on the size of the tree)
 oxkeeper-bench elections [event...] [options]    measures what clients of the other members notice when a leader is killed
@@ -45,6 +47,11 @@ oxkeeper-bench elections [event...] [options]    measures what clients of the ot
 oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, and our plain port; options as for compare;
                         --servers has no echo, and --write replaces the whole file
   --connections N       of reconnect and idle (default 10,000)
+oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of real programs and careless clients
+  --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory, --warm as above
+  --members 1|3|1,3     (default 1,3)                         --scale F     of clients, znodes and watches, at most 1 (default 1)
+  --seconds S           of repeated acts (default 2)          --limit S     after which an act is cut off (default 8)
+  --heap SIZE           of Java (default: no flags)
 oxkeeper-bench document [ensemble] --write FILE  format the document again, without measuring
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
   --reactors LIST       counts atomic instructions instead, with these numbers of reactors (for instance 2,4,8)
@@ -71,6 +78,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "ensemble" => run_compare(&options, &TRIOS),
             "elections" => run_elections(&options),
             "tls" => run_secured(&options),
+            "shapes" => shapes::run(&options),
             "document" => run_document(&options),
             "counts" => counts::run(&options),
             "growth" => growth::run(&options),
@@ -105,10 +113,14 @@ fn help() -> String {
             ));
         }
     }
+    text.push_str("\nshapes:\n");
+    for shape in SHAPES {
+        text.push_str(&format!("  {:18} {}\n", shape.key, shape.summary));
+    }
     text
 }
 
-const FLAGS: [&str; 2] = ["quick", "help"];
+const FLAGS: [&str; 3] = ["quick", "brief", "help"];
 const VALUES: &[&str] = &[
     "etcd",
     "etcd-benchmark",
@@ -139,12 +151,15 @@ const VALUES: &[&str] = &[
     "connections",
     "trust",
     "key",
+    "members",
+    "scale",
+    "limit",
 ];
 
 /// `--name value`, `--flag` and words, in any order.
 pub(crate) struct Options {
     values: Vec<(String, String)>,
-    words: Vec<String>,
+    pub(crate) words: Vec<String>,
 }
 
 impl Options {
@@ -227,7 +242,7 @@ fn settings(
     let names = options.text("servers").unwrap_or(servers).split(',');
     Ok(Settings {
         servers: names
-            .map(|name| Kind::named(name, &oxkeeper(options), heap, scratch.path()))
+            .map(|name| Kind::named(name, &oxkeeper(options), Some(heap), scratch.path()))
             .collect::<Result<_, _>>()?,
         workloads: chosen(options, workloads)?,
         alternations: options.value("alternations", if is_quick { quick.0 } else { 5 })?,
@@ -242,21 +257,37 @@ fn settings(
     })
 }
 
-fn directory(options: &Options) -> PathBuf {
+pub(crate) fn directory(options: &Options) -> PathBuf {
     options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from)
 }
 
-fn oxkeeper(options: &Options) -> PathBuf {
+pub(crate) fn oxkeeper(options: &Options) -> PathBuf {
     PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"))
 }
 
 /// Creates the parent of the servers' directories, and one in it for files that several servers
 /// need.
-fn scratch(options: &Options) -> Result<Scratch, String> {
+pub(crate) fn scratch(options: &Options) -> Result<Scratch, String> {
     let directory = directory(options);
     std::fs::create_dir_all(&directory)
         .map_err(|error| format!("{}: {error}", directory.display()))?;
     Scratch::new(&directory).map_err(|error| error.to_string())
+}
+
+fn print_head(options: &Options, conditions: &str, yardstick: &str) {
+    println!("{conditions}");
+    if options.flag("brief") {
+        println!("{}", brief_head(yardstick));
+    }
+}
+
+fn print_outcome(options: &Options, section: &str, row: &str) {
+    if options.flag("brief") {
+        eprintln!("{section}");
+        println!("{row}");
+    } else {
+        println!("{section}");
+    }
 }
 
 fn run_secured(options: &Options) -> Result<(), String> {
@@ -265,12 +296,12 @@ fn run_secured(options: &Options) -> Result<(), String> {
     if settings.servers.iter().any(Kind::is_echo) {
         return Err("the echo server has no TLS".into());
     }
-    let mut text =
-        conditions(&settings, false, options.text("heap").unwrap_or("4g"), &settings.directory)?;
-    println!("{text}");
+    let mut text = conditions(&settings, false, options.text("heap").unwrap_or("4g"))?;
+    print_head(options, &text, "the plain port");
     let mut failure = None;
-    let done = |section: &str| {
-        println!("{section}");
+    let done = |outcome: &compare::Outcome| {
+        let section = secured::section(outcome);
+        print_outcome(options, &section, &outcome.brief_row(secured::PLAIN));
         text.push_str(&format!("\n{section}"));
         if let Some(path) = options.text("write")
             && let Err(error) = std::fs::write(path, &text)
@@ -305,12 +336,12 @@ fn run_compare(options: &Options, subject: &'static Subject) -> Result<(), Strin
     }
     let heap =
         if of_three { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
-    let conditions = conditions(&settings, of_three, heap, &settings.directory)?;
-    println!("{conditions}");
+    let conditions = conditions(&settings, of_three, heap)?;
+    print_head(options, &conditions, "echo");
     let document = options.text("write").map(Path::new);
     let mut failure = None;
     let done = |outcome: &compare::Outcome| {
-        println!("{}", outcome.section());
+        print_outcome(options, &outcome.section(), &outcome.brief_row("echo"));
         if let Some(path) = document
             && let Err(error) = write_document(path, subject, outcome, &conditions)
         {
@@ -339,7 +370,7 @@ fn run_elections(options: &Options) -> Result<(), String> {
     };
     let settings = elections::Settings {
         servers: names
-            .map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path()))
+            .map(|name| Kind::named(name, &oxkeeper, Some("1g"), scratch.path()))
             .collect::<Result<_, _>>()?,
         events,
         rounds: options.value("rounds", 20)?.max(1),
@@ -377,11 +408,23 @@ fn write_document(
 }
 
 /// Describes the machine and the settings in one line.
-fn conditions(
-    settings: &Settings,
-    of_three: bool,
-    heap: &str,
+fn conditions(settings: &Settings, of_three: bool, heap: &str) -> Result<String, String> {
+    Ok(format!(
+        "{}; {} alternations ({} of the heavy workloads) of {:?}.\n",
+        machine(&settings.servers, Some(heap), settings.warm_up, &settings.directory, of_three)?,
+        settings.alternations,
+        settings.heavy_alternations,
+        settings.duration,
+    ))
+}
+
+/// Describes the commit, the machine and the servers.
+pub(crate) fn machine(
+    servers: &[Kind],
+    heap: Option<&str>,
+    warm_up: Duration,
     directory: &Path,
+    of_three: bool,
 ) -> Result<String, String> {
     let wrong = |error: std::io::Error| format!("{}: {error}", directory.display());
     let sync = server::disk_sync_p50(directory).map_err(wrong)?;
@@ -400,15 +443,18 @@ fn conditions(
         String::new()
     };
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
+    // The servers inherit the variable.
+    let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| cores.to_string());
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let java = if settings.servers.iter().any(Kind::is_java) {
+    let java = if servers.iter().any(Kind::is_java) {
         let version = Command::new("java")
             .arg("-version")
             .output()
             .map_err(|error| format!("java: {error}"))?;
         let version =
             String::from_utf8_lossy(&version.stderr).lines().next().unwrap_or_default().to_string();
-        format!(", {version}, -Xmx{heap}, G1, warmed {:?}", settings.warm_up)
+        let flags = heap.map_or("default flags".to_string(), |heap| format!("-Xmx{heap}, G1"));
+        format!(", {version}, {flags}, warmed {warm_up:?}")
     } else {
         String::new()
     };
@@ -420,15 +466,12 @@ fn conditions(
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
     let (year, month, day) = civil(day as i64);
     Ok(format!(
-        "Measured {year}-{month:02}-{day:02} at commit {commit}: {cores} cores, Linux {}, \
-         fdatasync of 4 KB appended p50 {:.0} us{three}{java}; {} alternations ({} of the heavy \
-         workloads) of {:?}; servers {}.\n",
+        "Measured {year}-{month:02}-{day:02} at commit {commit}: {cores} cores, which the \
+         servers share with the load, {reactors} reactors, Linux {}, fdatasync of 4 KB appended \
+         p50 {:.0} us{three}{java}; servers {}",
         kernel.trim(),
         sync.as_secs_f64() * 1e6,
-        settings.alternations,
-        settings.heavy_alternations,
-        settings.duration,
-        settings.servers.iter().map(Kind::name).collect::<Vec<_>>().join(", "),
+        servers.iter().map(Kind::name).collect::<Vec<_>>().join(", "),
     ))
 }
 

@@ -177,8 +177,11 @@ impl Profiled {
         );
         fs::write(&script, text)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700))?;
-        let mut server =
-            Server::spawn(&Kind::Oxkeeper { program: script }, Scratch::new(directory)?, SETTINGS)?;
+        let mut server = Server::spawn(
+            &Kind::Oxkeeper { program: script, measures_holds: false },
+            Scratch::new(directory)?,
+            SETTINGS,
+        )?;
         server.wait_ready(Duration::from_secs(120))?;
         compare::populate(server.address)?;
         Ok(Self { server, profiles })

@@ -3,13 +3,14 @@
 //! It has no tree and checks nothing. Each request gets a reply of the right form and a fixed size.
 //! Writes are appended to a log, and one fdatasync per round of events precedes all replies of that
 //! round. The log overwrites a preallocated file in place, which is the cheapest durable write.
-//! There is one thread.
+//! There is one thread. The last large data that was set is kept, and all replies to getData of its
+//! path are sent from that one buffer.
 
 use crate::frame::{FrameWriter, NOTIFICATION_XID, op};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ const READ_BYTES: usize = 256 * 1024;
 /// workloads.
 pub const CHILDREN: usize = 10_000;
 pub const DATA_BYTES: usize = 100;
+/// Data of this length and more is kept.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// The server.
 pub struct Echo {
@@ -36,6 +39,8 @@ pub struct Echo {
     zxid: i64,
     sessions: i64,
     children: Vec<u8>,
+    /// Path and data of the last large setData.
+    large: Option<(Vec<u8>, Arc<[u8]>)>,
 }
 
 struct Client {
@@ -43,6 +48,9 @@ struct Client {
     /// The received part of an incomplete frame.
     partial: Vec<u8>,
     out: Vec<u8>,
+    /// Data that belongs at this offset of `out`.
+    shared: Option<(usize, Arc<[u8]>)>,
+    /// Counts the bytes of both.
     written: usize,
     connected: bool,
     closing: bool,
@@ -76,6 +84,7 @@ impl Echo {
             zxid: 0,
             sessions: 0,
             children: children.split_off(4),
+            large: None,
         })
     }
 
@@ -130,6 +139,7 @@ impl Echo {
                 stream,
                 partial: Vec::new(),
                 out: Vec::new(),
+                shared: None,
                 written: 0,
                 connected: false,
                 closing: false,
@@ -234,16 +244,27 @@ impl Echo {
                     | op::GET_DATA
                     | op::GET_CHILDREN
             );
+            if operation == op::SET_DATA && frame.len() > LARGE_BYTES {
+                let path = field(&frame[8..]);
+                self.large = Some((path.to_vec(), field(&frame[12 + path.len()..]).into()));
+            }
+            let mut left_out = None;
             let mut writer = FrameWriter::bare(&mut out);
             writer.int(xid).long(self.zxid).int(if unknown { -6 } else { 0 });
             match operation {
                 op::CREATE => {
-                    let length = u32::from_be_bytes(frame[8..12].try_into().expect("4")) as usize;
-                    writer.bytes(&frame[12..12 + length]);
+                    writer.bytes(field(&frame[8..]));
                 }
                 op::EXISTS | op::SET_DATA => stat(&mut writer),
                 op::GET_DATA => {
-                    writer.bytes(&[b'x'; DATA_BYTES]);
+                    match self.large.as_ref().filter(|(path, _)| path == field(&frame[8..])) {
+                        Some((_, data)) if client.shared.is_none() => {
+                            left_out = Some(data.clone());
+                            writer.int(data.len() as i32)
+                        }
+                        Some((_, data)) => writer.bytes(data),
+                        None => writer.bytes(&[b'x'; DATA_BYTES]),
+                    };
                     stat(&mut writer);
                 }
                 op::GET_CHILDREN => {
@@ -258,7 +279,12 @@ impl Echo {
                 }
                 _ => {}
             }
-            writer.end();
+            let start = writer.end();
+            if let Some(data) = left_out {
+                let length = (out.len() - start - 4 + data.len()) as u32;
+                out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+                client.shared = Some((out.len() - STAT.len(), data));
+            }
             if operation == op::SET_DATA && !self.watchers.is_empty() {
                 self.notify_watchers(frame, dirty);
             }
@@ -272,7 +298,6 @@ impl Echo {
     }
 
     fn notify_watchers(&mut self, frame: &[u8], dirty: &mut Vec<usize>) {
-        let length = u32::from_be_bytes(frame[8..12].try_into().expect("4")) as usize;
         let mut event = Vec::new();
         FrameWriter::bare(&mut event)
             .int(NOTIFICATION_XID)
@@ -280,7 +305,7 @@ impl Echo {
             .int(0)
             .int(3)
             .int(3)
-            .bytes(&frame[12..12 + length])
+            .bytes(field(&frame[8..]))
             .end();
         for watcher in std::mem::take(&mut self.watchers) {
             if let Some(client) = &mut self.clients[watcher] {
@@ -298,8 +323,17 @@ impl Echo {
             return;
         };
         client.dirty = false;
-        while client.written < client.out.len() {
-            match client.stream.write(&client.out[client.written..]) {
+        let (at, data) = client.shared.as_ref().map_or((0, &[][..]), |(at, data)| (*at, data));
+        while client.written < client.out.len() + data.len() {
+            let written = if data.is_empty() {
+                client.stream.write(&client.out[client.written..])
+            } else {
+                let mut parts = [&client.out[..at], data, &client.out[at..]].map(IoSlice::new);
+                let mut unsent = &mut parts[..];
+                IoSlice::advance_slices(&mut unsent, client.written);
+                client.stream.write_vectored(unsent)
+            };
+            match written {
                 Ok(count) => client.written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -307,6 +341,7 @@ impl Echo {
             }
         }
         client.out.clear();
+        client.shared = None;
         client.written = 0;
         if client.closing {
             self.drop_client(index);
@@ -321,8 +356,16 @@ impl Echo {
     }
 }
 
+const STAT: [u8; 68] = [0; 68];
+
 fn stat(writer: &mut FrameWriter<'_>) {
-    writer.raw(&[0; 68]);
+    writer.raw(&STAT);
+}
+
+/// Returns the string or buffer at the beginning of `bytes`.
+fn field(bytes: &[u8]) -> &[u8] {
+    let length = u32::from_be_bytes(bytes[..4].try_into().expect("4")) as usize;
+    &bytes[4..4 + length]
 }
 
 /// Counts the operations of a multi of setData: each has a header of 9 bytes, path, data and
@@ -332,8 +375,7 @@ fn operations_of(mut body: &[u8]) -> usize {
     while body.len() > 9 && body[4] == 0 {
         body = &body[9..];
         for _ in 0..2 {
-            let length = u32::from_be_bytes(body[..4].try_into().expect("4")) as usize;
-            body = &body[4 + length..];
+            body = &body[4 + field(body).len()..];
         }
         body = &body[4..];
         count += 1;

@@ -196,7 +196,8 @@ impl Ensemble {
         self.pids().map(server::resident_bytes).sum()
     }
 
-    fn pids(&self) -> impl Iterator<Item = u32> + '_ {
+    /// Process ids of the running members.
+    pub fn pids(&self) -> impl Iterator<Item = u32> + '_ {
         self.members.iter().filter_map(|member| member.child.as_ref().map(Child::id))
     }
 }
@@ -230,10 +231,22 @@ pub fn epoch_at(address: SocketAddr) -> io::Result<u64> {
 }
 
 fn srvr(address: SocketAddr) -> Option<String> {
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
-    stream.write_all(b"srvr").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    ask(address, "srvr", Duration::from_secs(2)).ok()
+}
+
+/// Asks a four-letter word. The error is `TimedOut` if the whole answer does not come in time.
+pub fn ask(address: SocketAddr, word: &str, within: Duration) -> io::Result<String> {
+    let begin = Instant::now();
+    let mut stream = TcpStream::connect_timeout(&address, within)?;
+    stream.set_read_timeout(Some(within))?;
+    stream.write_all(word.as_bytes())?;
+    let mut answer = Vec::new();
+    while begin.elapsed() < within {
+        match (&stream).take(1 << 20).read_to_end(&mut answer) {
+            Ok(0) => return String::from_utf8(answer).map_err(io::Error::other),
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            _ => {}
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
 }

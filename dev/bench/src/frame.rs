@@ -15,12 +15,21 @@ pub const MAX_FRAME: usize = 0xfffff;
 /// Operation codes of the requests used here.
 pub mod op {
     pub const CREATE: i32 = 1;
+    pub const DELETE: i32 = 2;
     pub const EXISTS: i32 = 3;
     pub const GET_DATA: i32 = 4;
     pub const SET_DATA: i32 = 5;
     pub const GET_CHILDREN: i32 = 8;
+    pub const SYNC: i32 = 9;
     pub const PING: i32 = 11;
+    pub const GET_CHILDREN2: i32 = 12;
+    pub const CHECK: i32 = 13;
     pub const MULTI: i32 = 14;
+    pub const CREATE2: i32 = 15;
+    pub const SET_WATCHES: i32 = 101;
+    pub const GET_EPHEMERALS: i32 = 103;
+    pub const GET_ALL_CHILDREN_NUMBER: i32 = 104;
+    pub const ADD_WATCH: i32 = 106;
     pub const CLOSE_SESSION: i32 = -11;
 }
 

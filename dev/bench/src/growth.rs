@@ -183,7 +183,7 @@ fn grow(program: &Path, directory: &Path, znodes: u64, serving: Duration) -> io:
     let tables = znodes.div_ceil(TABLE_ZNODES * STEPS);
     let settings = format!("snapCount={}\n", SNAP_COUNT.max(tables));
     let mut server = Server::spawn(
-        &Kind::Oxkeeper { program: program.to_path_buf() },
+        &Kind::Oxkeeper { program: program.to_path_buf(), measures_holds: false },
         Scratch::new(directory)?,
         &settings,
     )?;

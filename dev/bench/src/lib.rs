@@ -6,7 +6,8 @@
 //! expected results; [`compare`] (single servers) and [`trio`] (ensembles of three) run them on all
 //! servers in turn, and [`report`] writes the results. [`counts`] counts instructions,
 //! [`elections`] measures what clients notice when a leader goes, [`secured`] compares clients over
-//! TLS, and [`endpoint`] is how they connect. [`standstill`] detects pauses of the machine.
+//! TLS, and [`endpoint`] is how they connect. `shapes` measures the loads of real programs and of
+//! careless clients. [`standstill`] detects pauses of the machine.
 //!
 //! Frames are encoded before the measurement starts: the generator must be much cheaper than any
 //! server, and each report states its cost.
@@ -31,6 +32,7 @@ pub mod pool;
 pub mod report;
 pub mod secured;
 pub mod server;
+mod shapes;
 pub mod source;
 pub mod standstill;
 pub mod swarm;

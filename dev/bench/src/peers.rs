@@ -86,8 +86,8 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let directory = options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from);
     let scratch = Scratch::new(&directory).map_err(|error| error.to_string())?;
     let oxkeeper = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
-    let servers =
-        ["java-3.8.0", "oxkeeper"].map(|name| Kind::named(name, &oxkeeper, "1g", scratch.path()));
+    let servers = ["java-3.8.0", "oxkeeper"]
+        .map(|name| Kind::named(name, &oxkeeper, Some("1g"), scratch.path()));
     let settings = Settings {
         connections: None,
         servers: servers.into_iter().collect::<Result<_, _>>()?,

@@ -171,6 +171,11 @@ impl Connection {
         self.pending.len()
     }
 
+    /// Returns the scheduled time of the oldest request in flight.
+    pub fn oldest_ns(&self) -> Option<u64> {
+        self.pending.front().copied()
+    }
+
     /// Writes as much as the socket accepts.
     pub fn flush(&mut self) -> io::Result<()> {
         while self.written < self.out.len() {
@@ -257,6 +262,11 @@ pub struct Pool {
 impl Pool {
     /// Opens the sessions. Failed attempts are repeated after up to a second, as real clients do.
     pub fn open(server: impl Into<Endpoint>, opening: Opening) -> io::Result<(Self, Opened)> {
+        Self::open_among(&[server.into()], opening)
+    }
+
+    /// As [`Pool::open`], but deals the sessions out to the servers in turn.
+    pub fn open_among(servers: &[Endpoint], opening: Opening) -> io::Result<(Self, Opened)> {
         let timer = rustix::time::timerfd_create(
             TimerfdClockId::Monotonic,
             TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
@@ -273,11 +283,12 @@ impl Pool {
             last_ping: origin,
             timer,
         };
-        let opened = pool.establish(&server.into(), opening)?;
+        let opened = pool.establish(servers, opening)?;
         Ok((pool, opened))
     }
 
-    fn establish(&mut self, server: &Endpoint, opening: Opening) -> io::Result<Opened> {
+    fn establish(&mut self, servers: &[Endpoint], opening: Opening) -> io::Result<Opened> {
+        let server = |index: usize| &servers[index % servers.len()];
         let begin = self.now_ns();
         let hello = frame::connect(opening.timeout_ms);
         // Scheduled attempts: (negated time, index), so that the earliest is on top.
@@ -302,7 +313,7 @@ impl Pool {
             {
                 let (_, index) = waiting.pop().expect("peeked before");
                 let mut stream =
-                    connect_from(source_address(index, opening.addresses), server.address)?;
+                    connect_from(source_address(index, opening.addresses), server(index).address)?;
                 self.poll.registry().register(
                     &mut stream,
                     Token(index),
@@ -320,7 +331,7 @@ impl Pool {
                     continue;
                 };
                 let before = connection.phase;
-                match step_opening(connection, server, &hello, &mut self.buffer) {
+                match step_opening(connection, server(index), &hello, &mut self.buffer) {
                     Ok(connection) => {
                         if before != Phase::Open && connection.phase == Phase::Open {
                             under_way -= 1;
@@ -642,19 +653,26 @@ impl Pool {
         Ok(())
     }
 
-    /// Sends closeSession on each session, then waits for the server to close the connections, for
-    /// at most 10 s.
-    pub fn close(mut self) -> io::Result<()> {
+    /// Sends closeSession on each session.
+    pub fn begin_close(&mut self) {
         for connection in self.connections.iter_mut().flatten() {
             connection.last_xid += 1;
             connection.out.extend_from_slice(&frame::close_session(connection.last_xid));
             let _ = connection.flush();
             connection.phase = Phase::Closing;
         }
+    }
+
+    /// Returns whether the server has closed all connections after [`Pool::begin_close`].
+    pub fn is_closed(&self) -> bool {
+        self.connections.iter().all(Option::is_none)
+    }
+
+    /// Closes the sessions, and waits for the server to close the connections, for at most 10 s.
+    pub fn close(mut self) -> io::Result<()> {
+        self.begin_close();
         let begin = Instant::now();
-        while self.connections.iter().any(Option::is_some)
-            && begin.elapsed() < Duration::from_secs(10)
-        {
+        while !self.is_closed() && begin.elapsed() < Duration::from_secs(10) {
             self.pump(Duration::from_millis(100), |_, _, _, _| Ok(()))?;
         }
         Ok(())

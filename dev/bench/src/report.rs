@@ -184,14 +184,7 @@ impl Outcome {
                 let _ = writeln!(text, "- {} failed: {error}", series.server);
             }
         }
-        let disturbances: Vec<f64> = self
-            .series
-            .iter()
-            .flat_map(|series| values(series, Metric::OthersCpuPercent))
-            .collect();
-        if let Some(spread) =
-            Spread::of(&disturbances).filter(|spread| spread.median > DISTURBED_PERCENT)
-        {
+        if let Some(spread) = self.disturbance() {
             let _ = writeln!(
                 text,
                 "**Disturbed**: other programs used {:.0} % of the machine ({:.0} to {:.0}), so \
@@ -209,6 +202,41 @@ impl Outcome {
             };
         }
         text
+    }
+
+    /// Returns the share of the machine that other programs used, if it was too much.
+    fn disturbance(&self) -> Option<Spread> {
+        let shares = self.series.iter().flat_map(|series| values(series, Metric::OthersCpuPercent));
+        Spread::of(&shares.collect::<Vec<_>>()).filter(|spread| spread.median > DISTURBED_PERCENT)
+    }
+
+    /// Renders a row below [`brief_head`]: the main figure of Java and of ours, and the ratios to
+    /// Java and to the yardstick, which is the series whose name ends so.
+    pub fn brief_row(&self, yardstick: &str) -> String {
+        let main = self.workload.main;
+        let cell = |series: Option<&Series>| match series {
+            Some(series) if series.samples.iter().any(Result::is_err) => "failed".to_string(),
+            Some(series) => with_unit(median(&values(series, main)), main),
+            None => "-".to_string(),
+        };
+        let ratio = |other: Option<&Series>| {
+            let ratios = self.ours().zip(other).map(|(ours, other)| ratios(ours, other, main));
+            match Spread::of(&ratios.unwrap_or_default()) {
+                Some(Spread { median, .. }) if median < 0.1 => format!("{median:.3}"),
+                Some(Spread { median, .. }) => number(median),
+                None => "-".to_string(),
+            }
+        };
+        format!(
+            "| {}{} | {} | {} | {} | {} | `{}` |",
+            self.workload.title,
+            if self.disturbance().is_some() { " (disturbed)" } else { "" },
+            cell(self.java()),
+            cell(self.ours()),
+            ratio(self.java()),
+            ratio(self.series_of(|name| name.ends_with(yardstick))),
+            self.workload.key,
+        )
     }
 
     /// Renders the row of the summary.
@@ -255,8 +283,28 @@ impl Outcome {
     }
 }
 
+/// Renders the head of a table with one row for each workload, as docs/performance.md has them.
+pub fn brief_head(yardstick: &str) -> String {
+    format!(
+        "| what | Java | Oxkeeper | ratio | ratio to {yardstick} | workload |\n|{}",
+        "---|".repeat(6)
+    )
+}
+
+fn with_unit(value: f64, metric: Metric) -> String {
+    match metric {
+        Metric::PerSecond => format!("{} k/s", number(value / 1e3)),
+        Metric::P50Us => format!("median {value:.0} us"),
+        Metric::P99Us | Metric::P999Us => format!("{} ms", number(value / 1e3)),
+        Metric::Milliseconds if value >= 100.0 => format!("{value:.0} ms"),
+        Metric::Megabytes => format!("{value:.0} MB"),
+        Metric::ConnectionBytes => format!("{} KB each", number(value / 1e3)),
+        _ => format!("{} {}", number(value), metric.title()),
+    }
+}
+
 /// Renders a value with three significant digits, thousands as k.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 10_000.0 => format!("{:.1} k", value / 1000.0),
         size if size >= 100.0 => format!("{value:.0}"),
@@ -492,6 +540,15 @@ mod tests {
                 outcome("get-200x1", Metric::OthersCpuPercent, &[percent], &[percent], &[percent]);
             assert_eq!(busy.section().contains("**Disturbed**"), told);
         }
+    }
+
+    #[test]
+    fn a_brief_row_has_units_and_hides_no_failure() {
+        let mut outcome = outcome("get-200x1", Metric::PerSecond, &[5e4], &[2e5], &[25e4]);
+        let row = outcome.brief_row("echo");
+        assert!(row.ends_with("| 50.0 k/s | 200 k/s | 4.00 | 0.80 | `get-200x1` |"), "{row}");
+        outcome.series[1].samples.push(Err("gone".into()));
+        assert!(outcome.brief_row("echo").contains("| 50.0 k/s | failed |"));
     }
 
     #[test]

@@ -67,11 +67,11 @@ impl Secured {
     }
 }
 
-/// Runs the workloads and calls `done` with the section of each.
+/// Runs the workloads and calls `done` after each.
 ///
 /// # Errors
 /// A server does not start.
-pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
+pub fn run(settings: &Settings, mut done: impl FnMut(&Outcome)) -> io::Result<()> {
     let certificates = Certificates::write(&settings.directory)?;
     let context = certificates.client_context()?;
     let start = |kind: &Kind| Secured::start(kind, settings, &certificates, &context);
@@ -96,7 +96,7 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
             servers.push(server);
         }
         for workload in others {
-            done(&section(&alternate(settings, workload, |index, is_over_tls| {
+            done(&alternate(settings, workload, |index, is_over_tls| {
                 if let Work::Reconnect { sessions } = workload.work {
                     return reconnect(
                         &servers[index],
@@ -106,13 +106,13 @@ pub fn run(settings: &Settings, mut done: impl FnMut(&str)) -> io::Result<()> {
                     );
                 }
                 measure(&servers[index], is_over_tls, workload.work, settings)
-            })));
+            }));
         }
     }
     for workload in idle {
-        done(&section(&alternate(settings, workload, |index, is_over_tls| {
+        done(&alternate(settings, workload, |index, is_over_tls| {
             measure_idle(&start(&settings.servers[index])?, is_over_tls, workload.work, settings)
-        })));
+        }));
     }
     Ok(())
 }
@@ -152,10 +152,10 @@ fn alternate(
 }
 
 /// Ends the name of a plain port.
-const PLAIN: &str = " without TLS";
+pub(crate) const PLAIN: &str = " without TLS";
 
 /// Renders an outcome, with the part of the plain port's throughput that is left over TLS.
-fn section(outcome: &Outcome) -> String {
+pub(crate) fn section(outcome: &Outcome) -> String {
     let mut text = outcome.section();
     let plain = outcome.series_of(|name| name.ends_with(PLAIN));
     let over_tls = outcome.series_of(|name| name == "oxkeeper");

@@ -19,19 +19,25 @@ const SETTLING: Duration = Duration::from_secs(8);
 /// A kind of server.
 #[derive(Clone, Debug)]
 pub enum Kind {
-    Java { version: String, class_path: String, heap: String },
-    Oxkeeper { program: PathBuf },
-    OtherBuild { program: PathBuf },
+    Java { version: String, class_path: String, heap: Option<String> },
+    Oxkeeper { program: PathBuf, measures_holds: bool },
+    OtherBuild { program: PathBuf, measures_holds: bool },
     Echo { program: PathBuf },
 }
 
 impl Kind {
     /// Parses a name of the command line: `java-<version>`, `oxkeeper`, `echo`, or the path of
-    /// another build of Oxkeeper.
-    pub fn named(name: &str, oxkeeper: &Path, heap: &str, scratch: &Path) -> Result<Self, String> {
+    /// another build of Oxkeeper. Java runs with G1 and this heap, or without one with the default
+    /// flags of its virtual machine.
+    pub fn named(
+        name: &str,
+        oxkeeper: &Path,
+        heap: Option<&str>,
+        scratch: &Path,
+    ) -> Result<Self, String> {
         match name {
             "oxkeeper" if oxkeeper.is_file() => {
-                Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf() })
+                Ok(Self::Oxkeeper { program: oxkeeper.to_path_buf(), measures_holds: false })
             }
             "oxkeeper" => {
                 Err(format!("{} does not exist: run cargo build --release", oxkeeper.display()))
@@ -40,13 +46,13 @@ impl Kind {
                 .map(|program| Self::Echo { program })
                 .map_err(|error| format!("own program: {error}")),
             _ if name.contains('/') && Path::new(name).is_file() => {
-                Ok(Self::OtherBuild { program: name.into() })
+                Ok(Self::OtherBuild { program: name.into(), measures_holds: false })
             }
             _ => match name.strip_prefix("java-") {
                 Some(version) => Ok(Self::Java {
                     version: version.to_string(),
                     class_path: class_path(version, scratch)?,
-                    heap: heap.to_string(),
+                    heap: heap.map(str::to_string),
                 }),
                 None => Err(format!(
                     "{name}: not java-<version>, oxkeeper, echo or the path of a program"
@@ -59,7 +65,7 @@ impl Kind {
         match self {
             Self::Java { version, .. } => format!("java-{version}"),
             Self::Oxkeeper { .. } => "oxkeeper".to_string(),
-            Self::OtherBuild { program } => program.display().to_string(),
+            Self::OtherBuild { program, .. } => program.display().to_string(),
             Self::Echo { .. } => "echo".to_string(),
         }
     }
@@ -78,10 +84,22 @@ impl Kind {
             Self::Java { version, class_path, .. } => Self::Java {
                 version: version.clone(),
                 class_path: class_path.clone(),
-                heap: heap.to_string(),
+                heap: Some(heap.to_string()),
             },
             other => other.clone(),
         }
+    }
+
+    /// Returns the same kind, with servers of ours that report their longest holds in `mntr`. That
+    /// costs them two system calls for each hold.
+    pub fn measuring_holds(&self) -> Self {
+        let mut kind = self.clone();
+        if let Self::Oxkeeper { measures_holds, .. } | Self::OtherBuild { measures_holds, .. } =
+            &mut kind
+        {
+            *measures_holds = true;
+        }
+        kind
     }
 
     /// Returns the command that starts the server with the directory's zoo.cfg.
@@ -89,18 +107,20 @@ impl Kind {
         match self {
             Self::Java { class_path, heap, .. } => {
                 let mut command = Command::new("java");
-                command
-                    .arg(format!("-Xmx{heap}"))
-                    .arg("-XX:+UseG1GC")
-                    .arg("-Dzookeeper.admin.enableServer=false");
+                if let Some(heap) = heap {
+                    command.arg(format!("-Xmx{heap}")).arg("-XX:+UseG1GC");
+                }
+                command.arg("-Dzookeeper.admin.enableServer=false");
                 command.arg("-cp").arg(format!("{}:{class_path}", directory.display()));
                 command
                     .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
                     .arg(directory.join("zoo.cfg"));
                 command
             }
-            Self::Oxkeeper { program } | Self::OtherBuild { program } => {
+            Self::Oxkeeper { program, measures_holds }
+            | Self::OtherBuild { program, measures_holds } => {
                 let mut command = Command::new(program);
+                command.envs(measures_holds.then_some(("OXKEEPER_MEASURE_HOLDS", "1")));
                 command.arg("-Dzookeeper.admin.enableServer=false").arg(directory.join("zoo.cfg"));
                 command
             }
@@ -270,8 +290,7 @@ impl Server {
 
     /// Current and maximum resident memory in bytes.
     pub fn memory(&self) -> (u64, u64) {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
-        (kilobytes(&status, "VmRSS:") * 1024, kilobytes(&status, "VmHWM:") * 1024)
+        (resident_bytes(self.pid()), peak_bytes(self.pid()))
     }
 
     /// Returns whether the process is running.
@@ -373,8 +392,21 @@ fn kilobytes(status: &str, key: &str) -> u64 {
 
 /// Returns the resident memory of a process, or 0 if it has ended.
 pub fn resident_bytes(pid: u32) -> u64 {
-    kilobytes(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default(), "VmRSS:")
-        * 1024
+    status_bytes(pid, "VmRSS:")
+}
+
+/// Returns the most resident memory that a process has had since its start or [`forget_peak`].
+pub fn peak_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmHWM:")
+}
+
+/// Lowers the peak of a process to its present resident memory.
+pub fn forget_peak(pid: u32) -> io::Result<()> {
+    fs::write(format!("/proc/{pid}/clear_refs"), "5")
+}
+
+fn status_bytes(pid: u32, key: &str) -> u64 {
+    kilobytes(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default(), key) * 1024
 }
 
 /// Returns the CPU time of a process, in steps of 10 ms.

@@ -1,0 +1,134 @@
+//! One server or an ensemble of three, and what can be read from outside about its work.
+
+use super::bystanders;
+use crate::compare::DATA;
+use crate::ensemble::{self, Ensemble};
+use crate::frame;
+use crate::server::{self, BlockingSession, Kind, Server};
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// Time limit of the four-letter words that only observe.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+enum Servers {
+    One(Server),
+    Three(Ensemble),
+}
+
+/// Running servers of one kind; killed when dropped.
+pub struct Site {
+    servers: Servers,
+    pub kind: Kind,
+    /// Shapes that have run here. Each has a subtree of its own.
+    roots: usize,
+}
+
+impl Site {
+    pub fn start(kind: &Kind, members: usize, parent: &Path) -> io::Result<Self> {
+        let servers = match members {
+            1 => Servers::One(Server::start(kind, parent)?),
+            _ => Servers::Three(Ensemble::start(kind, parent, None, "")?),
+        };
+        let site = Self { servers, kind: kind.clone(), roots: 0 };
+        site.create(bystanders::PATH)?;
+        Ok(site)
+    }
+
+    /// Creates a znode below `/` that no shape has used, and returns its path.
+    pub fn new_root(&mut self) -> io::Result<String> {
+        self.roots += 1;
+        let root = format!("/{:03}", self.roots);
+        self.create(&root).map(|()| root)
+    }
+
+    fn create(&self, path: &str) -> io::Result<()> {
+        let mut session = BlockingSession::open(self.addresses()?[0])?;
+        session.must(frame::create(path, &DATA))?;
+        session.call(frame::close_session(0)).map(drop)
+    }
+
+    /// Returns the addresses for clients, the leader's first.
+    pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        match &self.servers {
+            Servers::One(server) => Ok(vec![server.address]),
+            Servers::Three(ensemble) => {
+                let mut addresses = ensemble.addresses().to_vec();
+                addresses.rotate_left(ensemble.leader()?);
+                Ok(addresses)
+            }
+        }
+    }
+
+    /// Returns the number of elections so far, once an ensemble has a leader with two followers.
+    pub fn epoch(&mut self) -> Option<u64> {
+        let Servers::Three(ensemble) = &mut self.servers else { return None };
+        ensemble.wait().ok()?;
+        ensemble::epoch_at(ensemble.address(ensemble.leader().ok()?)).ok()
+    }
+
+    fn pids(&self) -> Vec<u32> {
+        match &self.servers {
+            Servers::One(server) => vec![server.pid()],
+            Servers::Three(ensemble) => ensemble.pids().collect(),
+        }
+    }
+
+    /// CPU time of all servers so far, in steps of 10 ms.
+    pub fn cpu(&self) -> Duration {
+        self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok()).sum()
+    }
+
+    /// Sum of the most resident memory that each server has had since [`Site::forget_peaks`].
+    pub fn peak_bytes(&self) -> u64 {
+        self.pids().into_iter().map(server::peak_bytes).sum()
+    }
+
+    /// Lets the peaks of memory and the longest holds begin anew.
+    pub fn forget_peaks(&self) -> io::Result<()> {
+        for address in self.ours() {
+            ensemble::ask(address, "srst", PATIENCE)?;
+        }
+        self.pids().into_iter().try_for_each(server::forget_peak)
+    }
+
+    /// The longest hold of a reactor, the core or the tree on any server, in CPU time, and the
+    /// line of the source that began it. Only Oxkeeper reports it.
+    pub fn longest_hold(&self) -> Option<(Duration, String)> {
+        let holds = self.ours().into_iter().map(|address| {
+            ensemble::ask(address, "mntr", PATIENCE).ok().and_then(|text| longest_hold(&text))
+        });
+        holds.collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
+    /// Returns the addresses if the servers are Oxkeeper's.
+    fn ours(&self) -> Vec<SocketAddr> {
+        match &self.servers {
+            _ if self.kind.is_java() || self.kind.is_echo() => Vec::new(),
+            Servers::One(server) => vec![server.address],
+            Servers::Three(ensemble) => ensemble.addresses().to_vec(),
+        }
+    }
+}
+
+/// Returns the greatest of the holds in an answer to `mntr`.
+fn longest_hold(mntr: &str) -> Option<(Duration, String)> {
+    let hold = |what: &str| {
+        let value = |ending: &str| {
+            let key = format!("zk_oxkeeper_longest_{what}_{ending}");
+            mntr.lines().find_map(|line| line.strip_prefix(&key)).map(str::trim)
+        };
+        Some((
+            Duration::from_micros(value("us")?.parse().ok()?),
+            format!("{what} {}", value("at")?),
+        ))
+    };
+    ["core_hold", "tree_hold", "turn"]
+        .map(hold)
+        .into_iter()
+        .collect::<Option<Vec<_>>>()?
+        .into_iter()
+        .max()
+}
