@@ -48,10 +48,11 @@ oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, a
                         --servers has no echo, and --write replaces the whole file
   --connections N       of reconnect and idle (default 10,000)
 oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of real programs and careless clients
-  --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory, --warm as above
+  --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory as above
   --members 1|3|1,3     (default 1,3)                         --scale F     of clients, znodes and watches, at most 1 (default 1)
-  --seconds S           of repeated acts (default 2)          --limit S     after which an act is cut off (default 8)
-  --heap SIZE           of Java (default: no flags)
+  --seconds S           of repeated acts (default 2)          --limit S     of a careless act on Java (default 6); all else has 6 times as long
+  --heap SIZE           of Java (default: no flags)           --warm S      of one Java server, twice for three (default 20)
+  --brief               prints the expected results to standard error
 oxkeeper-bench document [ensemble] --write FILE  format the document again, without measuring
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
   --reactors LIST       counts atomic instructions instead, with these numbers of reactors (for instance 2,4,8)
@@ -182,7 +183,7 @@ impl Options {
         Ok(options)
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(crate) fn flag(&self, name: &str) -> bool {
         self.text(name).is_some()
     }
 

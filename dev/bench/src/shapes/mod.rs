@@ -76,7 +76,7 @@ struct Run<'a> {
     has_failed: bool,
 }
 
-/// Runs the chosen shapes and prints the tables. Progress and verdicts go to standard error.
+/// Runs the chosen shapes and prints the tables. Progress goes to standard error.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     if let Some(word) = options.words.iter().find(|word| SHAPES.iter().all(|it| it.key != *word)) {
         return Err(format!("unknown shape {word}: --help lists them"));
@@ -99,7 +99,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         .map(|name| Kind::named(name, &oxkeeper, options.text("heap"), scratch.path()))
         .collect::<Result<_, _>>()?;
     let subjects = kinds.iter().filter(|kind| !kind.is_echo()).map(Kind::name).collect();
-    let (duration, limit) = (options.seconds("seconds", 2.0)?, options.seconds("limit", 8.0)?);
+    let (duration, limit) = (options.seconds("seconds", 2.0)?, options.seconds("limit", 6.0)?);
     let mut run = Run {
         extent: Extent { scale, duration, limit, oxkeeper: &oxkeeper },
         warm_up: options.seconds("warm", 20.0)?,
@@ -108,17 +108,17 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         has_failed: false,
     };
     println!(
-        "{}; scale {scale}, repeated acts of {duration:?}, cut off after {limit:?}.\n",
+        "{}; scale {scale}, repeated acts of {duration:?}, limit {limit:?}.\n",
         command::machine(&kinds, options.text("heap"), run.warm_up, &run.directory, false)?
     );
     for members in sizes {
         for kind in &kinds {
             let suits = |shape: &&Shape| !kind.is_echo() || (shape.key, *members) == ("herd", 1);
-            run.subject(kind, *members, SHAPES.iter().filter(is_chosen).filter(suits))
-                .map_err(|error| format!("{}: {error}", kind.name()))?;
+            run.subject(kind, *members, SHAPES.iter().filter(is_chosen).filter(suits));
         }
         println!("{}", run.results.text(*members));
-        eprintln!("{}", run.results.verdicts(*members));
+        let verdicts = run.results.verdicts(*members);
+        if options.flag("brief") { eprintln!("{verdicts}") } else { println!("{verdicts}") }
     }
     if run.has_failed {
         Err("a shape has failed: see the notes below the tables".into())
@@ -133,31 +133,35 @@ impl Run<'_> {
         kind: &Kind,
         members: usize,
         shapes: impl Iterator<Item = &'s Shape>,
-    ) -> io::Result<()> {
+    ) {
         let (subject, mut standing) = (kind.name(), None);
-        let mut warm_up = self.warm_up * members.min(2) as u32;
-        for shape in shapes {
+        for (number, shape) in shapes.enumerate() {
             let begin = Instant::now();
-            let mut site = match standing.take() {
-                Some(site) => site,
-                None if SHAPES[PROGRAMS..].iter().any(|careless| careless.key == shape.key) => {
-                    self.start(&kind.measuring_holds(), members, warm_up)?
-                }
-                None => self.start(kind, members, warm_up)?,
+            let is_careless = SHAPES[PROGRAMS..].iter().any(|other| other.key == shape.key);
+            // A server that was cut off is still busy, and is replaced. Careless acts have few
+            // kinds of requests, so a short warming does for its successor.
+            let warm_up = match is_careless && number > 0 {
+                true => self.warm_up / 10,
+                false => self.warm_up * members.min(2) as u32,
             };
-            // A server that was cut off is still busy, and is replaced. Careless acts last for
-            // seconds and have few kinds of requests, so a short warming does for its successor.
-            warm_up = self.warm_up / 10;
-            let (acts, done) = play(shape, &mut site, self.extent);
+            let site = match standing.take() {
+                Some(site) => Ok(site),
+                None if is_careless => self.start(&kind.measuring_holds(), members, warm_up),
+                None => self.start(kind, members, warm_up),
+            };
+            let mut acts = Vec::new();
+            let done = site.and_then(|mut site| {
+                play(shape, &mut site, self.extent, &mut acts)?;
+                standing = kind.is_java().then_some(site);
+                Ok(())
+            });
             eprintln!("{subject} x {members}, {}: {:.1?}, {done:?}", shape.key, begin.elapsed());
-            match done {
-                Ok(()) => standing = kind.is_java().then_some(site),
-                Err(error) => self.note(kind, members, shape, acts.last(), &error),
+            if let Err(error) = done {
+                self.note(kind, members, shape, acts.last(), &error);
             }
             let measured = |act| Measured { subject: subject.clone(), members, act };
             self.results.measured.extend(acts.into_iter().map(measured));
         }
-        Ok(())
     }
 
     fn start(&self, kind: &Kind, members: usize, warm_up: Duration) -> io::Result<Site> {
@@ -171,7 +175,7 @@ impl Run<'_> {
         for shape in
             shapes.iter().cycle().take_while(|_| kind.is_java() && begin.elapsed() < warm_up)
         {
-            play(shape, &mut site, extent).1?;
+            play(shape, &mut site, extent, &mut Vec::new())?;
         }
         Ok(site)
     }
@@ -195,13 +199,10 @@ impl Run<'_> {
     }
 }
 
-/// Returns the acts that have begun, and how the shape has ended.
-fn play(shape: &Shape, site: &mut Site, extent: Extent<'_>) -> (Vec<Act>, io::Result<()>) {
-    match Stage::new(site, extent) {
-        Ok(mut stage) => {
-            let done = (shape.play)(&mut stage);
-            (stage.acts, done)
-        }
-        Err(error) => (Vec::new(), Err(error)),
-    }
+/// Runs a shape, and appends the acts that have begun, also if it fails.
+fn play(shape: &Shape, site: &mut Site, extent: Extent<'_>, acts: &mut Vec<Act>) -> io::Result<()> {
+    let mut stage = Stage::new(site, extent)?;
+    let done = (shape.play)(&mut stage);
+    acts.append(&mut stage.acts);
+    done
 }

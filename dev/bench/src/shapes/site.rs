@@ -5,10 +5,12 @@ use crate::compare::DATA;
 use crate::ensemble::{self, Ensemble};
 use crate::frame;
 use crate::server::{self, BlockingSession, Kind, Server};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// Time limit of the four-letter words that only observe.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -24,6 +26,8 @@ pub struct Site {
     pub kind: Kind,
     /// Shapes that have run here. Each has a subtree of its own.
     roots: usize,
+    /// CPU time of each compiler thread of Java when it was last seen. These threads come and go.
+    compilers: RefCell<BTreeMap<PathBuf, Duration>>,
 }
 
 impl Site {
@@ -32,7 +36,7 @@ impl Site {
             1 => Servers::One(Server::start(kind, parent)?),
             _ => Servers::Three(Ensemble::start(kind, parent, None, "")?),
         };
-        let site = Self { servers, kind: kind.clone(), roots: 0 };
+        let site = Self { servers, kind: kind.clone(), roots: 0, compilers: RefCell::default() };
         site.create(bystanders::PATH)?;
         Ok(site)
     }
@@ -62,11 +66,17 @@ impl Site {
         }
     }
 
-    /// Returns the number of elections so far, once an ensemble has a leader with two followers.
-    pub fn epoch(&mut self) -> Option<u64> {
-        let Servers::Three(ensemble) = &mut self.servers else { return None };
-        ensemble.wait().ok()?;
-        ensemble::epoch_at(ensemble.address(ensemble.leader().ok()?)).ok()
+    /// Returns the number of elections so far, if this is an ensemble and soon has a leader.
+    pub fn epoch(&self) -> Option<u64> {
+        let Servers::Three(ensemble) = &self.servers else { return None };
+        let begin = Instant::now();
+        while begin.elapsed() < PATIENCE {
+            match ensemble.leader().and_then(|index| ensemble::epoch_at(ensemble.address(index))) {
+                Ok(epoch) => return Some(epoch),
+                Err(_) => std::thread::sleep(PATIENCE / 100),
+            }
+        }
+        None
     }
 
     fn pids(&self) -> Vec<u32> {
@@ -77,8 +87,16 @@ impl Site {
     }
 
     /// CPU time of all servers so far, in steps of 10 ms.
+    ///
+    /// Java's compiler threads are left out. On a small machine they go on for minutes and can use
+    /// as much as all other threads, but a server that has run for days no longer needs them.
     pub fn cpu(&self) -> Duration {
-        self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok()).sum()
+        let mut compilers = self.compilers.borrow_mut();
+        if self.kind.is_java() {
+            compilers.extend(self.pids().into_iter().flat_map(compiler_threads));
+        }
+        let all = self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok());
+        all.sum::<Duration>().saturating_sub(compilers.values().sum())
     }
 
     /// Sum of the most resident memory that each server has had since [`Site::forget_peaks`].
@@ -111,6 +129,17 @@ impl Site {
             Servers::Three(ensemble) => ensemble.addresses().to_vec(),
         }
     }
+}
+
+/// Returns the directory in /proc and the CPU time of each compiler thread of a Java process.
+fn compiler_threads(pid: u32) -> impl Iterator<Item = (PathBuf, Duration)> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| {
+        let read = |name| std::fs::read_to_string(thread.path().join(name)).ok();
+        read("comm").filter(|name| name.contains("CompilerThre"))?;
+        let nanoseconds = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        Some((thread.path(), Duration::from_nanos(nanoseconds)))
+    })
 }
 
 /// Returns the greatest of the holds in an answer to `mntr`.

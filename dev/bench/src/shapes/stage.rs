@@ -8,9 +8,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A preparation may take this many times as long as an act.
-const PREPARATION: u32 = 6;
-/// A server is calm when it uses at most a fifth of a processor for this long.
+/// Everything but a careless act on Java may take this many times the limit. So the figures that
+/// count are there on a busy machine, too.
+const PATIENCE: u32 = 6;
+/// A server is calm when it uses at most half a processor for this long. Bystanders need less.
 const CALM: Duration = Duration::from_millis(50);
 const CALM_WITHIN: Duration = Duration::from_secs(1);
 
@@ -21,7 +22,7 @@ pub struct Extent<'a> {
     pub scale: f64,
     /// Duration of an act that repeats its requests.
     pub duration: Duration,
-    /// Any act is cut off when it takes this much longer.
+    /// A careless act on Java is cut off after this time.
     pub limit: Duration,
     /// The program whose `top` looks at the servers.
     pub oxkeeper: &'a Path,
@@ -48,7 +49,7 @@ pub struct Act {
 
 /// One run of one shape on one site.
 pub struct Stage<'a> {
-    site: &'a mut Site,
+    site: &'a Site,
     pub extent: Extent<'a>,
     /// An empty znode that belongs to this run.
     pub root: String,
@@ -80,7 +81,7 @@ impl<'a> Stage<'a> {
     }
 
     fn prepared_by(&self) -> Instant {
-        Instant::now() + self.extent.limit * PREPARATION
+        Instant::now() + self.extent.limit * PATIENCE
     }
 
     /// Measures numbered rounds, one after the other, for the duration or until there have been
@@ -113,7 +114,7 @@ impl<'a> Stage<'a> {
         work: impl FnOnce(&mut Clients) -> io::Result<()>,
     ) -> io::Result<()> {
         self.begin(clients)?;
-        let (act, done) = self.figures(name, clients, work);
+        let (act, done) = self.figures(name, self.extent.limit * PATIENCE, clients, work);
         self.acts.push(act);
         done
     }
@@ -131,8 +132,9 @@ impl<'a> Stage<'a> {
         }
         let epoch = self.site.epoch();
         self.begin(clients)?;
-        let ((act, done), noticed) =
-            bystanders::beside(&self.site.addresses()?, || self.figures(name, clients, work))?;
+        let limit = self.extent.limit * if self.site.kind.is_java() { 1 } else { PATIENCE };
+        let measure = || self.figures(name, limit, clients, work);
+        let ((act, done), noticed) = bystanders::beside(&self.site.addresses()?, measure)?;
         let elections = self.site.epoch().zip(epoch).map(|(after, before)| after - before);
         let longest_hold = self.site.longest_hold().map(|(time, place)| {
             eprintln!("{}: the longest hold is {time:.1?}, {place}", act.key);
@@ -152,11 +154,12 @@ impl<'a> Stage<'a> {
     fn figures(
         &self,
         (key, title): (&'static str, String),
+        limit: Duration,
         clients: &mut Clients,
         work: impl FnOnce(&mut Clients) -> io::Result<()>,
     ) -> (Act, io::Result<()>) {
         let (cpu, bytes, answered) = (self.site.cpu(), self.site.peak_bytes(), clients.answered);
-        clients.deadline = Instant::now() + self.extent.limit;
+        clients.deadline = Instant::now() + limit;
         let done = work(clients);
         if done.is_ok() {
             self.wait_until_calm();
@@ -183,7 +186,7 @@ impl<'a> Stage<'a> {
         loop {
             let before = self.site.cpu();
             std::thread::sleep(CALM);
-            if self.site.cpu() <= before + CALM / 5 || begin.elapsed() > CALM_WITHIN {
+            if self.site.cpu() <= before + CALM / 2 || begin.elapsed() > CALM_WITHIN {
                 return;
             }
         }

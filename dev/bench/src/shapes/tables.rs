@@ -100,9 +100,10 @@ impl Results {
 
     /// Renders the tables of so many members.
     pub fn text(&self, members: usize) -> String {
-        let servers = if members == 1 { "One server" } else { "Three servers" };
+        let servers = if members == 1 { "one server" } else { "three servers" };
         let columns = &OF_NEIGHBOURS[..OF_NEIGHBOURS.len() - usize::from(members == 1)];
-        let mut text = format!("### {servers}\n\nCells have {}.\n", self.subjects.join(" / "));
+        let mut text =
+            format!("### Shapes on {servers}\n\nCells have {}.\n", self.subjects.join(" / "));
         text += &self.table(members, false, OF_PROGRAMS);
         text += &self.table(members, true, columns);
         let notes = self.notes.iter().filter(|(of, _)| *of == members);
@@ -115,9 +116,15 @@ impl Results {
     }
 
     fn table(&self, members: usize, is_careless: bool, columns: &[Column]) -> String {
+        // The subject that has got furthest gives the order.
+        let mut all: Vec<_> = self.measured.iter().filter(|each| each.members == members).collect();
+        let counted = all.clone();
+        all.sort_by_key(|each| {
+            counted.iter().filter(|other| other.subject != each.subject).count()
+        });
         let mut rows: Vec<&Act> = Vec::new();
-        for each in &self.measured {
-            if (each.members, each.act.noticed.is_some()) == (members, is_careless)
+        for each in all {
+            if each.act.noticed.is_some() == is_careless
                 && each.subject != BARE
                 && rows.iter().all(|row| row.key != each.act.key)
             {
@@ -153,7 +160,8 @@ impl Results {
     /// Renders what is expected of our server at the full scale, beside what it did.
     pub fn verdicts(&self, members: usize) -> String {
         let mut text = format!(
-            "| expected of Oxkeeper on {members} | at most | measured | verdict |\n|---|---|---|---|\n"
+            "| expected of Oxkeeper on {members} | at most | measured | verdict |\n\
+             |---|---|---|---|\n"
         );
         let mut row = |what: &str, most: f64, measured: Option<f64>| {
             let (value, verdict) = match measured {
@@ -173,14 +181,16 @@ impl Results {
         for key in REPEATED {
             row(&format!("CPU time of `{key}`, ms"), 5.0, ours(key).map(Act::cpu_ms));
         }
-        let noticed = self.act(OURS, members, "long-reads").and_then(|act| act.noticed);
+        let noticed = ours("long-reads").and_then(|act| act.noticed);
         let what = format!("bystanders dropped beside long reads, of {BYSTANDERS}");
         row(&what, 0.0, noticed.map(|noticed| noticed.dropped as f64));
         let holds = self.measured.iter().filter(|each| {
             (each.subject.as_str(), each.members) == (OURS, members)
+                && each.act.noticed.is_some()
                 && !LARGEST.contains(&each.act.key)
         });
-        let longest = holds.filter_map(|each| each.act.longest_hold).max();
+        let holds: Option<Vec<Duration>> = holds.map(|each| each.act.longest_hold).collect();
+        let longest = holds.into_iter().flatten().max();
         row(
             "longest hold, but for transactions of the largest size, ms",
             20.0,
@@ -246,7 +256,8 @@ mod tests {
             "- of one",
             "| memory added by pairs of delete and list, MB | 128 | - | not measured |",
             "| CPU time of `wchs`, ms | 5 | 4.00 | met |",
-            "| longest hold, but for transactions of the largest size, ms | 20 | 30.0 | **falls short** |",
+            "| longest hold, but for transactions of the largest size, ms | 20 | 30.0 | \
+             **falls short** |",
             "| CPU time of lock, Java's is 1 | 0.25 | 0.20 | met |",
         ] {
             assert!(text.lines().any(|each| each == line), "{line}\n{text}");
