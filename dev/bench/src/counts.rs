@@ -250,7 +250,8 @@ fn parse(text: &str) -> Result<Counts, String> {
 
 /// Returns a table, and the loads that need too many more instructions than before.
 fn compare_counts(counts: &Counts, earlier: &Counts) -> (String, Vec<String>) {
-    let mut table = "| operation | user instructions | before |\n|---|---|---|\n".to_owned();
+    let (column, rule) = if earlier.is_empty() { ("", "") } else { (" before |", "---|") };
+    let mut table = format!("| operation | user instructions |{column}\n|---|---|{rule}\n");
     let mut more = Vec::new();
     for (key, count) in counts {
         let title =
@@ -259,7 +260,8 @@ fn compare_counts(counts: &Counts, earlier: &Counts) -> (String, Vec<String>) {
         let change = before.map_or(String::new(), |before| {
             format!("{before:.0} ({:+.1} %)", (count / before - 1.0) * 100.0)
         });
-        writeln!(table, "| {title} | {count:.0} | {change} |").expect("a string takes all");
+        let cell = if earlier.is_empty() { String::new() } else { format!(" {change} |") };
+        writeln!(table, "| {title} | {count:.0} |{cell}").expect("a string takes all");
         if before.is_some_and(|before| *count > before * (1.0 + MOST_PERCENT_MORE / 100.0)) {
             more.push(format!("{key} {change}"));
         }

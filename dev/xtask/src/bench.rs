@@ -1,12 +1,14 @@
 //! `cargo xtask bench [ensemble | tls] [workload...] [options]`: builds the programs in release
 //! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
-//! measures what clients notice of an election, `bench capi [seconds]` the C library,
-//! `bench growth` a growing tree, and `bench peers` etcd beside both servers; `bench counts` counts
-//! instructions.
+//! measures what clients notice of an election, `bench shapes` real programs and careless clients,
+//! `bench capi [seconds]` the C library, `bench zkcli` the command line, `bench growth` a growing
+//! tree, and `bench peers` etcd beside both servers; `bench counts` counts instructions.
 //!
 //! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
 //! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
-//! file; docs/performance.md has the headline figures.
+//! file; `bench page` measures and writes the figures of docs/performance.md.
+
+mod page;
 
 use crate::capi;
 use crate::process::execute;
@@ -30,7 +32,13 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match first {
         "capi" => capi::bench(root, rest),
         "counts" => counts(root, &target, rest),
-        "growth" => execute(generator(root, &target, first)?.args(rest)),
+        "page" => page::run(root, &target, rest),
+        "zkcli" => {
+            build(root, &["--release", "-p", "oxkeeper"])?;
+            let mut script = Command::new("python3");
+            script.arg(root.join("dev/bench/zkcli.py"));
+            execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
+        }
         "peers" => {
             let etcd = etcd(&target.join("etcd"))?;
             let mut command = generator(root, &target, first)?;
@@ -43,7 +51,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
                     .args(rest),
             )
         }
-        "elections" => execute(generator(root, &target, first)?.args(rest)),
+        "elections" | "growth" | "shapes" => execute(generator(root, &target, first)?.args(rest)),
         "ensemble" => compare(root, &target, ("ensemble", "ensembles.md"), rest),
         "tls" => compare(root, &target, ("tls", "tls.md"), rest),
         _ => compare(root, &target, ("compare", "servers.md"), arguments),
@@ -69,11 +77,17 @@ fn compare(
 
 /// Builds server and generator, and returns a command of the generator.
 fn generator(root: &Path, target: &Path, command: &str) -> Result<Command, String> {
-    build(root, &["--release", "-p", "oxkeeper", "-p", "oxkeeper-bench"])?;
+    build_both(root)?;
     let programs = target.join("release");
     let mut generator = Command::new(programs.join("oxkeeper-bench"));
     generator.current_dir(root).arg(command).arg("--oxkeeper").arg(programs.join("oxkeeper"));
     Ok(generator)
+}
+
+/// Builds server and generator apart, so that the server has the features with which it is shipped.
+fn build_both(root: &Path) -> Result<(), String> {
+    build(root, &["--release", "-p", "oxkeeper"])?;
+    build(root, &["--release", "-p", "oxkeeper-bench"])
 }
 
 /// Counts the instructions of the server, and compares them with those of [`COUNTS`].
