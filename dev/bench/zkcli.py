@@ -23,6 +23,20 @@ def free_port():
         return probe.getsockname()[1]
 
 
+def wait_until_serving(port: int) -> None:
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
+        try:
+            with socket.create_connection(("127.0.0.1", port), 5) as probe:
+                probe.sendall(b"srvr")
+                if b"Mode: " in probe.makefile("rb").read():
+                    return
+        except OSError:
+            pass
+        time.sleep(0.02)
+    raise SystemExit("the server did not begin to serve")
+
+
 def timed(command):
     """Returns the elapsed and CPU seconds of a command, which must succeed."""
     begun = time.monotonic()
@@ -53,6 +67,7 @@ def main():
         zoo.write_text(f"dataDir={directory}/data\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n")
         server = subprocess.Popen([given.oxkeeper, "server", str(zoo)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
+            wait_until_serving(port)
             timed(commands["Oxkeeper"])
             rounds = [{name: timed(command) for name, command in commands.items()} for _ in range(given.rounds)]
         finally:
