@@ -145,6 +145,8 @@ struct Connection {
     /// The throttle has admitted it already.
     is_admitted: bool,
     unanswered: Unanswered,
+    /// Size of its output after the last attempt to send it.
+    unsent_bytes: usize,
     established_ms: i64,
     stats: ConnectionStats,
 }
@@ -255,6 +257,7 @@ impl Front {
             request: None,
             is_admitted: false,
             unanswered: Unanswered::default(),
+            unsent_bytes: 0,
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };
@@ -346,8 +349,10 @@ impl Front {
 
     /// Returns all connections except hidden ones, for the four-letter words.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionInfo> {
-        self.connections.iter().filter(|c| c.stage != Stage::Free && !c.is_hidden).map(|c| {
+        let connections = self.connections.iter().zip(0..);
+        connections.filter(|(c, _)| c.stage != Stage::Free && !c.is_hidden).map(|(c, slot)| {
             ConnectionInfo {
+                slot,
                 peer: c.peer,
                 session: c.session,
                 timeout_ms: c.timeout_ms,
@@ -355,6 +360,8 @@ impl Front {
                 queued: c.unanswered.len(),
                 reading: !c.is_paused,
                 is_by_secure_port: c.is_by_secure_port,
+                unsent_bytes: c.unsent_bytes,
+                identities: c.identities.clone(),
                 stats: c.stats.clone(),
             }
         })

@@ -3,7 +3,7 @@
 use super::{Front, LENGTH_BYTES, LongFrame};
 use crate::inbox::Answered;
 use crate::meter::ReadLog;
-use crate::request::Now;
+use crate::request::{Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::LONG_REPLY_BYTES;
@@ -27,6 +27,14 @@ pub struct ConnectionStats {
     pub last_latency_ms: u64,
     /// Latencies of all requests.
     pub latency: Latency,
+    /// Time that its reactor has worked for it, nanoseconds: reading, answering and sending.
+    pub processor_ns: u64,
+    /// Size of the received frames with their length fields.
+    pub received_bytes: u64,
+    /// Bytes that the socket has taken, before any encryption.
+    pub sent_bytes: u64,
+    /// Time for which rate limits have delayed its requests, milliseconds.
+    pub delayed_ms: u64,
 }
 
 impl Default for ConnectionStats {
@@ -40,6 +48,10 @@ impl Default for ConnectionStats {
             last_response_ms: 0,
             last_latency_ms: 0,
             latency: Latency::default(),
+            processor_ns: 0,
+            received_bytes: 0,
+            sent_bytes: 0,
+            delayed_ms: 0,
         }
     }
 }
@@ -154,6 +166,8 @@ impl FrontStats {
 /// A connection as `cons`, `stat` and `dump` show it.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
+    /// Its slot in the front, which identifies its watches.
+    pub slot: u32,
     /// Address of the client.
     pub peer: SocketAddr,
     /// Its session; [`SessionId::NONE`] before it has one.
@@ -168,6 +182,10 @@ pub struct ConnectionInfo {
     pub reading: bool,
     /// Whether it has come by the port for TLS.
     pub is_by_secure_port: bool,
+    /// Size of the replies and events that the socket has not taken yet.
+    pub unsent_bytes: usize,
+    /// Its address, and what the client has proven.
+    pub identities: Identities,
     /// Its statistics.
     pub stats: ConnectionStats,
 }
@@ -184,7 +202,9 @@ impl Front {
     /// four-letter words.
     #[inline]
     pub fn count_received(&mut self, slot: u32, bytes: usize) {
-        self.connections[slot as usize].stats.received += 1;
+        let stats = &mut self.connections[slot as usize].stats;
+        stats.received += 1;
+        stats.received_bytes += bytes as u64;
         self.stats.received += 1;
         self.stats.received_bytes += bytes as u64;
     }
