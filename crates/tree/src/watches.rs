@@ -3,6 +3,15 @@
 //! A watcher is the slot of a connection. Each watched path is stored once, with compact sets of
 //! its watchers. [`Watches::fire`] turns a [`Change`] into events. The front checks whether a
 //! watcher may read the node.
+//!
+//! The caller holds a lock that serving needs. So no call takes a time that grows with the number
+//! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_some`].
+
+mod census;
+mod reports;
+
+pub use census::PathCensus;
+pub use reports::{WatchSummary, cost_of_path};
 
 use crate::apply::Change;
 use crate::id_set::IdSet;
@@ -13,6 +22,7 @@ use oxkeeper_proto::collections::Seeded;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};
 use std::hash::{BuildHasher, Hasher};
+use std::sync::Arc;
 
 /// The mode of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -82,17 +92,6 @@ pub struct CatchUp<'a> {
     pub path: &'a str,
 }
 
-/// Counts for `wchs`. As in Java they cover the data table only.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WatchSummary {
-    /// Number of watchers.
-    pub connections: usize,
-    /// Number of watched paths.
-    pub paths: usize,
-    /// Number of pairs of a watcher and a path.
-    pub watches: usize,
-}
-
 /// A watched path with its watchers.
 #[derive(Debug)]
 struct Watched {
@@ -159,6 +158,14 @@ impl Watched {
         self.is_in(Table::Data, watcher) || self.is_in(Table::Child, watcher)
     }
 
+    fn has_data_watcher(&self) -> bool {
+        !self.data.is_empty()
+            || self
+                .persistent
+                .as_ref()
+                .is_some_and(|p| !p.data.is_empty() || !p.recursive.is_empty())
+    }
+
     fn is_unwatched(&self) -> bool {
         self.data.is_empty()
             && self.child.is_empty()
@@ -198,14 +205,33 @@ fn sort_once(watchers: &mut Vec<u32>) {
 /// The paths of a watcher.
 #[derive(Debug, Default)]
 struct PathsOf {
-    /// May contain paths whose watch has fired.
+    /// May contain paths whose watch has fired. An event with ten thousand watchers would otherwise
+    /// change as many sets.
     ids: IdSet,
-    /// Size at which these are removed.
-    sweep_at: usize,
+    /// Size of `ids`, which a bitmap would have to add up.
+    id_count: u32,
+    /// Where the removal of fired paths from `ids` goes on.
+    sweep_from: u32,
+    /// Numbers of its watched paths, by [`Table`].
+    counts: [u32; 2],
+    /// See [`WatchSummary::connections`].
+    is_listed: bool,
 }
 
-/// Smaller sets are not swept.
-const FIRST_SWEEP: usize = 64;
+impl PathsOf {
+    fn count(&self) -> u32 {
+        self.counts[0] + self.counts[1]
+    }
+
+    fn forget(&mut self, id: u32) {
+        self.id_count -= u32::from(self.ids.remove(id));
+    }
+}
+
+/// A watcher's set is swept while it has this many more paths than twice its watches.
+const UNSWEPT_PATHS: u32 = 64;
+/// Paths that are checked for each new watch. On average half of them or more are removed.
+const SWEPT_AT_ONCE: usize = 32;
 
 /// The watches of one front's connections.
 #[derive(Debug, Default)]
@@ -224,17 +250,34 @@ pub struct Watches {
     data_watches: usize,
     /// Number of pairs of path and watcher in the child table.
     child_watches: usize,
+    /// Number of paths with a watcher in the data table.
+    data_paths: usize,
+    /// Counts these paths together with those of other fronts.
+    census: Option<Arc<PathCensus>>,
+    /// See [`WatchSummary::connections`].
+    listed_watchers: usize,
     /// Watchers of the present event, and those that have already got it. Their memory is reused.
     fired: Vec<u32>,
     notified: Vec<u32>,
 }
 
 const ALL_MODES: [Mode; 3] = [Mode::Standard, Mode::Persistent, Mode::PersistentRecursive];
+const ALL_KINDS: &[(Table, &[Mode])] = &[(Table::Child, &ALL_MODES), (Table::Data, &ALL_MODES)];
 
 impl Watches {
     /// Creates an empty set of watches.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Counts the paths together with those of all others that have this census.
+    ///
+    /// # Panics
+    /// If there are watches already.
+    pub fn count_paths_in(&mut self, census: Arc<PathCensus>) {
+        assert!(self.is_empty(), "a census begins before the first watch");
+        self.hasher = census.hasher;
+        self.census = Some(census);
     }
 
     /// Returns whether there are no watches, so that changes need not be passed on.
@@ -259,36 +302,50 @@ impl Watches {
     /// Adds a watch. Returns false if it was there. Recursive ones always go into the data table.
     pub fn add(&mut self, path: &str, watcher: u32, mode: Mode, table: Table) -> bool {
         let table = if mode == Mode::PersistentRecursive { Table::Data } else { table };
-        let id = self.find_or_insert(path);
+        let hash = self.hash(path);
+        let id = self.find_or_insert(path, hash);
         let watched = self.paths.get_mut(id);
         let was_in = watched.is_in(table, watcher);
+        let is_new_data_path = table == Table::Data && !watched.has_data_watcher();
         if !watched.set_mut(table, mode).insert(watcher) {
             return false;
         }
         self.recursive += usize::from(mode == Mode::PersistentRecursive);
-        if !was_in {
-            *self.count_mut(table) += 1;
+        if is_new_data_path {
+            self.data_paths += 1;
+            self.census.iter().for_each(|census| census.add(hash));
         }
+        if was_in {
+            return true;
+        }
+        *self.count_mut(table) += 1;
         if watcher as usize >= self.watchers.len() {
             self.watchers.resize_with(watcher as usize + 1, PathsOf::default);
         }
         let own = &mut self.watchers[watcher as usize];
-        own.ids.insert(id);
-        if own.ids.len() > own.sweep_at.max(FIRST_SWEEP) {
+        own.counts[table as usize] += 1;
+        own.id_count += u32::from(own.ids.insert(id));
+        if table == Table::Data && !std::mem::replace(&mut own.is_listed, true) {
+            self.listed_watchers += 1;
+        }
+        if own.id_count.saturating_sub(UNSWEPT_PATHS) / 2 > own.count() {
             self.sweep(watcher);
         }
         true
     }
 
-    /// Removes the paths whose watch has fired from the set of a watcher.
+    /// Removes some of the paths whose watch has fired from the set of a watcher.
     fn sweep(&mut self, watcher: u32) {
         let own = &mut self.watchers[watcher as usize];
-        let fired: Vec<u32> =
-            own.ids.iter().filter(|id| !self.paths.get(*id).is_watched_by(watcher)).collect();
-        for id in fired {
-            own.ids.remove(id);
+        let mut ids = [0; SWEPT_AT_ONCE];
+        let next = ids.iter_mut().zip(ids_from(&own.ids, own.sweep_from));
+        let count = next.map(|(place, id)| *place = id).count();
+        own.sweep_from = if count == SWEPT_AT_ONCE { ids[count - 1] + 1 } else { 0 };
+        for id in &ids[..count] {
+            if !self.paths.get(*id).is_watched_by(watcher) {
+                own.forget(*id);
+            }
         }
-        own.sweep_at = own.ids.len() * 2;
     }
 
     /// Adds the watches of an addWatch: a recursive one, or persistent ones in both tables.
@@ -308,16 +365,14 @@ impl Watches {
         }
     }
 
-    fn find_or_insert(&mut self, path: &str) -> u32 {
+    fn find_or_insert(&mut self, path: &str, path_hash: u64) -> u32 {
         let (paths, hasher) = (&self.paths, &self.hasher);
         let is_it = |id| &*paths.get(id).path == path;
-        let vacancy = match self
-            .table
-            .vacancy(hash(hasher, path), is_it, |id| hash(hasher, &paths.get(id).path))
-        {
-            Ok(vacancy) => vacancy,
-            Err(id) => return id,
-        };
+        let vacancy =
+            match self.table.vacancy(path_hash, is_it, |id| hash(hasher, &paths.get(id).path)) {
+                Ok(vacancy) => vacancy,
+                Err(id) => return id,
+            };
         let new = Watched {
             path: path.into(),
             data: IdSet::default(),
@@ -335,15 +390,19 @@ impl Watches {
         id
     }
 
-    /// Removes a path if it has no watchers left.
-    fn drop_unwatched(&mut self, id: u32) {
-        if !self.paths.get(id).is_unwatched() {
-            return;
+    /// Updates the counts of paths after one has lost watchers, and removes it if it has none left.
+    /// `is_of_data` says whether it has lost any in the data table.
+    fn lost_watchers(&mut self, id: u32, hash: u64, is_of_data: bool) {
+        let watched = self.paths.get_mut(id);
+        if is_of_data && !watched.has_data_watcher() {
+            self.data_paths -= 1;
+            self.census.iter().for_each(|census| census.remove(hash));
         }
-        let path = std::mem::take(&mut self.paths.get_mut(id).path);
-        self.table.remove(self.hash(&path), id);
-        self.paths.get_mut(id).persistent = None;
-        self.free.push(id);
+        if watched.is_unwatched() {
+            (watched.path, watched.persistent) = Default::default();
+            self.table.remove(hash, id);
+            self.free.push(id);
+        }
     }
 
     /// Returns whether the watcher has a watch of this type (checkWatches).
@@ -373,17 +432,32 @@ impl Watches {
                 &[(Table::Child, &[Mode::Persistent]), (Table::Data, &[Mode::Persistent])]
             }
             WatcherType::PersistentRecursive => &[(Table::Data, &[Mode::PersistentRecursive])],
-            WatcherType::Any => &[(Table::Child, &ALL_MODES), (Table::Data, &ALL_MODES)],
+            WatcherType::Any => ALL_KINDS,
         };
-        let mut is_removed = false;
-        for (table, modes) in what {
+        let [is_of_data, is_of_children] = self.take_all(id, watcher, what);
+        if is_of_data && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
+            self.unlist(watcher);
+        }
+        is_of_data || is_of_children
+    }
+
+    /// Removes a watcher's watches of these kinds from a path. Returns whether there were any, by
+    /// [`Table`].
+    fn take_all(&mut self, id: u32, watcher: u32, kinds: &[(Table, &[Mode])]) -> [bool; 2] {
+        let mut is_removed = [false; 2];
+        for (table, modes) in kinds {
             for mode in *modes {
-                is_removed |= self.take(id, watcher, *table, *mode);
+                is_removed[*table as usize] |= self.take(id, watcher, *table, *mode);
             }
         }
-        if is_removed {
-            self.forget_path(id, watcher);
-            self.drop_unwatched(id);
+        let watched = self.paths.get(id);
+        if !watched.is_watched_by(watcher)
+            && let Some(own) = self.watchers.get_mut(watcher as usize)
+        {
+            own.forget(id);
+        }
+        if is_removed.contains(&true) {
+            self.lost_watchers(id, self.hash(&watched.path), is_removed[Table::Data as usize]);
         }
         is_removed
     }
@@ -402,21 +476,26 @@ impl Watches {
         self.recursive -= usize::from(mode == Mode::PersistentRecursive);
         if !is_still_in {
             *self.count_mut(table) -= 1;
+            self.watchers[watcher as usize].counts[table as usize] -= 1;
         }
         true
     }
 
-    /// Removes a path from the set of a watcher if it has no watch there any more.
-    fn forget_path(&mut self, id: u32, watcher: u32) {
-        if !self.paths.get(id).is_watched_by(watcher) {
-            self.watchers[watcher as usize].ids.remove(id);
+    fn unlist(&mut self, watcher: u32) {
+        if let Some(own) = self.watchers.get_mut(watcher as usize) {
+            self.listed_watchers -= usize::from(std::mem::take(&mut own.is_listed));
         }
     }
 
-    /// Removes the watches of a connection that has ended. Its slot will be reused with a later
-    /// generation.
+    /// Does [`Self::mark_closed`], and removes all watches of the connection at once.
     pub fn close(&mut self, watcher: u32, generation: u32) {
-        self.remove_watcher(watcher);
+        self.mark_closed(watcher, generation);
+        self.remove_some(watcher, usize::MAX);
+    }
+
+    /// Notes that a connection has ended. Its watches go on firing until [`Self::remove_some`] has
+    /// removed them all. Only then may its slot be reused, with a later generation.
+    pub fn mark_closed(&mut self, watcher: u32, generation: u32) {
         if self.closed.len() <= watcher as usize {
             self.closed.resize(watcher as usize + 1, None);
         }
@@ -430,20 +509,20 @@ impl Watches {
         closed.is_some_and(|closed| closed.wrapping_sub(generation) as i32 >= 0)
     }
 
-    /// Removes all watches of a watcher.
-    pub fn remove_watcher(&mut self, watcher: u32) {
-        let Some(own) = self.watchers.get_mut(watcher as usize) else { return };
-        for id in std::mem::take(own).ids.iter() {
-            let mut is_removed = false;
-            for table in [Table::Data, Table::Child] {
-                for mode in ALL_MODES {
-                    is_removed |= self.take(id, watcher, table, mode);
-                }
-            }
-            if is_removed {
-                self.drop_unwatched(id);
-            }
+    /// Removes the watches of a watcher from at most `most` paths. Returns whether none is left.
+    pub fn remove_some(&mut self, watcher: u32, most: usize) -> bool {
+        self.unlist(watcher);
+        let Some(own) = self.watchers.get(watcher as usize) else { return true };
+        let ids: Vec<u32> = own.ids.iter().take(if own.count() == 0 { 0 } else { most }).collect();
+        for id in ids {
+            self.take_all(id, watcher, ALL_KINDS);
         }
+        let own = &mut self.watchers[watcher as usize];
+        let is_done = own.count() == 0;
+        if is_done {
+            *own = PathsOf::default();
+        }
+        is_done
     }
 
     /// Passes the events of a change to `fired`, in the order of the protocol, and removes standard
@@ -505,22 +584,21 @@ impl Watches {
     /// Collects the watchers of an event in `self.fired`, and removes standard watches.
     fn consume(&mut self, table: Table, path: &str) {
         self.fired.clear();
-        if let Some(id) = self.find(path) {
+        let hash = self.hash(path);
+        if let Some(id) = self.table.find(hash, |id| &*self.paths.get(id).path == path) {
             let watched = self.paths.get_mut(id);
             watched.watchers(table, &mut self.fired);
             let once = std::mem::take(watched.set_mut(table, Mode::Standard));
             if !once.is_empty() {
-                let watched = self.paths.get(id);
-                // The watchers' own sets still contain the path until they are swept. An event with
-                // ten thousand watchers would otherwise change as many sets.
-                let removed = match &watched.persistent {
-                    None => once.len(),
-                    Some(_) => {
-                        once.iter().filter(|watcher| !watched.is_in(table, *watcher)).count()
+                let mut removed = 0;
+                for watcher in once.iter() {
+                    if watched.persistent.is_none() || !watched.is_in(table, watcher) {
+                        self.watchers[watcher as usize].counts[table as usize] -= 1;
+                        removed += 1;
                     }
-                };
+                }
                 *self.count_mut(table) -= removed;
-                self.drop_unwatched(id);
+                self.lost_watchers(id, hash, table == Table::Data);
             }
         }
         if table == Table::Data && self.recursive > 0 {
@@ -587,43 +665,17 @@ impl Watches {
     }
 }
 
-/// Reports.
-impl Watches {
-    /// Computes the counts of `wchs`. Visits every watched path.
-    pub fn summary(&self) -> WatchSummary {
-        let paths = self.paths.iter().filter(|watched| has_data_watcher(watched)).count();
-        let connections = self
-            .watchers
-            .iter()
-            .enumerate()
-            .filter(|(watcher, _)| self.paths_of(*watcher as u32).next().is_some());
-        WatchSummary { connections: connections.count(), paths, watches: self.data_watches }
-    }
-
-    /// Returns the paths of a watcher in the data table (`wchc`).
-    pub fn paths_of(&self, watcher: u32) -> impl Iterator<Item = &str> {
-        let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
-        ids.map(|id| self.paths.get(id))
-            .filter(move |w| w.is_in(Table::Data, watcher))
-            .map(|w| &*w.path)
-    }
-
-    /// Returns all paths in the data table with their watchers (`wchp`).
-    pub fn by_path(&self) -> impl Iterator<Item = (&str, Vec<u32>)> {
-        self.paths.iter().filter(|watched| has_data_watcher(watched)).map(|watched| {
-            let mut watchers = Vec::new();
-            watched.watchers(Table::Data, &mut watchers);
-            (&*watched.path, watchers)
-        })
-    }
-}
-
-fn has_data_watcher(watched: &Watched) -> bool {
-    !watched.data.is_empty()
-        || watched
-            .persistent
-            .as_ref()
-            .is_some_and(|p| !p.data.is_empty() || !p.recursive.is_empty())
+/// Returns the numbers in a set from `first` on, in ascending order.
+pub(crate) fn ids_from(set: &IdSet, first: u32) -> impl Iterator<Item = u32> {
+    let (few, many) = match set {
+        IdSet::Few { length, ids } => {
+            let mut ids = *ids;
+            ids[..usize::from(*length)].sort_unstable();
+            (Some(ids.into_iter().take(usize::from(*length))), None)
+        }
+        IdSet::Many(bits) => (None, Some(bits.range(first..))),
+    };
+    few.into_iter().flatten().filter(move |id| *id >= first).chain(many.into_iter().flatten())
 }
 
 /// Returns the path of the parent. That of "/" is "/".
@@ -645,4 +697,46 @@ fn list<'r>(
     list: &'r Option<Vec<Option<std::borrow::Cow<'_, str>>>>,
 ) -> impl Iterator<Item = &'r str> {
     list.iter().flatten().flatten().map(|path| &**path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_walk_goes_on_from_any_number() {
+        // Inline, as arrays, and as bitmaps of 65,536 bits.
+        for (end, step) in [(3, 1), (140_000, 1000), (140_000, 3)] {
+            let ids: Vec<u32> = (0..end).step_by(step).collect();
+            let mut set = IdSet::default();
+            ids.iter().for_each(|id| assert!(set.insert(*id)));
+            for first in (0..70).chain(65_400..65_610).chain([139_999, 140_000, 200_000]) {
+                let rest = ids[ids.partition_point(|id| *id < first)..].iter().copied();
+                assert!(ids_from(&set, first).take(50).eq(rest.take(50)), "{step} {first}");
+            }
+        }
+    }
+
+    #[test]
+    fn fired_paths_leave_the_set_of_their_watcher_a_few_at_a_time() {
+        let (mut watches, acl) = (Watches::new(), oxkeeper_proto::acl::open());
+        // The second watcher keeps each path, so that no number is used again.
+        for number in 0..20_000 {
+            let path = format!("/{number}");
+            watches.add(&path, 1, Mode::Persistent, Table::Data);
+            watches.add(&path, 0, Mode::Standard, Table::Data);
+        }
+        for number in 0..20_000 {
+            watches
+                .fire(&Change::DataChanged { path: &format!("/{number}"), acl: &acl }, &mut |_| {});
+        }
+        for number in 0..1000 {
+            let before = watches.watchers[0].ids.len();
+            watches.add(&format!("/new/{number}"), 0, Mode::Standard, Table::Data);
+            assert!(watches.watchers[0].ids.len() + SWEPT_AT_ONCE > before);
+        }
+        let own = &watches.watchers[0];
+        assert_eq!((own.count(), own.id_count as usize), (1000, own.ids.len()));
+        assert!(own.id_count < 2100, "{}", own.id_count);
+    }
 }

@@ -4,9 +4,10 @@
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, SetWatches2, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{EventType, Zxid, acl};
-use oxkeeper_tree::watches::{CatchUp, Fired, Mode, Table, WatcherType, Watches};
+use oxkeeper_tree::watches::{CatchUp, Fired, Mode, PathCensus, Table, WatcherType, Watches};
 use oxkeeper_tree::{Change, NoopSink, Tree, TreeOptions};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
 
@@ -97,6 +98,16 @@ fn fire(watches: &mut Watches, kind: EventType, path: &str) -> Vec<Event> {
     events
 }
 
+/// Returns the paths of a watcher in the data table, read in the smallest slices.
+fn paths_of(watches: &Watches, watcher: u32) -> Vec<String> {
+    let (mut paths, mut next) = (Vec::new(), Some(0));
+    while let Some(from) = next {
+        next = watches.visit_paths_of(watcher, from, &mut 1, |path| paths.push(path.to_owned()));
+    }
+    paths.sort();
+    paths
+}
+
 const MODES: [Mode; 3] = [Mode::Standard, Mode::Persistent, Mode::PersistentRecursive];
 const TYPES: [WatcherType; 5] = [
     WatcherType::Children,
@@ -114,7 +125,18 @@ fn random_watches_fire_as_in_the_model() {
         let mut model = Model::default();
         let mut watches = Watches::new();
         let (mut fired, mut removed) = (0, 0);
-        for _ in 0..3000 {
+        let mut listed = BTreeSet::new();
+        // Another front watches one of the same paths and one of its own.
+        let others: &[&str] = if seed % 3 == 0 { &[] } else { &["/a/b", "/other"] };
+        let (census, mut other) = (Arc::new(PathCensus::default()), Watches::new());
+        if !others.is_empty() {
+            watches.count_paths_in(census.clone());
+            other.count_paths_in(census);
+        }
+        for path in others {
+            other.add(path, 0, Mode::Standard, Table::Data);
+        }
+        for step in 0..3000 {
             let path = ["/", "/a", "/a/b", "/a/b/c", "/a/d", "/e"][below(6) as usize];
             let watcher = below(12) as u32;
             match below(10) {
@@ -128,6 +150,7 @@ fn random_watches_fire_as_in_the_model() {
                         .or_default()
                         .insert(mode as u8);
                     assert_eq!(watches.add(path, watcher, MODES[mode], table), is_new);
+                    listed.extend((!is_child).then_some(watcher));
                 }
                 5..=6 if path != "/" => {
                     let kind = [NodeCreated, NodeDeleted, NodeDataChanged][below(3) as usize];
@@ -144,30 +167,53 @@ fn random_watches_fire_as_in_the_model() {
                     let gone = model.matching(path, watcher, kind, false);
                     removed += gone.len();
                     assert_eq!(watches.remove(path, watcher, kind), !gone.is_empty());
+                    let is_of_data = gone.iter().any(|((is_child, ..), _)| !is_child);
                     for (key, mode) in gone {
                         model.0.get_mut(&key).unwrap().remove(&mode);
                     }
                     model.0.retain(|_, modes| !modes.is_empty());
+                    if is_of_data && !model.0.keys().any(|k| !k.0 && k.2 == watcher) {
+                        listed.remove(&watcher);
+                    }
                 }
                 8 if below(4) == 0 => {
-                    watches.remove_watcher(watcher);
+                    while !watches.remove_some(watcher, 2) {}
+                    listed.remove(&watcher);
                     model.0.retain(|(_, _, w), _| *w != watcher);
                 }
                 _ => {}
             }
-            let data: Vec<_> = model.0.keys().filter(|(is_child, ..)| !is_child).collect();
             assert_eq!(watches.watch_count(), model.0.len());
             assert_eq!(watches.is_empty(), model.0.is_empty());
+            // A wrong count stays wrong, so the reports need not be compared after each step.
+            if step % 5 != 0 {
+                continue;
+            }
+            let data: Vec<_> = model.0.keys().filter(|(is_child, ..)| !is_child).collect();
             let summary = watches.summary();
             assert_eq!(summary.watches, data.len());
-            assert_eq!(summary.paths, data.iter().map(|k| &k.1).collect::<BTreeSet<_>>().len());
+            let paths: BTreeSet<&str> = data.iter().map(|k| &*k.1).chain(others.to_vec()).collect();
+            assert_eq!(summary.paths, paths.len());
+            assert_eq!(summary.connections, listed.len());
+            assert_eq!(watches.is_listed(watcher), listed.contains(&watcher));
+            let own = || model.0.keys().filter(|k| k.2 == watcher);
+            assert_eq!(watches.count_of(watcher), own().count());
+            let mine: Vec<&str> = own().filter(|k| !k.0).map(|k| &*k.1).collect();
+            assert_eq!(paths_of(&watches, watcher), mine);
             assert_eq!(
-                summary.connections,
-                data.iter().map(|k| k.2).collect::<BTreeSet<_>>().len()
+                watches.some_paths_of(watcher, 100).collect::<BTreeSet<_>>(),
+                own().map(|k| &*k.1).collect()
             );
-            let mine: BTreeSet<&str> = watches.paths_of(watcher).collect();
-            assert_eq!(mine, data.iter().filter(|k| k.2 == watcher).map(|k| &*k.1).collect());
-            let pairs: usize = watches.by_path().map(|(_, watchers)| watchers.len()).sum();
+            let of_path = || model.0.iter().filter(|(k, _)| !k.0 && k.1 == path);
+            assert_eq!(watches.data_watcher_count(path), of_path().count());
+            let lasting: BTreeSet<u32> =
+                of_path().filter(|(_, modes)| modes.contains(&1)).map(|(k, _)| k.2).collect();
+            let (count, watchers) = watches.watchers_of(path, Table::Data, Mode::Persistent);
+            assert_eq!((count, watchers.collect()), (lasting.len(), lasting));
+            let (mut pairs, mut next) = (0, Some(0));
+            while let Some(from) = next {
+                next = watches.visit_paths(from, &mut 2, |_, watchers| pairs += watchers.len());
+            }
             assert_eq!(pairs, data.len());
         }
         assert!(fired > 300 && removed > 50, "{fired} events, {removed} removals");
@@ -360,8 +406,8 @@ fn closing_connections_removes_their_watches() {
     assert!(fire(&mut watches, NodeDataChanged, "/service/7").is_empty());
     assert_eq!((watches.watch_count(), watches.summary().paths), (57_000, 19));
     for watcher in 0..3000 {
-        assert_eq!(watches.paths_of(watcher).count(), 19);
-        watches.remove_watcher(watcher);
+        assert_eq!(paths_of(&watches, watcher).len(), 19);
+        watches.close(watcher, 0);
     }
     assert!(watches.is_empty());
     assert_eq!((watches.summary().paths, watches.summary().connections), (0, 0));
@@ -381,12 +427,43 @@ fn a_watcher_of_many_paths_keeps_its_active_watches() {
             fire(&mut watches, NodeCreated, &fleeting),
             [(NodeCreated, fleeting.clone(), vec![1, 2])]
         );
-        assert_eq!(watches.paths_of(1).count(), round as usize + 1);
-        assert_eq!(watches.paths_of(2).count(), 0);
+        assert_eq!(paths_of(&watches, 1).len(), round as usize + 1);
+        assert_eq!(paths_of(&watches, 2).len(), 0);
     }
-    watches.remove_watcher(2);
+    watches.close(2, 0);
     assert_eq!(watches.watch_count(), 1000);
-    watches.remove_watcher(1);
+    watches.close(1, 0);
     assert!(watches.is_empty());
     assert_eq!(watches.summary().paths, 0);
+}
+
+#[test]
+fn many_watches_are_listed_and_removed_in_slices() {
+    let mut watches = Watches::new();
+    watches.count_paths_in(Arc::default());
+    let long = "x".repeat(6400);
+    for number in 0..20_000 {
+        let name = if number % 10 == 0 { &long } else { "" };
+        watches.add(&format!("/{number}{name}"), 3, Mode::Standard, Table::Data);
+    }
+    assert_eq!((watches.summary().paths, watches.count_of(3)), (20_000, 20_000));
+    for by_path in [false, true] {
+        let (mut seen, mut next) = (0, Some(0));
+        while let Some(from) = next {
+            let mut bytes = 0;
+            let mut visit = |path: &str| (seen, bytes) = (seen + 1, bytes + path.len());
+            next = match by_path {
+                true => watches.visit_paths(from, &mut 500, |path, _| visit(path)),
+                false => watches.visit_paths_of(3, from, &mut 500, visit),
+            };
+            assert!(bytes <= 500 * 64 + long.len(), "{bytes} bytes in one slice");
+        }
+        assert_eq!(seen, 20_000);
+    }
+    watches.mark_closed(3, 7);
+    assert!(watches.is_closed(3, 7) && !watches.is_closed(3, 8));
+    for left in (0..20).rev() {
+        assert_eq!(watches.remove_some(3, 1000), left == 0);
+        assert_eq!((watches.watch_count(), watches.summary().paths), (left * 1000, left * 1000));
+    }
 }

@@ -306,10 +306,11 @@ impl Views {
         let mut paths: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
         for reactor in &self.dispatcher.reactors {
             let sessions = unpoisoned(reactor.front.lock()).sessions_by_slot();
-            for (path, watchers) in reactor.shared.watches().by_path() {
+            let mut unlimited = usize::MAX;
+            reactor.shared.watches().visit_paths(0, &mut unlimited, |path, watchers| {
                 let of_path = paths.entry(path.to_owned()).or_default();
                 of_path.extend(watchers.iter().filter_map(|slot| sessions.get(*slot as usize)));
-            }
+            });
         }
         paths.into_iter().collect()
     }
@@ -320,8 +321,11 @@ impl Views {
             let sessions = unpoisoned(reactor.front.lock()).sessions_by_slot();
             let watches = reactor.shared.watches();
             for (slot, session) in sessions.into_iter().enumerate() {
-                let paths: Vec<String> = watches.paths_of(slot as u32).map(str::to_owned).collect();
-                if !paths.is_empty() {
+                let (mut paths, mut unlimited) = (Vec::new(), usize::MAX);
+                watches.visit_paths_of(slot as u32, 0, &mut unlimited, |path| {
+                    paths.push(path.to_owned())
+                });
+                if watches.is_listed(slot as u32) {
                     by_session.push((session, paths));
                 }
             }

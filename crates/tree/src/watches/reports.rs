@@ -1,0 +1,121 @@
+//! What operators ask about watches. Counts are kept up to date, and lists are read in slices,
+//! between which the caller may release its lock.
+
+use super::{Mode, Table, Watches, ids_from};
+use crate::id_set::IdSet;
+
+/// Counts for `wchs`. As in Java they cover the data table only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WatchSummary {
+    /// Number of watchers. As in Java, one whose watches have all fired still counts, and one that
+    /// has removed its last watch does not.
+    pub connections: usize,
+    /// Number of watched paths: those of all fronts that share a [census](super::PathCensus).
+    pub paths: usize,
+    /// Number of pairs of a watcher and a path.
+    pub watches: usize,
+}
+
+/// Returns what it costs to visit and copy a path, in the unit of the budgets of slices.
+pub fn cost_of_path(path: &str) -> usize {
+    1 + path.len() / 64
+}
+
+impl Watches {
+    /// Returns the counts of `wchs`.
+    pub fn summary(&self) -> WatchSummary {
+        WatchSummary {
+            connections: self.listed_watchers,
+            paths: self.census.as_ref().map_or(self.data_paths, |census| census.count()),
+            watches: self.data_watches,
+        }
+    }
+
+    /// Returns a watcher's share of [`Self::watch_count`].
+    pub fn count_of(&self, watcher: u32) -> usize {
+        self.watchers.get(watcher as usize).map_or(0, |own| own.count() as usize)
+    }
+
+    /// Returns whether a watcher is one of [`WatchSummary::connections`], which `wchc` lists.
+    pub fn is_listed(&self, watcher: u32) -> bool {
+        self.watchers.get(watcher as usize).is_some_and(|own| own.is_listed)
+    }
+
+    /// Returns the number of watchers that have a watch of this kind on a path, and the watchers.
+    pub fn watchers_of(
+        &self,
+        path: &str,
+        table: Table,
+        mode: Mode,
+    ) -> (usize, impl Iterator<Item = u32> + use<'_>) {
+        let set = self.find(path).and_then(|id| self.paths.get(id).set(table, mode));
+        (set.map_or(0, IdSet::len), set.into_iter().flat_map(IdSet::iter))
+    }
+
+    /// Returns the number of watchers of a path in the data table, of any mode.
+    pub fn data_watcher_count(&self, path: &str) -> usize {
+        let mut watchers = Vec::new();
+        if let Some(id) = self.find(path) {
+            self.paths.get(id).watchers(Table::Data, &mut watchers);
+        }
+        watchers.len()
+    }
+
+    /// Returns paths of a watcher in both tables, after a look at no more than `most`. Some of
+    /// those may have fired, so fewer may be returned although [`Self::count_of`] has more.
+    pub fn some_paths_of(&self, watcher: u32, most: usize) -> impl Iterator<Item = &str> {
+        let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
+        ids.take(most)
+            .map(|id| self.paths.get(id))
+            .filter(move |watched| watched.is_watched_by(watcher))
+            .map(|watched| &*watched.path)
+    }
+
+    /// Visits the paths of a watcher in the data table (`wchc`) until `budget` is used up. `from`
+    /// is 0, or what the last call has returned; `None` is the end.
+    ///
+    /// A watch that lasts for the whole walk is visited once. One that fires and is set again
+    /// meanwhile may be missed, or visited twice.
+    pub fn visit_paths_of(
+        &self,
+        watcher: u32,
+        from: u32,
+        budget: &mut usize,
+        mut visit: impl FnMut(&str),
+    ) -> Option<u32> {
+        for id in ids_from(&self.watchers.get(watcher as usize)?.ids, from) {
+            if *budget == 0 {
+                return Some(id);
+            }
+            let watched = self.paths.get(id);
+            *budget = budget.saturating_sub(cost_of_path(&watched.path));
+            if watched.is_in(Table::Data, watcher) {
+                visit(&watched.path);
+            }
+        }
+        None
+    }
+
+    /// Visits the paths in the data table with their watchers (`wchp`), in the same way as
+    /// [`Self::visit_paths_of`]. The watchers of one path are not split between two slices.
+    pub fn visit_paths(
+        &self,
+        from: u32,
+        budget: &mut usize,
+        mut visit: impl FnMut(&str, &[u32]),
+    ) -> Option<u32> {
+        let mut watchers = Vec::new();
+        for id in from..self.paths.len() {
+            if *budget == 0 {
+                return Some(id);
+            }
+            let watched = self.paths.get(id);
+            watched.watchers(Table::Data, &mut watchers);
+            *budget = budget.saturating_sub(cost_of_path(&watched.path) + watchers.len() / 4);
+            if !watchers.is_empty() {
+                visit(&watched.path, &watchers);
+            }
+        }
+        None
+    }
+}
