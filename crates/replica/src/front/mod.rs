@@ -46,6 +46,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_tree::{Near, Tree};
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -160,6 +161,8 @@ pub struct Front {
     /// Number of unanswered writes on the whole server.
     in_flight: Arc<AtomicUsize>,
     connections: Vec<Connection>,
+    /// Number of connections that are not hidden.
+    shown_count: usize,
     service: Service,
     free: Vec<u32>,
     /// Slots of closed connections. They become free at the next [`Front::drain`], which discards
@@ -217,6 +220,7 @@ impl Front {
             options,
             in_flight,
             connections: Vec::new(),
+            shown_count: 0,
             service,
             free: Vec::new(),
             limbo: Vec::new(),
@@ -261,6 +265,7 @@ impl Front {
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };
+        self.shown_count += 1;
         if let Some(slot) = self.free.pop() {
             connection.generation = self.connections[slot as usize].generation.wrapping_add(1);
             self.connections[slot as usize] = connection;
@@ -305,6 +310,7 @@ impl Front {
         if connection.session != SessionId::NONE {
             self.submissions.push(Input::Detach { connection: id, session: connection.session });
         }
+        self.shown_count -= usize::from(!connection.is_hidden);
         connection.stage = Stage::Free;
         connection.generation = connection.generation.wrapping_add(1);
         for (_, load) in std::mem::take(&mut connection.unanswered).loads {
@@ -349,9 +355,25 @@ impl Front {
 
     /// Returns all connections except hidden ones, for the four-letter words.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionInfo> {
-        let connections = self.connections.iter().zip(0..);
-        connections.filter(|(c, _)| c.stage != Stage::Free && !c.is_hidden).map(|(c, slot)| {
-            ConnectionInfo {
+        self.connections_in(0..self.slot_count())
+    }
+
+    /// Returns the number of [`Front::connections`], in constant time.
+    pub fn connection_count(&self) -> usize {
+        self.shown_count
+    }
+
+    /// Returns the number of slots, free ones included.
+    pub fn slot_count(&self) -> u32 {
+        self.connections.len() as u32
+    }
+
+    /// Returns those of [`Front::connections`] that have these slots.
+    pub fn connections_in(&self, slots: Range<u32>) -> impl Iterator<Item = ConnectionInfo> {
+        (slots.start..slots.end.min(self.slot_count())).filter_map(|slot| {
+            let c = &self.connections[slot as usize];
+            (c.stage != Stage::Free && !c.is_hidden).then(|| ConnectionInfo {
+                id: self.id(slot),
                 slot,
                 peer: c.peer,
                 session: c.session,
@@ -363,7 +385,7 @@ impl Front {
                 unsent_bytes: c.unsent_bytes,
                 identities: c.identities.clone(),
                 stats: c.stats.clone(),
-            }
+            })
         })
     }
 
@@ -389,7 +411,10 @@ impl Front {
     /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a
     /// four-letter word, because the peer may close the connection late.
     pub fn hide(&mut self, slot: u32) {
-        self.connections[slot as usize].is_hidden = true;
+        let connection = &mut self.connections[slot as usize];
+        if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
+            self.shown_count -= 1;
+        }
     }
 
     /// Returns the session of each slot, for `wchc` and `wchp`.

@@ -3,10 +3,11 @@
 use super::{Front, LENGTH_BYTES, LongFrame};
 use crate::inbox::Answered;
 use crate::meter::ReadLog;
-use crate::request::{Identities, Now};
+use crate::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::LONG_REPLY_BYTES;
+use std::ops::Range;
 
 /// Statistics of one connection, for `cons` and `stat`.
 #[derive(Clone, Debug)]
@@ -166,6 +167,8 @@ impl FrontStats {
 /// A connection as `cons`, `stat` and `dump` show it.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
+    /// Tells it from earlier and later connections in its slot.
+    pub id: ConnId,
     /// Its slot in the front, which identifies its watches.
     pub slot: u32,
     /// Address of the client.
@@ -191,9 +194,9 @@ pub struct ConnectionInfo {
 }
 
 impl Front {
-    /// Resets the statistics of all connections (`crst`).
-    pub fn reset_connection_stats(&mut self) {
-        for connection in &mut self.connections {
+    /// Resets the statistics of the connections in these slots (`crst`).
+    pub fn reset_connection_stats(&mut self, slots: Range<u32>) {
+        for connection in self.connections.iter_mut().skip(slots.start as usize).take(slots.len()) {
             connection.stats = ConnectionStats::default();
         }
     }
