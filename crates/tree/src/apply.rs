@@ -439,7 +439,18 @@ impl Tree {
         };
         let digest = new.digest.unwrap_or_else(|| self.digest_of(&path.text(), data, &stat));
         let (acl, owner_kind) = (new.acl, new.owner_kind);
-        self.insert(&NewNode { parent, vacancy, name, data, digest, acl, owner_kind, stat });
+        let path_bytes = path.bytes.len();
+        self.insert(&NewNode {
+            parent,
+            vacancy,
+            name,
+            path_bytes,
+            data,
+            digest,
+            acl,
+            owner_kind,
+            stat,
+        });
         let data_length = data.map_or(0, <[u8]>::len) as i64;
         self.data_size += path.length() + data_length;
         // The reply has the Stat before the next lines, which may rewrite the usage of a new quota.
@@ -557,7 +568,7 @@ impl Tree {
     fn remove_counted(&mut self, slot: u32, path: NodePath<'_>) -> i64 {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
         self.data_size -= path.length() + data_length;
-        self.remove(slot);
+        self.remove(slot, path.bytes.len());
         data_length
     }
 
@@ -653,7 +664,10 @@ impl Tree {
             digest,
         );
         self.count_digest(before, digest);
-        self.data_size += difference;
+        if difference != 0 {
+            self.data_size += difference;
+            self.slots.count_below(self.slots.get(slot).parent, 0, difference);
+        }
         if data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
             self.note_outlier(Measure::Data, slot);
         }
@@ -722,6 +736,8 @@ impl Tree {
         self.preserve(slot);
         let old = self.slots.content(self.slots.get(slot));
         let new = NewContent { data: Some(data), changed: old.changed(), owner: old.owner() };
+        let difference = data.len() as i64 - old.data_length() as i64;
+        self.slots.count_below(self.slots.get(slot).parent, 0, difference);
         let digest = self.digest_of(path, Some(data), &self.persisted(slot));
         let before = self.slots.set_content(slot, &new, digest);
         self.count_digest(before, digest);

@@ -83,6 +83,19 @@ impl IdSet {
         }
     }
 
+    /// Returns the numbers from `first` on, in ascending order.
+    pub fn ascending_from(&self, first: u32) -> impl Iterator<Item = u32> {
+        let (few, many) = match self {
+            IdSet::Few { length, ids } => {
+                let mut sorted = *ids;
+                sorted[..usize::from(*length)].sort_unstable();
+                (Some(sorted.into_iter().take(usize::from(*length))), None)
+            }
+            IdSet::Many(bits) => (None, Some(bits.range(first..))),
+        };
+        few.into_iter().flatten().filter(move |id| *id >= first).chain(many.into_iter().flatten())
+    }
+
     pub fn iter(&self) -> Iter<'_> {
         match self {
             IdSet::Few { length, ids } => Iter::Few(ids[..usize::from(*length)].iter()),

@@ -71,6 +71,8 @@ pub(crate) struct Owner {
     pub kind: OwnerKind,
     /// Slots of its nodes. Empty for [`NOBODY`].
     pub nodes: IdSet,
+    /// Length of their paths.
+    pub path_bytes: usize,
 }
 
 /// How many nodes with a time to live have come and gone. Those of a snapshot count as created.
@@ -94,7 +96,8 @@ pub(crate) struct Owners {
 
 impl Default for Owners {
     fn default() -> Self {
-        let nobody = Owner { raw: 0, kind: OwnerKind::Void, nodes: IdSet::default() };
+        let nobody =
+            Owner { raw: 0, kind: OwnerKind::Void, nodes: IdSet::default(), path_bytes: 0 };
         Self {
             slots: vec![nobody],
             free: Vec::new(),
@@ -112,12 +115,12 @@ impl Owners {
     }
 
     /// Adds a node to its owner, and returns the owner's number.
-    pub fn add(&mut self, raw: i64, kind: OwnerKind, node: u32) -> u32 {
+    pub fn add(&mut self, raw: i64, kind: OwnerKind, node: u32, path_bytes: usize) -> u32 {
         if raw == 0 {
             return NOBODY;
         }
         let owner = *self.by_raw.entry(raw).or_insert_with(|| {
-            let new = Owner { raw, kind, nodes: IdSet::default() };
+            let new = Owner { raw, kind, nodes: IdSet::default(), path_bytes: 0 };
             match self.free.pop() {
                 Some(slot) => {
                     self.slots[slot as usize] = new;
@@ -129,19 +132,23 @@ impl Owners {
                 }
             }
         });
-        self.slots[owner as usize].nodes.insert(node);
+        let entry = &mut self.slots[owner as usize];
+        entry.nodes.insert(node);
+        entry.path_bytes += path_bytes;
         self.ephemerals += usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
         self.ttl_changes.created += u64::from(matches!(kind, OwnerKind::Ttl(_)));
         owner
     }
 
     /// Removes a node from its owner.
-    pub fn remove(&mut self, owner: u32, node: u32) {
+    pub fn remove(&mut self, owner: u32, node: u32, path_bytes: usize) {
         if owner == NOBODY {
             return;
         }
-        let Owner { raw, kind, nodes } = &mut self.slots[owner as usize];
+        let Owner { raw, kind, nodes, path_bytes: all_bytes } = &mut self.slots[owner as usize];
         nodes.remove(node);
+        // A path with characters beyond U+FFFF, from another program's history, has two encodings.
+        *all_bytes = all_bytes.saturating_sub(path_bytes);
         self.ephemerals -= usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
         self.ttl_changes.deleted += u64::from(matches!(kind, OwnerKind::Ttl(_)));
         if nodes.is_empty() {
@@ -152,6 +159,12 @@ impl Owners {
 
     pub fn ephemeral_count(&self) -> usize {
         self.ephemerals
+    }
+
+    /// Returns the owners from this `ephemeralOwner` on that may stand for containers or a time to
+    /// live, all of which are negative.
+    pub fn negative_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
+        self.by_raw.range(raw..0).map(|(_, owner)| self.get(*owner))
     }
 
     /// Returns the entry of a session, if it has nodes.

@@ -254,13 +254,9 @@ impl Tree {
 
     /// Computes the usage of a subtree.
     fn recount(&mut self, root: &str) {
-        let (mut count, mut bytes) = (0, 0);
-        if let Some(slot) = self.find(root) {
-            self.walk(slot, |slot| {
-                count += 1;
-                bytes += self.node(slot).data().map_or(0, <[u8]>::len) as i64;
-            });
-        }
+        let (count, bytes) = self.get(root).map_or((0, 0), |node| {
+            (node.descendant_count() as i64 + 1, node.subtree_data_bytes() as i64)
+        });
         let mut usage = StatsTrack::default();
         usage.set_count(count);
         usage.set_bytes(bytes);

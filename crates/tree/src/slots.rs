@@ -51,6 +51,12 @@ pub(crate) struct Extra {
     pub cversion: i32,
     pub aversion: i32,
     pub children: ChildNames,
+    /// Number of the parent's [`Extra`]; `NONE` for the root.
+    above: u32,
+    /// Number of all descendants, and the bytes of their data. Each write updates them in all its
+    /// ancestors, so that neither `getAllChildrenNumber` nor a new quota has to walk a subtree.
+    pub descendants: u32,
+    pub bytes_below: u64,
 }
 
 /// All nodes.
@@ -105,12 +111,17 @@ impl Slots {
     }
 
     fn add_extra(&mut self, slot: u32) -> u32 {
+        let parent = self.get(slot).parent;
+        let above = if parent == NONE { NONE } else { self.get(parent).extra };
         let record = self.records.get_mut(slot);
         let new = Extra {
             pzxid: record.czxid,
             cversion: 0,
             aversion: 0,
             children: ChildNames::default(),
+            above,
+            descendants: 0,
+            bytes_below: 0,
         };
         record.extra = match self.free_extras.pop() {
             Some(number) => {
@@ -120,6 +131,40 @@ impl Slots {
             None => self.extras.push(new),
         };
         record.extra
+    }
+
+    /// Counts nodes and bytes of data that have come or gone below a parent, there and in all its
+    /// ancestors.
+    #[inline]
+    pub fn count_below(&mut self, parent: u32, nodes: i32, bytes: i64) {
+        let mut number = if parent == NONE { NONE } else { self.get(parent).extra };
+        while number != NONE {
+            let extra = self.extras.get_mut(number);
+            extra.descendants = extra.descendants.wrapping_add_signed(nodes);
+            extra.bytes_below = extra.bytes_below.wrapping_add_signed(bytes);
+            number = extra.above;
+        }
+    }
+
+    /// Counts a loaded node in its parent alone. [`Slots::sum_up`] does the rest.
+    #[inline]
+    pub fn count_loaded(&mut self, parent: u32, bytes: u32) {
+        let extra = self.extra_mut(parent);
+        extra.descendants += 1;
+        extra.bytes_below += u64::from(bytes);
+    }
+
+    /// Adds the counts of each loaded node to its ancestors. One pass is enough: no extra was freed
+    /// yet, so that of a parent has a lower number than those of its children.
+    pub fn sum_up(&mut self) {
+        for number in (0..self.extras.len()).rev() {
+            let &Extra { above, descendants, bytes_below, .. } = self.extras.get(number);
+            if above != NONE {
+                let parent = self.extras.get_mut(above);
+                parent.descendants += descendants;
+                parent.bytes_below += bytes_below;
+            }
+        }
     }
 
     /// Returns whether a node is the child with this name. `names` are those of the parent's

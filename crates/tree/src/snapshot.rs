@@ -142,6 +142,7 @@ struct Decoded {
     acl: i64,
     parent: Parent,
     name_length: u32,
+    data_length: u32,
     /// Address in [`Piece::contents`].
     content: u32,
     digest: NodeDigest,
@@ -157,6 +158,7 @@ struct RareFields {
     aversion: i32,
     owner: i64,
     owner_kind: OwnerKind,
+    path_bytes: usize,
 }
 
 /// What a decoder knows of a node's parent. Nodes are numbered from the root on, and these numbers
@@ -326,7 +328,15 @@ impl<A: FnMut(Ahead)> Decoder<A> {
         }
         let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
         if has_rare_fields {
-            piece.rare.push(RareFields { pzxid, cversion, aversion, owner, owner_kind });
+            let path_bytes = path.len();
+            piece.rare.push(RareFields {
+                pzxid,
+                cversion,
+                aversion,
+                owner,
+                owner_kind,
+                path_bytes,
+            });
         }
         piece.names.push_str(if matches!(parent, Parent::Unknown(_)) { &path } else { name });
         piece.nodes.push(Decoded {
@@ -335,6 +345,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
             acl,
             parent,
             name_length: name.len() as u32,
+            data_length: data_length as u32,
             content,
             digest,
             has_rare_fields,
@@ -476,6 +487,7 @@ impl Builder {
             Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
         };
         self.tree.is_loading = false;
+        self.tree.slots.sum_up();
         self.tree.load_quotas();
         self.tree.acls.purge_unused();
         Ok(self.tree)
@@ -549,8 +561,9 @@ impl Builder {
             aversion: 0,
             owner: 0,
             owner_kind: OwnerKind::Void,
+            path_bytes: 0,
         };
-        let &RareFields { pzxid, cversion, aversion, owner, owner_kind } =
+        let &RareFields { pzxid, cversion, aversion, owner, owner_kind, path_bytes } =
             rare.unwrap_or(&defaults);
         let stat = StatPersisted {
             czxid,
@@ -570,12 +583,13 @@ impl Builder {
         let acl = self.acl(node.acl);
         let slot = self.tree.slots.next_slot(parent);
         if owner != 0 {
-            self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot)));
+            self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot, path_bytes)));
         }
         let new = NewNode {
             parent,
             vacancy,
             name: name.as_bytes(),
+            path_bytes,
             data: None,
             digest,
             acl,
@@ -584,6 +598,7 @@ impl Builder {
         };
         self.tree.place_at(slot, &new, content);
         if parent != NONE {
+            self.tree.slots.count_loaded(parent, node.data_length);
             self.index.push(self.tree.hash(parent, name.as_bytes()), slot);
         }
         Ok(())

@@ -59,6 +59,8 @@ pub(crate) struct NewNode<'a> {
     /// Place in the table, which the root does not have.
     pub vacancy: Option<Vacancy>,
     pub name: &'a [u8],
+    /// Length of the whole path.
+    pub path_bytes: usize,
     pub data: Option<&'a [u8]>,
     pub digest: NodeDigest,
     /// Number of an acquired ACL.
@@ -166,6 +168,7 @@ impl Tree {
             parent,
             vacancy,
             name,
+            path_bytes: path.len(),
             data,
             digest,
             acl: acls::OPEN,
@@ -203,6 +206,7 @@ impl Tree {
             parent: NONE,
             vacancy: None,
             name: b"",
+            path_bytes: 0,
             data,
             digest,
             acl,
@@ -280,23 +284,6 @@ impl Tree {
         self.sessions.len()
     }
 
-    /// Returns the paths of a session's ephemeral nodes, in any order.
-    pub fn ephemerals(&self, session: SessionId) -> impl Iterator<Item = String> {
-        self.owners
-            .of_session(session)
-            .into_iter()
-            .flat_map(|o| o.nodes.iter())
-            .map(|slot| self.path_of(slot))
-    }
-
-    /// Returns those of a session's ephemeral nodes whose path begins with `prefix`, which may end
-    /// within a name. A blank prefix or "/" selects all.
-    pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
-        // Like Java's `trim`, which removes control characters, too.
-        let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
-        self.ephemerals(session).filter(|path| all || path.starts_with(prefix)).collect()
-    }
-
     /// Returns the owners of ephemeral nodes with their number of nodes. Some may be no known
     /// session.
     pub fn ephemeral_owners(&self) -> impl Iterator<Item = (SessionId, usize)> {
@@ -315,35 +302,11 @@ impl Tree {
             .collect()
     }
 
-    /// Returns the containers and TTL nodes that are due for deletion, see [`OwnerKind::is_over`].
-    pub fn reapable(&self, now_ms: i64, max_never_used_ms: i64) -> Vec<String> {
-        let is_over = |slot: &u32| {
-            let node = self.node(*slot);
-            let idle_ms = now_ms.saturating_sub(node.changed().mtime);
-            node.child_count() == 0
-                && node.owner_kind().is_over(node.cversion(), idle_ms, max_never_used_ms)
-        };
-        let owners = self
-            .owners
-            .iter()
-            .filter(|o| matches!(o.kind, OwnerKind::Container | OwnerKind::Ttl(_)));
-        owners
-            .flat_map(|owner| owner.nodes.iter())
-            .filter(is_over)
-            .map(|slot| self.path_of(slot))
-            .collect()
-    }
-
-    /// Counts the descendants of a node. Visits each of them, except for the root.
+    /// Returns the number of a node's descendants.
     pub fn all_children_number(&self, path: &str) -> usize {
         match self.find(path) {
             // Java counts its second name of the root, "/", as a descendant of "".
-            Some(ROOT) => self.nodes - usize::from(path == "/"),
-            Some(slot) => {
-                let mut below = 0;
-                self.walk(slot, |_| below += 1);
-                below - 1
-            }
+            Some(slot) => self.node(slot).descendant_count() + usize::from(path.is_empty()),
             None => 0,
         }
     }
@@ -476,10 +439,12 @@ impl Tree {
     pub(crate) fn place(&mut self, new: &NewNode<'_>) -> u32 {
         let slot = self.slots.next_slot(new.parent);
         self.preserve(slot);
-        let owner = self.owners.add(new.stat.ephemeral_owner, new.owner_kind, slot);
+        let owner = self.owners.add(new.stat.ephemeral_owner, new.owner_kind, slot, new.path_bytes);
         let content = self.slots.add_content(&NewContent::of(new.data, &new.stat, owner));
         self.place_at(slot, new, content);
-        if new.data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
+        let data_length = new.data.map_or(0, <[u8]>::len);
+        self.slots.count_below(new.parent, 1, data_length as i64);
+        if new.data.is_some() && data_length >= self.options.large_data_bytes {
             self.note_outlier(Measure::Data, slot);
         }
         slot
@@ -527,17 +492,19 @@ impl Tree {
     }
 
     /// Removes a node without children. The caller updates the parent's Stat and `data_size`.
-    pub(crate) fn remove(&mut self, slot: u32) {
+    pub(crate) fn remove(&mut self, slot: u32, path_bytes: usize) {
         self.preserve(slot);
         let record = *self.slots.get(slot);
         self.count_digest(record.digest, NodeDigest::default());
-        let owner = self.slots.content(&record).owner();
+        let content = self.slots.content(&record);
+        let (owner, data_length) = (content.owner(), content.data_length());
+        self.slots.count_below(record.parent, -1, -(data_length as i64));
         self.table.remove(hash(&self.hasher, record.parent, self.slots.name(slot)), slot);
         if let Some(chunk) = self.slots.extra_mut(record.parent).children.remove(record.name) {
             self.compact_names(record.parent, chunk);
         }
         self.acls.release(record.acl);
-        self.owners.remove(owner, slot);
+        self.owners.remove(owner, slot, path_bytes);
         if record.extra != NONE {
             self.era = near::next_era();
         }
@@ -719,7 +686,7 @@ impl<'a> Node<'a> {
     }
 
     #[inline]
-    fn changed(&self) -> Changed {
+    pub(crate) fn changed(&self) -> Changed {
         self.content.changed().unwrap_or(self.record.unchanged())
     }
 
@@ -750,6 +717,16 @@ impl<'a> Node<'a> {
     #[inline]
     pub fn child_count(&self) -> usize {
         self.extra().map_or(0, |extra| extra.children.count() as usize)
+    }
+
+    /// Returns the number of all descendants.
+    pub fn descendant_count(&self) -> usize {
+        self.extra().map_or(0, |extra| extra.descendants as usize)
+    }
+
+    /// Returns the length of the data of the node and all its descendants.
+    pub fn subtree_data_bytes(&self) -> u64 {
+        self.content.data_length() as u64 + self.extra().map_or(0, |extra| extra.bytes_below)
     }
 
     /// Returns the bytes that the names of the children take in a reply, with their lengths.

@@ -270,6 +270,9 @@ impl Model {
                 below + usize::from(path.is_empty()),
                 "{path}"
             );
+            let subtree = self.nodes.iter().filter(|(p, _)| *p == path || p.starts_with(&prefix));
+            let bytes: usize = subtree.map(|(_, n)| n.data.as_ref().map_or(0, Vec::len)).sum();
+            assert_eq!(found.subtree_data_bytes(), bytes as u64, "{path}");
         }
         assert!(
             tree.sessions()
@@ -282,6 +285,8 @@ impl Model {
             own.sort();
             ephemerals += own.len();
             assert_eq!(own, self.owned(owner));
+            let path_bytes = own.iter().map(String::len).sum();
+            assert_eq!(tree.ephemerals_of(SessionId(owner)), (own.len(), path_bytes));
             let is_orphan = !own.is_empty() && !self.sessions.contains_key(&owner);
             assert_eq!(tree.orphaned_owners().contains(&SessionId(owner)), is_orphan);
         }

@@ -8,8 +8,8 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Record as _, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::snapshot::{self, LoadError};
 use oxkeeper_tree::{
-    Applied, DigestMismatch, LONG_REPLY_BYTES, Measure, NoopSink, OpResult, StatsTrack, Tree,
-    TreeOptions,
+    Applied, DigestMismatch, LONG_REPLY_BYTES, Measure, NoopSink, OpResult, Search, StatsTrack,
+    Tree, TreeOptions,
 };
 
 fn tree() -> Tree {
@@ -61,6 +61,17 @@ fn body(tree: &mut Tree) -> Vec<u8> {
 
 fn load(mut bytes: &[u8]) -> Result<Tree, LoadError> {
     snapshot::load(&mut bytes, TreeOptions::default())
+}
+
+/// Searches in steps of one node.
+fn reapable(tree: &Tree, now_ms: i64, max_never_used_ms: i64) -> Vec<String> {
+    let (mut due, mut next) = (Vec::new(), Some(Search::FIRST));
+    while let Some(from) = next {
+        let before = due.len();
+        next = tree.search_reapable(from, 1, (now_ms, max_never_used_ms), &mut due);
+        assert!(due.len() <= before + 1);
+    }
+    due
 }
 
 fn adler32(bytes: &[u8]) -> u32 {
@@ -439,22 +450,22 @@ fn containers_and_ttl_nodes_become_due() {
         (68_001, 0, &["/long", "/short", "/used"]),
     ];
     for (now_ms, never_used_ms, expected) in rows {
-        let mut paths = tree.reapable(now_ms, never_used_ms);
+        let mut paths = reapable(&tree, now_ms, never_used_ms);
         paths.sort();
         assert_eq!(paths, expected, "at {now_ms} with {never_used_ms}");
     }
     let whole = body(&mut tree);
     let mut loaded = snapshot::load(&mut &*whole, options).unwrap();
-    assert_eq!(loaded.reapable(68_001, 0).len(), 3);
+    assert_eq!(reapable(&loaded, 68_001, 0).len(), 3);
     apply(&mut loaded, 20, Txn::DeleteContainer(DeleteTxn { path: Some("/used".into()) }));
     apply(&mut loaded, 21, set("/short", b""));
-    assert_eq!(loaded.reapable(21_400, 0), Vec::<String>::new());
+    assert_eq!(reapable(&loaded, 21_400, 0), Vec::<String>::new());
     // Without the option, these owners are unknown sessions.
     let plain = load(&whole).unwrap();
     assert_eq!((plain.ephemeral_count(), plain.orphaned_owners().len()), (3, 3));
-    assert_eq!(plain.reapable(68_001, 0), ["/used"]);
+    assert_eq!(reapable(&plain, 68_001, 0), ["/used"]);
     let emulating = TreeOptions { emulate_353_ttl: true, ..options };
-    assert_eq!(snapshot::load(&mut &*whole, emulating).unwrap().reapable(68_001, 0).len(), 3);
+    assert_eq!(reapable(&snapshot::load(&mut &*whole, emulating).unwrap(), 68_001, 0).len(), 3);
 }
 
 #[test]
@@ -467,7 +478,12 @@ fn sessions_and_their_ephemerals() {
     }
     assert_eq!(tree.get("/a").unwrap().stat().ephemeral_owner, 7);
     for (prefix, expected) in [("", 3), ("/", 3), (" ", 3), ("/a", 2), ("/ab", 1), ("/x", 0)] {
-        assert_eq!(tree.ephemerals_with_prefix(SessionId(7), prefix).len(), expected, "{prefix:?}");
+        let paths = tree.ephemerals_with_prefix(SessionId(7), prefix);
+        assert_eq!(paths.len(), expected, "{prefix:?}");
+        let (mut written, mut listed) = (vec![9], vec![9]);
+        tree.write_ephemerals(SessionId(7), prefix, &mut written);
+        listed.vector(Some(&paths), |out, path| out.ustring(Some(path)));
+        assert_eq!(written, listed, "{prefix:?}");
     }
     assert_eq!((tree.ephemeral_count(), tree.orphaned_owners()), (4, vec![SessionId(8)]));
     let loaded = load(&body(&mut tree)).unwrap();

@@ -20,7 +20,7 @@ use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
-use oxkeeper_tree::Tree;
+use oxkeeper_tree::{Search, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
 };
@@ -651,7 +651,12 @@ impl Member {
         }
         match self.due.pop() {
             Some(path) => self.handle(now, vec![Input::Reap { path, max_never_used_ms: 0 }]),
-            None => self.due = self.tree.reapable(now.wall_ms, 0),
+            None => {
+                let mut next = Some(Search::FIRST);
+                while let Some(from) = next {
+                    next = self.tree.search_reapable(from, 2, (now.wall_ms, 0), &mut self.due);
+                }
+            }
         }
     }
 

@@ -139,7 +139,8 @@ impl Reaper {
         let max_never_used_ms = self.options.max_never_used_interval_ms.map_or(0, |ms| ms as i64);
         if now.mono_ms >= self.next_search_ms && self.due.is_empty() && dispatcher.leads() {
             self.next_search_ms = now.mono_ms + self.search_interval_ms;
-            self.due = dispatcher.tree().reapable(now.wall_ms, max_never_used_ms);
+            let (first, times) = (oxkeeper_tree::Search::FIRST, (now.wall_ms, max_never_used_ms));
+            dispatcher.tree().search_reapable(first, usize::MAX, times, &mut self.due);
             self.due.reverse();
             self.next_deletion_ms = now.mono_ms as f64;
         }

@@ -1,0 +1,116 @@
+//! Finds nodes by their owner: the ephemerals of a session, and the containers and TTL nodes that
+//! are due for deletion.
+
+use crate::owners::OwnerKind;
+use crate::slots::NONE;
+use crate::tree::Tree;
+use oxkeeper_proto::{SessionId, Write as _};
+
+/// A path of this length counts as one more node in the work of a search.
+const PATH_BYTES_PER_NODE: usize = 16;
+
+/// How far a search for containers and TTL nodes has come. The tree may change between two steps:
+/// a node that stays is visited once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Search {
+    owner: i64,
+    slot: u32,
+}
+
+impl Search {
+    /// The beginning of a search.
+    pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
+}
+
+impl Tree {
+    /// Returns the number of a session's ephemeral nodes, and the length of their paths in bytes.
+    pub fn ephemerals_of(&self, session: SessionId) -> (usize, usize) {
+        self.owners.of_session(session).map_or((0, 0), |o| (o.nodes.len(), o.path_bytes))
+    }
+
+    /// Returns the paths of a session's ephemeral nodes, in any order.
+    pub fn ephemerals(&self, session: SessionId) -> impl Iterator<Item = String> {
+        self.ephemerals_with_prefix(session, "").into_iter()
+    }
+
+    /// Returns those of a session's ephemeral nodes whose path begins with `prefix`, which may end
+    /// within a name. A blank prefix or "/" selects all.
+    pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
+        let mut paths = Vec::new();
+        self.visit_ephemerals(session, prefix, |path| paths.push(path.to_owned()));
+        paths
+    }
+
+    /// Appends what [`Tree::ephemerals_with_prefix`] returns as a list of strings.
+    pub fn write_ephemerals(&self, session: SessionId, prefix: &str, out: &mut Vec<u8>) {
+        let (start, mut count) = (out.len(), 0_i32);
+        out.int(0);
+        self.visit_ephemerals(session, prefix, |path| {
+            out.ustring(Some(path));
+            count += 1;
+        });
+        out[start..start + 4].copy_from_slice(&count.to_be_bytes());
+    }
+
+    fn visit_ephemerals(&self, session: SessionId, prefix: &str, mut visit: impl FnMut(&str)) {
+        let Some(owner) = self.owners.of_session(session) else { return };
+        // Like Java's `trim`, which removes control characters, too.
+        let is_blank = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
+        let prefix = if is_blank { "" } else { prefix };
+        // Most ephemerals have the same parent as the one before, whose path is then reused.
+        let (mut path, mut parent, mut name_at) = (String::new(), NONE, 0);
+        for slot in owner.nodes.iter() {
+            let above = self.slots.get(slot).parent;
+            if above == NONE {
+                // Only a faulty snapshot gives the root an owner.
+                continue;
+            }
+            if above != parent {
+                path.clear();
+                self.append_path(above, &mut path);
+                path.push('/');
+                (parent, name_at) = (above, path.len());
+            }
+            path.truncate(name_at);
+            path.push_str(std::str::from_utf8(self.slots.name(slot)).expect("names are UTF-8"));
+            if path.starts_with(prefix) {
+                visit(&path);
+            }
+        }
+    }
+
+    /// Looks at `most` containers and TTL nodes at most, and adds those to `due` that are due for
+    /// deletion ([`OwnerKind::is_over`]). Returns where the search goes on; `None` at its end.
+    pub fn search_reapable(
+        &self,
+        from: Search,
+        most: usize,
+        (now_ms, max_never_used_ms): (i64, i64),
+        due: &mut Vec<String>,
+    ) -> Option<Search> {
+        let mut work = 0;
+        for owner in self.owners.negative_from(from.owner) {
+            let first = if owner.raw == from.owner { from.slot } else { 0 };
+            for slot in owner.nodes.ascending_from(first) {
+                if work >= most {
+                    return Some(Search { owner: owner.raw, slot });
+                }
+                work += 1;
+                // The sessions of servers with a high number have negative ids, too.
+                if matches!(owner.kind, OwnerKind::Ephemeral(_)) {
+                    break;
+                }
+                let node = self.node(slot);
+                let idle_ms = now_ms.saturating_sub(node.changed().mtime);
+                if node.child_count() == 0
+                    && owner.kind.is_over(node.cversion(), idle_ms, max_never_used_ms)
+                {
+                    let path = self.path_of(slot);
+                    work += path.len() / PATH_BYTES_PER_NODE;
+                    due.push(path);
+                }
+            }
+        }
+        None
+    }
+}
