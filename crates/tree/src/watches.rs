@@ -338,7 +338,7 @@ impl Watches {
     fn sweep(&mut self, watcher: u32) {
         let own = &mut self.watchers[watcher as usize];
         let mut ids = [0; SWEPT_AT_ONCE];
-        let next = ids.iter_mut().zip(ids_from(&own.ids, own.sweep_from));
+        let next = ids.iter_mut().zip(own.ids.ascending_from(own.sweep_from));
         let count = next.map(|(place, id)| *place = id).count();
         own.sweep_from = if count == SWEPT_AT_ONCE { ids[count - 1] + 1 } else { 0 };
         for id in &ids[..count] {
@@ -584,6 +584,9 @@ impl Watches {
     /// Collects the watchers of an event in `self.fired`, and removes standard watches.
     fn consume(&mut self, table: Table, path: &str) {
         self.fired.clear();
+        if *self.count_mut(table) == 0 {
+            return;
+        }
         let hash = self.hash(path);
         if let Some(id) = self.table.find(hash, |id| &*self.paths.get(id).path == path) {
             let watched = self.paths.get_mut(id);
@@ -665,19 +668,6 @@ impl Watches {
     }
 }
 
-/// Returns the numbers in a set from `first` on, in ascending order.
-pub(crate) fn ids_from(set: &IdSet, first: u32) -> impl Iterator<Item = u32> {
-    let (few, many) = match set {
-        IdSet::Few { length, ids } => {
-            let mut ids = *ids;
-            ids[..usize::from(*length)].sort_unstable();
-            (Some(ids.into_iter().take(usize::from(*length))), None)
-        }
-        IdSet::Many(bits) => (None, Some(bits.range(first..))),
-    };
-    few.into_iter().flatten().filter(move |id| *id >= first).chain(many.into_iter().flatten())
-}
-
 /// Returns the path of the parent. That of "/" is "/".
 fn parent(path: &str) -> &str {
     match path.rfind('/') {
@@ -712,7 +702,7 @@ mod tests {
             ids.iter().for_each(|id| assert!(set.insert(*id)));
             for first in (0..70).chain(65_400..65_610).chain([139_999, 140_000, 200_000]) {
                 let rest = ids[ids.partition_point(|id| *id < first)..].iter().copied();
-                assert!(ids_from(&set, first).take(50).eq(rest.take(50)), "{step} {first}");
+                assert!(set.ascending_from(first).take(50).eq(rest.take(50)), "{step} {first}");
             }
         }
     }

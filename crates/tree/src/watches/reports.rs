@@ -1,7 +1,7 @@
 //! What operators ask about watches. Counts are kept up to date, and lists are read in slices,
 //! between which the caller may release its lock.
 
-use super::{Mode, Table, Watches, ids_from};
+use super::{Mode, Table, Watches};
 use crate::id_set::IdSet;
 
 /// Counts for `wchs`. As in Java they cover the data table only.
@@ -83,7 +83,7 @@ impl Watches {
         budget: &mut usize,
         mut visit: impl FnMut(&str),
     ) -> Option<u32> {
-        for id in ids_from(&self.watchers.get(watcher as usize)?.ids, from) {
+        for id in self.watchers.get(watcher as usize)?.ids.ascending_from(from) {
             if *budget == 0 {
                 return Some(id);
             }
