@@ -8,10 +8,12 @@
 
 pub mod admin;
 pub mod audit;
+pub mod clients;
 pub mod four_letter;
 pub mod health;
 pub mod json;
 pub mod logging;
 pub mod metrics;
+pub mod seldom;
 pub mod service_manager;
 pub mod version;

@@ -79,15 +79,15 @@ impl Window {
     }
 
     fn count(&mut self, path: &str, what: PathUse, count: u32) {
-        if !self.paths.contains_key(path) {
-            let inherited = if self.paths.len() < PLACES { 0 } else { self.make_room() };
-            self.paths.insert(path.into(), Counts { inherited, ..Counts::default() });
-        }
-        let counts = self.paths.get_mut(path).expect("it has a place now");
-        match what {
+        let add = |counts: &mut Counts| match what {
             PathUse::Read => counts.reads += u64::from(count),
             PathUse::Written => counts.writes += u64::from(count),
+        };
+        if let Some(counts) = self.paths.get_mut(path) {
+            return add(counts);
         }
+        let inherited = if self.paths.len() < PLACES { 0 } else { self.make_room() };
+        add(self.paths.entry(path.into()).or_insert(Counts { inherited, ..Counts::default() }));
     }
 
     /// Removes the path with the lowest count, and returns that count.

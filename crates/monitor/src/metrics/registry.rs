@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use super::histogram::{Distribution, Histogram, Merged};
 use super::number::average;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
+use crate::seldom::Seldom;
 
 use Ordering::{Acquire, Relaxed, Release};
 
@@ -28,6 +29,9 @@ const SMALL: usize = 16;
 /// Bound on the keys of a set in one thread; further keys are not recorded. Without it, clients
 /// could fill the memory by creating top-level znodes.
 const KEYS_MAX: usize = 4096;
+/// Longer keys are not recorded either. A key stays when its znode is deleted, and each answer
+/// prints it several times.
+pub(super) const LONGEST_KEY_BYTES: usize = 512;
 
 /// All metrics of one server. Clones share them.
 #[derive(Clone)]
@@ -55,6 +59,31 @@ struct Shared {
     keeps_all: AtomicBool,
     /// The server is a member of an ensemble.
     is_member: AtomicBool,
+    /// A key was not recorded since the metrics were last read. Recorders may hold the tree, so the
+    /// reader writes the warning.
+    has_left_out_key: AtomicBool,
+}
+
+impl Shared {
+    /// Returns whether a set with so many keys takes this new one.
+    fn takes_key(&self, keys: usize, key: &str) -> bool {
+        let has_room = keys < KEYS_MAX && key.len() <= LONGEST_KEY_BYTES;
+        if !has_room && !self.has_left_out_key.load(Relaxed) {
+            self.has_left_out_key.store(true, Relaxed);
+        }
+        has_room
+    }
+
+    fn warn_of_left_out_keys(&self) {
+        static LEFT_OUT: Seldom = Seldom::new();
+        if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
+            log::warn!(
+                "The metrics *_per_namespace leave out top-level znodes after the first {KEYS_MAX} \
+                 names, and those with more than {LONGEST_KEY_BYTES} bytes. Put such znodes below a \
+                 common parent"
+            );
+        }
+    }
 }
 
 /// Stages of a write that are measured in microseconds. ZooKeeper has no such metrics.
@@ -116,6 +145,7 @@ impl Metrics {
             lasting: [const { AtomicU64::new(0) }; Lasting::COUNT],
             keeps_all: AtomicBool::new(false),
             is_member: AtomicBool::new(false),
+            has_left_out_key: AtomicBool::new(false),
         });
         let common = Arc::new(Mutex::new(Recorder::new(shared.clone())));
         Self { shared, common }
@@ -136,7 +166,7 @@ impl Metrics {
         let mut counts = lock(&self.shared.counter_sets[set.index()]);
         if let Some(count) = counts.get_mut(key) {
             *count += amount;
-        } else if counts.len() < KEYS_MAX {
+        } else if self.shared.takes_key(counts.len(), key) {
             counts.insert(key.to_owned(), amount);
         }
     }
@@ -218,6 +248,7 @@ impl Metrics {
 
     /// Merges the parts of all threads.
     pub fn read(&self) -> Reading {
+        self.shared.warn_of_left_out_keys();
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
         let current: Vec<&Shard> = shards
@@ -627,11 +658,15 @@ mod tests {
     fn keys_of_a_set_are_bounded() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        for key in 0..KEYS_MAX + 10 {
-            recorder.observe_for(SummarySet::WritePerNamespace, &key.to_string(), 1);
-            metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, &key.to_string(), 1);
+        let long = [LONGEST_KEY_BYTES + 1, LONGEST_KEY_BYTES].map(|bytes| "x".repeat(bytes));
+        for key in long.iter().cloned().chain((0..KEYS_MAX + 10).map(|key| key.to_string())) {
+            recorder.observe_for(SummarySet::WritePerNamespace, &key, 1);
+            metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, &key, 1);
         }
         let reading = metrics.read();
+        assert_eq!(reading.summary_set(SummarySet::WritePerNamespace)[KEYS_MAX - 1].0, long[1]);
+        let counts = reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace);
+        assert_eq!(counts[KEYS_MAX - 1].0, long[1]);
         assert_eq!(reading.summary_set(SummarySet::WritePerNamespace).len(), KEYS_MAX);
         assert_eq!(reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace).len(), KEYS_MAX);
     }

@@ -81,9 +81,11 @@ impl GaugeValues {
         self
     }
 
-    /// Sets the gauge of a key.
+    /// Sets the gauge of a key, unless that is too long for the name of a metric.
     pub fn set_for(&mut self, set: GaugeSet, key: &str, value: i64) -> &mut Self {
-        self.sets[set.index()].insert(key.to_owned(), value);
+        if key.len() <= super::registry::LONGEST_KEY_BYTES {
+            self.sets[set.index()].insert(key.to_owned(), value);
+        }
         self
     }
 

@@ -87,7 +87,7 @@ impl Recorder {
         let found = keys.cells.get_key_value(key).map(|(key, cell)| (key.clone(), cell.clone()));
         let (key, cell) = match found {
             Some(known) => known,
-            None if keys.cells.len() >= KEYS_MAX => return,
+            None if !self.shared.takes_key(keys.cells.len(), key) => return,
             None => {
                 let new: (Arc<str>, _) = (Arc::from(key), Arc::new(SummaryCell::new()));
                 keys.cells.insert(new.0.clone(), new.1.clone());

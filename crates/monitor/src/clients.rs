@@ -1,0 +1,396 @@
+//! What each client uses, as JSON: the answer to `/api/clients` and to the word `clts`.
+//!
+//! The answer lists the heaviest connections by each [`Measure`], so that its reader can sort by
+//! any of them. Rates are computed here, since among thousands of connections one that has just
+//! become heavy would not be listed for its totals.
+
+use crate::four_letter::{ConnectionSession, ConnectionView};
+use crate::json::Json;
+use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::request::{Identities, Now};
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+
+/// Connections that are listed for each measure, unless the question says otherwise.
+pub const USUAL_LIMIT: usize = 100;
+const MOST_ADDRESSES: usize = 20;
+/// Clients choose their identities, and the length of each.
+const MOST_IDENTITIES: usize = 8;
+const LONGEST_IDENTITY_CHARS: usize = 200;
+/// No rate is computed from a shorter time.
+const LEAST_SPAN_MS: u64 = 1000;
+
+/// A connection with what it uses.
+#[derive(Clone, Debug)]
+pub struct Client {
+    /// What `cons` shows of it.
+    pub connection: ConnectionView,
+    /// Its address, and what the client has proven.
+    pub identities: Identities,
+    /// Time that its reactor has worked for it, nanoseconds.
+    pub processor_ns: u64,
+    /// Bytes that it has sent to the server.
+    pub bytes_in: u64,
+    /// Bytes that it has taken from the server.
+    pub bytes_out: u64,
+    /// Bytes of replies and events that it has not taken yet.
+    pub unsent_bytes: u64,
+    /// Time for which rate limits have delayed it, milliseconds.
+    pub delayed_ms: u64,
+    /// Number of its watches.
+    pub watches: u64,
+    /// Number of its session's ephemeral znodes.
+    pub ephemerals: u64,
+}
+
+/// What clients are ranked by. The first four are rates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    /// Processor time.
+    Cpu,
+    /// Requests.
+    Requests,
+    /// Bytes from the client.
+    In,
+    /// Bytes to the client.
+    Out,
+    /// Bytes that wait for the client.
+    Unsent,
+    /// Watches.
+    Watches,
+    /// Ephemeral znodes.
+    Ephemerals,
+}
+
+impl Measure {
+    /// Every one, with its name in questions and answers.
+    pub const ALL: [(Self, &'static str); 7] = [
+        (Self::Cpu, "cpu"),
+        (Self::Requests, "requests"),
+        (Self::In, "in"),
+        (Self::Out, "out"),
+        (Self::Unsent, "unsent"),
+        (Self::Watches, "watches"),
+        (Self::Ephemerals, "ephemerals"),
+    ];
+}
+
+/// Which clients are asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// The order of the list.
+    pub sort: Measure,
+    /// So many of the heaviest are listed for each measure.
+    pub limit: usize,
+    /// Lists only the connection of this session.
+    pub session: Option<SessionId>,
+    /// Whether the caller may know who the clients are.
+    pub shows_identities: bool,
+}
+
+impl Default for Selection {
+    fn default() -> Self {
+        Self { sort: Measure::Cpu, limit: USUAL_LIMIT, session: None, shows_identities: true }
+    }
+}
+
+impl Selection {
+    /// Reads the parameters of a request. An empty one counts as missing.
+    ///
+    /// # Errors
+    /// A parameter is wrong. The text says what it may be.
+    pub fn parse<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Result<Self, &'static str> {
+        let given = |key| parameter(key).map(str::trim).filter(|text| !text.is_empty());
+        let mut selection = Self::default();
+        if let Some(text) = given("sort") {
+            let found = Measure::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
+            selection.sort =
+                found.ok_or("sort is cpu, requests, in, out, unsent, watches or ephemerals")?.0;
+        }
+        if let Some(text) = given("limit") {
+            selection.limit = text.parse().map_err(|_| "limit is a number of connections")?;
+        }
+        if let Some(text) = given("session") {
+            // ZooKeeper's commands print the id as a signed decimal number.
+            let id = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+                Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
+                None => text.parse(),
+            };
+            selection.session =
+                Some(SessionId(id.map_err(|_| "session is an id such as 0x100000a2b3c0001")?));
+        }
+        Ok(selection)
+    }
+}
+
+/// The totals behind the rates, in the order of [`Measure`].
+type Totals = [u64; 4];
+
+#[derive(Default)]
+struct Sample {
+    at_ms: u64,
+    totals: HashMap<(SocketAddr, SessionId), Totals>,
+}
+
+/// Remembers the totals at earlier questions, for the rates at the next one.
+#[derive(Default)]
+pub struct Rates {
+    /// At least [`LEAST_SPAN_MS`] old, however often somebody asks.
+    older: Sample,
+    newer: Sample,
+}
+
+/// A client with a session, and its figure for each [`Measure`].
+struct Row<'a> {
+    client: &'a Client,
+    session: &'a ConnectionSession,
+    figures: [f64; Measure::ALL.len()],
+}
+
+impl Client {
+    fn totals(&self) -> Totals {
+        [self.processor_ns, self.connection.received, self.bytes_in, self.bytes_out]
+    }
+}
+
+impl Rates {
+    /// Returns the answer. `clients` are all connections of the server.
+    pub fn answer(&mut self, now: Now, clients: &[Client], selection: Selection) -> String {
+        let with_session = || {
+            clients.iter().filter_map(|client| Some((client, client.connection.session.as_ref()?)))
+        };
+        if now.mono_ms >= self.newer.at_ms + LEAST_SPAN_MS {
+            let totals = with_session().map(|(client, session)| {
+                ((client.connection.address, session.id), client.totals())
+            });
+            let sample = Sample { at_ms: now.mono_ms, totals: totals.collect() };
+            self.older = std::mem::replace(&mut self.newer, sample);
+        }
+        let rows: Vec<Row<'_>> = with_session()
+            .filter(|(_, session)| selection.session.is_none_or(|id| id == session.id))
+            .map(|(client, session)| self.row(now, client, session))
+            .collect();
+        let mut json = Json::default();
+        json.object(|json| {
+            json.key("connection_count").integer(clients.len() as u64);
+            json.key("sort").text(Measure::ALL[selection.sort as usize].1);
+            json.key("clients").array(|json| {
+                for at in heaviest(&rows, selection) {
+                    json.object(|json| write_row(json, &rows[at], selection.shows_identities));
+                }
+            });
+            json.key("addresses").array(|json| write_addresses(json, clients));
+        });
+        json.into_text()
+    }
+
+    fn row<'a>(&self, now: Now, client: &'a Client, session: &'a ConnectionSession) -> Row<'a> {
+        let (before, span_ms) =
+            match self.older.totals.get(&(client.connection.address, session.id)) {
+                Some(before) => (*before, now.mono_ms.saturating_sub(self.older.at_ms)),
+                None => (Totals::default(), (now.wall_ms - session.established_ms).max(0) as u64),
+            };
+        let totals = client.totals();
+        let [cpu, requests, bytes_in, bytes_out] = std::array::from_fn(|at| {
+            // A total that has shrunk was reset by `crst`.
+            let grown = totals[at].checked_sub(before[at]).unwrap_or(totals[at]);
+            grown as f64 * 1000.0 / span_ms.max(LEAST_SPAN_MS) as f64
+        });
+        let [unsent, watches, ephemerals] =
+            [client.unsent_bytes, client.watches, client.ephemerals].map(|level| level as f64);
+        let figures = [cpu / 1e7, requests, bytes_in, bytes_out, unsent, watches, ephemerals];
+        Row { client, session, figures }
+    }
+}
+
+/// Returns the positions of the rows that are listed, in their order.
+fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
+    // Ties go by processor time, so that a measure which is 0 for all adds no further rows.
+    let order = |measure: Measure| {
+        move |one: &usize, other: &usize| {
+            let by = |at: usize| rows[*other].figures[at].total_cmp(&rows[*one].figures[at]);
+            by(measure as usize).then(by(Measure::Cpu as usize)).then(one.cmp(other))
+        }
+    };
+    let mut all: Vec<usize> = (0..rows.len()).collect();
+    if limit < all.len() {
+        let mut listed = Vec::new();
+        for (measure, _) in Measure::ALL {
+            listed.extend_from_slice(all.select_nth_unstable_by(limit, order(measure)).0);
+        }
+        all = listed;
+    }
+    all.sort_unstable_by(order(sort));
+    all.dedup();
+    all
+}
+
+fn write_row(json: &mut Json, Row { client, session, figures }: &Row<'_>, shows_identities: bool) {
+    json.key("address").text(&client.connection.address.to_string());
+    json.key("session").text(&session.id.to_string());
+    json.key("identities").array(|json| {
+        let proven = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
+        let most = if shows_identities { MOST_IDENTITIES } else { 0 };
+        proven.take(most).for_each(|identity| json.text(&shown(identity)));
+    });
+    json.key("established_ms").integer(session.established_ms);
+    json.key("timeout_ms").integer(session.timeout_ms);
+    json.key("last_operation").text(session.last_operation);
+    json.key("average_ms").integer(session.average_latency_ms);
+    json.key("max_ms").integer(session.max_latency_ms);
+    for (key, value) in [
+        ("queued", client.connection.queued),
+        ("requests", client.connection.received),
+        ("cpu_us", client.processor_ns / 1000),
+        ("bytes_in", client.bytes_in),
+        ("bytes_out", client.bytes_out),
+        ("unsent_bytes", client.unsent_bytes),
+        ("delayed_ms", client.delayed_ms),
+        ("watches", client.watches),
+        ("ephemerals", client.ephemerals),
+    ] {
+        json.key(key).integer(value);
+    }
+    let keys = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
+    for (key, rate) in keys.into_iter().zip(figures) {
+        json.key(key).decimal((rate * 1000.0).round() / 1000.0);
+    }
+}
+
+/// Returns an identity as `whoAmI` shows it, without the hash of a password.
+fn shown(identity: &Identity) -> String {
+    let name: String = user_name(identity).chars().take(LONGEST_IDENTITY_CHARS).collect();
+    format!("{}:{name}", identity.scheme)
+}
+
+/// Writes the hosts with the most connections. A client that leaks them is heavy by no other
+/// measure.
+fn write_addresses(json: &mut Json, clients: &[Client]) {
+    let mut counts: HashMap<IpAddr, u64> = HashMap::new();
+    for client in clients {
+        *counts.entry(client.connection.address.ip()).or_default() += 1;
+    }
+    let mut counts: Vec<(IpAddr, u64)> = counts.into_iter().collect();
+    counts.sort_unstable_by_key(|(host, count)| (Reverse(*count), *host));
+    for (host, count) in counts.into_iter().take(MOST_ADDRESSES) {
+        json.object(|json| {
+            json.key("host").text(&host.to_string());
+            json.key("connections").integer(count);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    /// A client that has used 1 s of processor time and 1,000 of all else since time 0.
+    fn client(number: u16) -> Client {
+        let session = ConnectionSession {
+            id: SessionId(number.into()),
+            last_operation: "GETD",
+            established_ms: 0,
+            timeout_ms: 30_000,
+            last_cxid: 0,
+            last_zxid: 0,
+            last_response_ms: 0,
+            last_latency_ms: 0,
+            min_latency_ms: 0,
+            average_latency_ms: 0,
+            max_latency_ms: 0,
+        };
+        let address = SocketAddr::from(([10, 0, 0, 1 + u8::from(number > 10)], number));
+        Client {
+            connection: ConnectionView {
+                address,
+                interest_ops: 1,
+                is_by_secure_port: false,
+                queued: 0,
+                received: 1000,
+                sent: 1000,
+                session: (number > 0).then_some(session),
+            },
+            identities: vec![Identity::ip(address.ip()), Identity::new("digest", "alice:HASH")]
+                .into(),
+            processor_ns: 1_000_000_000,
+            bytes_in: 1000,
+            bytes_out: 1000,
+            unsent_bytes: 0,
+            delayed_ms: 0,
+            watches: 0,
+            ephemerals: 0,
+        }
+    }
+
+    fn ask(rates: &mut Rates, at_ms: u64, clients: &[Client], selection: Selection) -> Value {
+        let now = Now { mono_ms: at_ms, wall_ms: at_ms as i64 };
+        serde_json::from_str(&rates.answer(now, clients, selection)).expect("JSON")
+    }
+
+    #[test]
+    fn the_culprit_of_each_measure_is_listed_and_can_be_on_top() {
+        let mut clients: Vec<Client> = (0..1000).map(client).collect();
+        // It has used more than any other, but is idle now.
+        clients[1].processor_ns *= 50;
+        let mut rates = Rates::default();
+        let first = ask(&mut rates, 100_000, &clients, Selection::default());
+        assert_eq!(first["clients"][0]["cpu_percent"], 50.0);
+        assert_eq!(first["clients"].as_array().map(Vec::len), Some(USUAL_LIMIT));
+        assert_eq!(first["connection_count"], 1000);
+        assert_eq!(first["addresses"][0], json!({"host": "10.0.0.2", "connections": 989}));
+        clients[0x100].processor_ns += 1_500_000_000;
+        clients[0x101].connection.received += 10;
+        clients[0x102].bytes_in += 10;
+        clients[0x103].bytes_out += 10;
+        clients[0x104].unsent_bytes = 5;
+        clients[0x105].watches = 5;
+        clients[0x106].ephemerals = 5;
+        let keys = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
+        let keys = keys.into_iter().chain(["unsent_bytes", "watches", "ephemerals"]);
+        for ((sort, _), key) in Measure::ALL.into_iter().zip(keys) {
+            let selection = Selection { sort, limit: 1, ..Selection::default() };
+            let answer = ask(&mut rates, 102_000, &clients, selection);
+            let top = &answer["clients"][0];
+            assert_eq!(top["session"], format!("0x10{}", sort as usize));
+            assert_eq!(top[key].as_f64(), Some(if sort == Measure::Cpu { 75.0 } else { 5.0 }));
+            assert_eq!(answer["clients"].as_array().map(Vec::len), Some(7));
+        }
+    }
+
+    #[test]
+    fn identities_have_no_hash_and_can_be_hidden() {
+        for (shows_identities, shown) in [(true, json!(["digest:alice"])), (false, json!([]))] {
+            let selection =
+                Selection { session: Some(SessionId(2)), shows_identities, ..Selection::default() };
+            let answer = ask(&mut Rates::default(), 5000, &[client(1), client(2)], selection);
+            assert_eq!(answer["clients"][0]["address"], "10.0.0.1:2");
+            assert_eq!(answer["clients"][0]["identities"], shown);
+            assert!(answer["clients"][1].is_null());
+        }
+    }
+
+    #[test]
+    fn parameters_are_read_or_refused() {
+        let usual = Selection::default();
+        for (key, text, expected) in [
+            ("sort", "", Some(usual)),
+            ("sort", " OUT", Some(Selection { sort: Measure::Out, ..usual })),
+            ("sort", "size", None),
+            ("limit", "0", Some(Selection { limit: 0, ..usual })),
+            ("limit", "-1", None),
+            (
+                "session",
+                "0xffffffffffffffff",
+                Some(Selection { session: Some(SessionId(-1)), ..usual }),
+            ),
+            ("session", "-7", Some(Selection { session: Some(SessionId(-7)), ..usual })),
+            ("session", "0x", None),
+        ] {
+            let parsed = Selection::parse(|asked| (asked == key).then_some(text));
+            assert_eq!(parsed.ok(), expected, "{key}={text}");
+        }
+    }
+}
