@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
-use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::ensemble::{Ensemble, POLL, Plan};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
@@ -104,6 +104,43 @@ fn without_descriptors_those_who_are_in_are_served() {
     let mut later = wait_for("the server accepts no new session", &log, || Client::open(address));
     assert_eq!(later.ask(&request::create("/later", "")), Some(0));
     wait_for("the AdminServer is silent", &log, || is_ruok(admin));
+}
+
+/// Each port of the leader alone gets as many silent connections as the leader has descriptors.
+#[test]
+fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
+    const LIMIT: usize = 200;
+    let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
+        .with_admin()
+        .line("maxClientCnxns", "0")
+        .line("oxkeeper.reactors", "2")
+        .line("snapCount", "10");
+    plan.options = plan.options.property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
+    let mut ensemble = Ensemble::new("leaks", &plan);
+    ensemble.start_led_by(2);
+    let (address, log) = (ensemble.address(2), ensemble.members[2].server.log_path());
+    let at = |port| SocketAddr::new(address.ip(), port);
+    let mut first = Client::open(address).expect("a session");
+    let process = ensemble.members[2].server.process_id().to_string();
+    run("prlimit", &["--pid", &process, &format!("--nofile={LIMIT}:{LIMIT}")]).expect("a limit");
+    let _leaked: Vec<TcpStream> = [address, at(8080), at(2888), at(3888)]
+        .iter()
+        .flat_map(|port| (0..LIMIT).filter_map(move |_| TcpStream::connect(port).ok()))
+        .collect();
+    for text in ["Too many open files", "places of a port", "have not said who they are"] {
+        wait_for(text, &log, || says(&log, text));
+    }
+    // Every write now needs the member that has joined since, and some need new files.
+    ensemble.kill(0);
+    ensemble.start(0);
+    ensemble.kill(1);
+    for number in 0..40 {
+        assert_eq!(first.ask(&request::create(&format!("/{number}"), "")), Some(0));
+    }
+    assert_eq!(http::get_at(at(8080), "/livez").expect("an answer").status, 200);
+    assert!(four_letter(address, b"srvr").expect("an answer").contains("Mode: leader"));
+    let text = fs::read_to_string(&log).expect("log");
+    assert_eq!(text.matches("Too many open files").count(), 1, "{text}");
 }
 
 /// A server that runs as another user.

@@ -1,10 +1,102 @@
-//! The kernel's table of this process's descriptors.
+//! This process's descriptors: the kernel's table of them, and the reserve that connections leave.
+//!
+//! The kernel gives a new socket the lowest free number. So that number tells how many descriptors
+//! are in use at least, and a port that closes each socket above a bound leaves all higher numbers
+//! to others. Nothing has to be counted, and a limit that is changed from outside counts at once.
+//!
+//! | numbers | who may keep an accepted socket there |
+//! |---|---|
+//! | below the reserve | everybody |
+//! | first quarter of the reserve | four-letter words, and those of the next row |
+//! | second and third quarter | the ports for HTTP and for other servers, each with few strangers |
+//! | last quarter | nobody: it is left for files, and for connections that the server makes |
 
+use rustix::io::Errno;
+use rustix::net::RecvFlags;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io;
+use std::os::fd::{AsFd, AsRawFd};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fmt, io};
+
+/// The reserve is this part of the limit. It is less than a fifth, so that the server's health
+/// warns, at 80 %, before a client is refused.
+const RESERVE_ONE_OF: u64 = 6;
+const LARGEST_RESERVE: u64 = 1024;
+/// So many strangers may be on a port, however low the limit is.
+const LEAST_STRANGERS: u64 = 4;
+
+/// The lowest number that an accepted socket has had: about as many are the server's own.
+static LOWEST_ACCEPTED: AtomicU64 = AtomicU64::new(u64::MAX);
+
+/// How scarce descriptors were when a socket was accepted.
+#[derive(Clone, Copy, Debug)]
+pub struct DescriptorSupply {
+    limit: u64,
+    reserve: u64,
+    /// The numbers from that of the socket up to the limit.
+    left: u64,
+}
+
+impl DescriptorSupply {
+    /// Judges by a socket that has just been accepted.
+    pub fn at(socket: impl AsFd) -> Self {
+        let number = u64::from(socket.as_fd().as_raw_fd().unsigned_abs());
+        let own = LOWEST_ACCEPTED.fetch_min(number, Ordering::Relaxed).min(number);
+        Self::new(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), own, number)
+    }
+
+    fn new(limit: u64, own: u64, number: u64) -> Self {
+        // Under a limit that is hardly enough to start, clients still get half of what is left.
+        let reserve =
+            (limit / RESERVE_ONE_OF).min(LARGEST_RESERVE).min(limit.saturating_sub(own) / 2);
+        Self { limit, reserve, left: limit.saturating_sub(number) }
+    }
+
+    /// Whether the socket may stay open for a client.
+    pub fn admits_client(self) -> bool {
+        self.left > self.reserve
+    }
+
+    /// Whether it may stay open for a four-letter word.
+    pub fn admits_word(self) -> bool {
+        self.left > self.reserve * 3 / 4
+    }
+
+    /// Whether it may stay open on a port for HTTP or for other servers.
+    pub fn admits_operator_or_member(self) -> bool {
+        self.left > self.reserve / 4
+    }
+
+    /// Returns how many descriptors its port may spend now on connections that it could close for
+    /// a new one: `wanted`, unless the limit is low or the reserve has been reached.
+    pub fn most_strangers(self, wanted: usize) -> usize {
+        let share = if self.admits_client() { self.limit / 8 } else { self.reserve / 16 };
+        usize::try_from(share.max(LEAST_STRANGERS)).map_or(wanted, |share| share.min(wanted))
+    }
+}
+
+impl fmt::Display for DescriptorSupply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { limit, reserve, .. } = self;
+        write!(
+            f,
+            "the last {reserve} of {limit} descriptors are kept for files, members and probes"
+        )
+    }
+}
+
+/// Copies the first bytes that wait in a socket without taking them, and returns their number.
+/// `None` if the connection has ended without any.
+pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
+    match rustix::net::recv(socket, into, RecvFlags::PEEK | RecvFlags::DONTWAIT) {
+        Ok((count, _)) => (count > 0).then_some(count),
+        Err(Errno::AGAIN | Errno::INTR) => Some(0),
+        Err(_) => None,
+    }
+}
 
 /// The table takes 8 bytes of the kernel's memory for each.
-const RESERVED: u64 = 1 << 16;
+const TABLE_SIZE: u64 = 1 << 16;
 
 /// Grows the table to 65,536 descriptors, or to the hard limit of open files. Call this before the
 /// first thread is started.
@@ -14,7 +106,7 @@ const RESERVED: u64 = 1 << 16;
 /// and is ignored.
 pub fn reserve_descriptors() {
     let limit = getrlimit(Resource::Nofile);
-    let count = limit.maximum.map_or(RESERVED, |most| most.min(RESERVED));
+    let count = limit.maximum.map_or(TABLE_SIZE, |most| most.min(TABLE_SIZE));
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     // The table does not shrink when the descriptor is closed.
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), count as i32 - 1);
@@ -24,6 +116,27 @@ pub fn reserve_descriptors() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Each row: the limit and the server's own descriptors; the first number that is refused to a
+    /// client, a word and a member; the strangers of a port before the reserve and within it.
+    #[test]
+    fn each_kind_of_connection_leaves_descriptors_to_the_next() {
+        for (limit, own, bounds, strangers) in [
+            (256, 20, [214, 225, 246], [32, 4]),
+            (1024, 20, [854, 897, 982], [64, 10]),
+            (65_536, 20, [64_512, 64_768, 65_280], [64, 64]),
+            (150, 140, [145, 147, 149], [18, 4]),
+        ] {
+            let at = |number| DescriptorSupply::new(limit, own, number);
+            let admits = [
+                DescriptorSupply::admits_client,
+                DescriptorSupply::admits_word,
+                DescriptorSupply::admits_operator_or_member,
+            ];
+            assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
+            assert_eq!([own, bounds[0]].map(|number| at(number).most_strangers(64)), strangers);
+        }
+    }
 
     #[test]
     fn the_table_grows_beyond_the_soft_limit_which_stays() {
@@ -36,7 +149,7 @@ mod tests {
             .lines()
             .find_map(|line| line.strip_prefix("FDSize:")?.trim().parse().ok())
             .expect("a number");
-        assert!(size >= maximum.unwrap_or(RESERVED).min(RESERVED), "{size} of {maximum:?}");
+        assert!(size >= maximum.unwrap_or(TABLE_SIZE).min(TABLE_SIZE), "{size} of {maximum:?}");
         assert_eq!(getrlimit(Resource::Nofile), limit);
     }
 }

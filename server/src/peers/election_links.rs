@@ -13,7 +13,7 @@
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
 use super::handshakes::{Finished, Handshakes, Port};
-use super::listen::{ListenEvent, ListenOptions, Listeners};
+use super::listen::{ListenEvent, ListenOptions, Listeners, note_replaced_stranger};
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused};
 use bytes::Bytes;
@@ -43,8 +43,6 @@ const MOST_RECEIVED: usize = 100;
 const MOST_ADDRESSES: usize = 8;
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
 const READS_PER_TURN: usize = 16;
-/// Guests are answered one turn after they were accepted, so those of two turns must fit.
-const ACCEPTS_PER_TURN: usize = MOST_GUESTS / 4;
 const SCRATCH_BYTES: usize = 16 << 10;
 /// Java's pause between attempts to bind.
 const BIND_PAUSE_MS: u64 = 1000;
@@ -104,6 +102,8 @@ pub struct ElectionLinks {
     handshakes: Option<Handshakes<Sid>>,
     /// Connections with more to read than one turn allows.
     unfinished: BTreeSet<Token>,
+    /// [`MOST_GUESTS`], or fewer if descriptors were scarce at the last accept.
+    most_guests: usize,
     /// Number for the next observer that has none.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
@@ -185,7 +185,7 @@ impl ElectionLinks {
             retry_ms: BIND_PAUSE_MS,
             most_attempts: ensemble.options.election_port_bind_retry,
             is_one_enough: false,
-            accepts_per_turn: ACCEPTS_PER_TURN,
+            most_strangers: MOST_GUESTS.min(MOST_UNIDENTIFIED),
             socket,
         };
         let mut links = Self {
@@ -203,6 +203,7 @@ impl ElectionLinks {
             listeners: Listeners::new(listen, Tokens::of_range(1)),
             handshakes: None,
             unfinished: BTreeSet::new(),
+            most_guests: MOST_GUESTS,
             next_anonymous: -1,
             received: VecDeque::new(),
             beats: Vec::new(),
@@ -398,20 +399,18 @@ impl ElectionLinks {
     /// guest.
     fn remote(&mut self, registry: &Registry, sid: Sid) -> &mut Remote {
         if !self.remotes.contains_key(&sid) && !self.members.contains_key(&sid) {
-            let guests: Vec<Sid> = self
+            let mut guests: Vec<Sid> = self
                 .remotes
                 .keys()
                 .filter(|sid| !self.members.contains_key(sid))
                 .copied()
                 .collect();
-            if guests.len() >= MOST_GUESTS {
-                // Prefers guests that have been answered, the one with the oldest answer first.
-                let answered_ms = |sid: &Sid| {
-                    self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
-                };
-                let oldest = guests.into_iter().min_by_key(answered_ms).expect("there are guests");
-                self.forget(registry, oldest);
-            }
+            // Prefers guests that have been answered, the one with the oldest answer first.
+            guests.sort_by_key(|sid| {
+                self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
+            });
+            guests.truncate((guests.len() + 1).saturating_sub(self.most_guests));
+            guests.into_iter().for_each(|oldest| self.forget(registry, oldest));
         }
         self.remotes.entry(sid).or_default()
     }
@@ -577,13 +576,14 @@ impl ElectionLinks {
     }
 
     fn accept(&mut self, registry: &Registry, now_ms: u64) {
-        for connection in self.listeners.accept(registry, now_ms) {
+        for (connection, supply) in self.listeners.accept(registry, now_ms) {
+            self.most_guests = supply.most_strangers(MOST_GUESTS);
             debug!("Received connection request from {}", connection.address);
             if let Some(handshakes) = &mut self.handshakes {
-                handshakes.accept(registry, connection, now_ms);
+                handshakes.accept(registry, connection, supply, now_ms);
                 continue;
             }
-            self.limit_unidentified(registry);
+            self.limit_unidentified(registry, supply.most_strangers(MOST_UNIDENTIFIED));
             let (token, deadline_ms) =
                 (connection.token, now_ms.saturating_add(self.opening_limit_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
@@ -637,18 +637,18 @@ impl ElectionLinks {
         }
     }
 
-    /// Drops the oldest connection without an opening if there are too many.
-    fn limit_unidentified(&mut self, registry: &Registry) {
-        let unidentified = || {
-            self.links.iter().filter_map(|(token, link)| match link.stage {
-                Stage::Unidentified { deadline_ms } => Some((deadline_ms, *token)),
-                _ => None,
-            })
-        };
-        if unidentified().count() >= MOST_UNIDENTIFIED
-            && let Some((_, oldest)) = unidentified().min()
-        {
-            self.drop_link(registry, oldest);
+    /// Drops the oldest connections without an opening, so that a new one makes at most `most`.
+    fn limit_unidentified(&mut self, registry: &Registry, most: usize) {
+        // Tokens are handed out in ascending order.
+        let unidentified: Vec<(Token, SocketAddr)> = self
+            .links
+            .iter()
+            .filter(|(_, link)| matches!(link.stage, Stage::Unidentified { .. }))
+            .map(|(token, link)| (*token, link.connection.address))
+            .collect();
+        for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
+            note_replaced_stranger(*address);
+            self.drop_link(registry, *token);
         }
     }
 

@@ -2,14 +2,16 @@
 //! may a KDC.
 //!
 //! At most [`MOST_ACCEPTED`] peers are served at once, and others wait. While they do, a peer that
-//! takes longer than [`SLOW_MS`] is dropped, so that silent ones hold nobody up for long.
+//! takes longer than [`SLOW_MS`] is dropped, so that silent ones hold nobody up for long. Both
+//! numbers are lower if descriptors are scarce.
 
 use super::connection::Connection;
 use super::dial::Dialled;
+use super::listen::note_replaced_stranger;
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused, Stages, Stop};
 use oxkeeper_net::mio::Registry;
-use oxkeeper_net::{Queue, Wakeup};
+use oxkeeper_net::{DescriptorSupply, Queue, Wakeup, peek};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,8 +19,10 @@ use std::time::Duration;
 
 /// Accepted connections whose handshakes run.
 const MOST_ACCEPTED: usize = 128;
-/// Accepted connections that wait for a thread. A new one replaces the oldest.
+/// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
 const MOST_WAITING: usize = 1024;
+/// A handshake that runs has a socket, a poll and a waker.
+const DESCRIPTORS_OF_RUNNING: usize = 3;
 /// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
 /// KDC may be silent for minutes.
 const MOST_DIALLED: usize = 128;
@@ -58,6 +62,8 @@ pub struct Handshakes<K> {
     /// By number, the oldest first.
     running: BTreeMap<u64, Running<K>>,
     waiting: VecDeque<Connection>,
+    /// [`MOST_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
+    most_accepted: usize,
     /// Handshakes that could not begin.
     refused: Vec<Finished<K>>,
     next_number: u64,
@@ -100,6 +106,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             reports: Queue::new(usize::MAX, wakeup),
             running: BTreeMap::new(),
             waiting: VecDeque::new(),
+            most_accepted: MOST_ACCEPTED,
             refused: Vec::new(),
             next_number: 0,
         }
@@ -156,9 +163,24 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     /// Begins the handshake of a connection that we have accepted, or lets it wait for a thread.
-    pub fn accept(&mut self, registry: &Registry, connection: Connection, now_ms: u64) {
-        if self.waiting.len() >= MOST_WAITING {
-            self.waiting.pop_front();
+    pub fn accept(
+        &mut self,
+        registry: &Registry,
+        connection: Connection,
+        supply: DescriptorSupply,
+        now_ms: u64,
+    ) {
+        let descriptors =
+            supply.most_strangers(MOST_ACCEPTED * DESCRIPTORS_OF_RUNNING + MOST_WAITING);
+        self.most_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MOST_ACCEPTED);
+        // Two at least, so that a server that has spoken outlasts silent newcomers.
+        let most_waiting =
+            descriptors.saturating_sub(self.most_accepted * DESCRIPTORS_OF_RUNNING).max(2);
+        while self.waiting.len() >= most_waiting {
+            let silent = self.waiting.iter().position(|waiting| !has_spoken(waiting));
+            if let Some(replaced) = self.waiting.remove(silent.unwrap_or(0)) {
+                note_replaced_stranger(replaced.address);
+            }
         }
         self.waiting.push_back(connection.suspend(registry));
         self.serve_waiting(now_ms);
@@ -238,7 +260,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                 .values()
                 .filter(|running| running.dialled.is_none() && running.stop.is_some())
                 .count();
-            if running >= MOST_ACCEPTED
+            if running >= self.most_accepted
                 && let Some((oldest, begun_ms)) = self.oldest_accepted()
             {
                 if begun_ms + SLOW_MS > now_ms {
@@ -249,8 +271,10 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                     .and_then(|running| running.stop.take())
                     .iter()
                     .for_each(|stop| stop.set());
+                continue;
             }
-            let Some(connection) = self.waiting.pop_front() else { return };
+            let next = self.waiting.iter().position(has_spoken).unwrap_or(0);
+            let Some(connection) = self.waiting.remove(next) else { return };
             self.begin(
                 None,
                 connection,
@@ -302,4 +326,10 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             outcome: Err(Refused { reason, is_silent: false, is_login_refused: false }),
         });
     }
+}
+
+/// Returns whether bytes of the peer have arrived. A server speaks at once, and a leaked connection
+/// or a port scan does not.
+fn has_spoken(connection: &Connection) -> bool {
+    peek(connection.stream.socket(), &mut [0]) == Some(1)
 }

@@ -4,9 +4,10 @@
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
 use log::warn;
-use oxkeeper_net::Listener;
+use oxkeeper_monitor::seldom::Seldom;
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
+use oxkeeper_net::{DescriptorSupply, Listener};
 use oxkeeper_zab::HostPort;
 use std::io;
 use std::net::SocketAddr;
@@ -23,8 +24,9 @@ pub struct ListenOptions {
     pub most_attempts: u32,
     /// Whether an address that cannot be bound is left alone while another one is bound.
     pub is_one_enough: bool,
-    /// Connections accepted in one turn, so that a crowd does not hold up the rest.
-    pub accepts_per_turn: usize,
+    /// Connections that have not said who they are, while descriptors are plenty. A turn accepts a
+    /// quarter of them, so that a server is read, and answered, before a crowd can replace it.
+    pub most_strangers: usize,
     pub socket: SocketOptions,
 }
 
@@ -32,6 +34,17 @@ pub struct ListenOptions {
 pub enum ListenEvent {
     Bound { address: HostPort, bound_to: SocketAddr },
     Failed { address: HostPort, error: io::Error },
+}
+
+/// Warns that a connection which has not said who it is has given way to a new one.
+pub fn note_replaced_stranger(address: SocketAddr) {
+    static REPLACED: Seldom = Seldom::new();
+    if let Some(more) = REPLACED.allow() {
+        warn!(
+            "Too many connections to a port for servers have not said who they are: the one from \
+             {address} is closed. Let only members reach the quorum and election ports{more}"
+        );
+    }
 }
 
 /// The addresses on which one port is open.
@@ -169,21 +182,42 @@ impl Listeners {
         }
     }
 
-    /// Accepts waiting connections.
-    pub fn accept(&mut self, registry: &Registry, now_ms: u64) -> Vec<Connection> {
+    /// Accepts waiting connections, each with the supply of descriptors at its arrival.
+    pub fn accept(
+        &mut self,
+        registry: &Registry,
+        now_ms: u64,
+    ) -> Vec<(Connection, DescriptorSupply)> {
+        static NO_DESCRIPTOR: Seldom = Seldom::new();
+        static NOT_ACCEPTED: Seldom = Seldom::new();
         let mut accepted = Vec::new();
+        let (mut count, mut most) = (0, usize::MAX);
         for port in &mut self.ports {
             let PortState::Open { listener, accept_at_ms, .. } = &mut port.state else { continue };
             if accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
                 continue;
             }
             loop {
-                if accepted.len() >= self.options.accepts_per_turn {
+                if count >= most {
                     *accept_at_ms = Some(now_ms);
                     break;
                 }
                 match listener.accept() {
                     Ok(Some((stream, address))) => {
+                        let supply = DescriptorSupply::at(&stream);
+                        count += 1;
+                        most = most.min(supply.most_strangers(self.options.most_strangers) / 4);
+                        if !supply.admits_operator_or_member() {
+                            if let Some(more) = NO_DESCRIPTOR.allow() {
+                                warn!(
+                                    "The connection of {address} to {} is closed, because only \
+                                     the descriptors for files are left. Raise the limit of open \
+                                     files (LimitNOFILE, ulimit -n){more}",
+                                    port.address
+                                );
+                            }
+                            continue;
+                        }
                         match Connection::register(
                             registry,
                             stream.into(),
@@ -191,7 +225,7 @@ impl Listeners {
                             self.tokens.next(),
                             self.options.socket,
                         ) {
-                            Ok(connection) => accepted.push(connection),
+                            Ok(connection) => accepted.push((connection, supply)),
                             Err(error) => {
                                 warn!("The connection of {address} cannot be served: {error}")
                             }
@@ -199,7 +233,12 @@ impl Listeners {
                     }
                     Ok(None) => break,
                     Err(error) => {
-                        warn!("A connection to {} cannot be accepted: {error}", port.address);
+                        if let Some(more) = NOT_ACCEPTED.allow() {
+                            warn!(
+                                "A connection to {} cannot be accepted: {error}{more}",
+                                port.address
+                            );
+                        }
                         *accept_at_ms = Some(now_ms + ACCEPT_PAUSE_MS);
                         break;
                     }

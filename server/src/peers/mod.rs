@@ -35,6 +35,7 @@ use listen::{ListenEvent, ListenOptions, Listeners};
 use log::{debug, error, info, warn};
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_monitor::seldom::Seldom;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Events, Poll, Token};
@@ -62,8 +63,9 @@ const MOST_LINKS: usize = 1024;
 const NEXT_ADDRESS_MS: u64 = 1000;
 /// Pause between attempts to bind the quorum port.
 const BIND_PAUSE_MS: u64 = 200;
-/// A turn takes as many learners as may be connected at all.
-const ACCEPTS_PER_TURN: usize = MOST_LINKS;
+/// Links that have not said who they are. A new one replaces the oldest, so that leaked connections
+/// keep no learner out.
+const MOST_UNIDENTIFIED: usize = 256;
 
 /// The part of the running server that the thread of the peers uses.
 pub trait Host: Send + Sync {
@@ -129,6 +131,8 @@ pub struct Peers {
     /// `None`: links are not protected, and open as soon as they are connected.
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
+    /// [`MOST_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
+    most_unidentified: usize,
     /// The number of the next learner's link.
     next_link: u64,
     oracle: Oracle,
@@ -178,7 +182,7 @@ impl Peers {
             retry_ms: BIND_PAUSE_MS,
             most_attempts: 0,
             is_one_enough: true,
-            accepts_per_turn: ACCEPTS_PER_TURN,
+            most_strangers: MOST_UNIDENTIFIED,
             socket,
         };
         let peers = Self {
@@ -191,6 +195,7 @@ impl Peers {
             readers: Readers::new(links.clone(), store, longest_transaction),
             links,
             ensemble,
+            most_unidentified: MOST_UNIDENTIFIED,
             next_link: 1,
             oracle: Oracle::default(),
             tasks: Vec::new(),
@@ -411,14 +416,24 @@ impl Peers {
                 }
             }
         }
-        for connection in self.listeners.accept(self.poll.registry(), now_ms) {
+        for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
+            static TOO_MANY: Seldom = Seldom::new();
+            self.most_unidentified = supply.most_strangers(MOST_UNIDENTIFIED);
             if self.readers.len() >= MOST_LINKS {
-                warn!("Too many links: the one from {} is refused", connection.address);
+                if let Some(more) = TOO_MANY.allow() {
+                    warn!(
+                        "Too many links: the one from {} is refused. A server takes {MOST_LINKS}; \
+                         let observers connect to followers with observerMasterPort{more}",
+                        connection.address
+                    );
+                }
                 connection.close(self.poll.registry());
                 continue;
             }
             match &mut self.handshakes {
-                Some(handshakes) => handshakes.accept(self.poll.registry(), connection, now_ms),
+                Some(handshakes) => {
+                    handshakes.accept(self.poll.registry(), connection, supply, now_ms)
+                }
                 None => {
                     let id = self.new_link();
                     self.add_link(id, connection);
@@ -428,8 +443,13 @@ impl Peers {
         self.finish_handshakes(now_ms);
     }
 
-    /// Returns the number of the next learner's link.
+    /// Makes room for the next learner's link, and returns its number.
     fn new_link(&mut self) -> LinkId {
+        self.readers.limit_unidentified(
+            self.poll.registry(),
+            self.most_unidentified,
+            &mut self.inputs,
+        );
         let id = LinkId(self.next_link);
         self.next_link += 1;
         id

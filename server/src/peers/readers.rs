@@ -3,6 +3,7 @@
 use super::Host;
 use super::link::Link;
 use super::links::Links;
+use super::listen::note_replaced_stranger;
 use crate::system::locks::unpoisoned;
 use log::debug;
 use oxkeeper_ledger::{Arrival, LinkReader};
@@ -92,6 +93,29 @@ impl Readers {
             link,
         };
         self.readers.insert(reader.link.id, reader);
+    }
+
+    /// Closes the oldest accepted links that have not said who they are, so that a new one makes at
+    /// most `most`.
+    pub fn limit_unidentified(
+        &mut self,
+        registry: &Registry,
+        most: usize,
+        inputs: &mut Vec<Input>,
+    ) {
+        let mut unidentified: Vec<_> = self
+            .readers
+            .values()
+            .filter(|Reader { link, .. }| {
+                link.id.0 & LinkId::DIALLED == 0 && link.learner().is_none()
+            })
+            .map(|reader| (reader.link.id, reader.link.peer))
+            .collect();
+        unidentified.sort_unstable_by_key(|(id, _)| id.0);
+        for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
+            note_replaced_stranger(*address);
+            self.fail(registry, *id, "a new connection has taken its place", inputs);
+        }
     }
 
     /// Handles an event of the poll. Returns false if the token is not one of a link.

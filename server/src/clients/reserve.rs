@@ -1,0 +1,112 @@
+//! Keeps the connections of clients out of the descriptors that the server needs for itself.
+//!
+//! While clients have all that they may, a new connection is closed at once, so that its client
+//! tries another member. Four-letter words are still answered on the plain port, since probes and
+//! operators use them. A few connections therefore wait here until their first bytes tell what
+//! they are.
+
+use log::warn;
+use oxkeeper_monitor::four_letter::Command;
+use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_net::{DescriptorSupply, Listener, Stream, peek};
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+
+/// Connections that wait for their first bytes. A new one replaces the oldest.
+const MOST_WAITING: usize = 16;
+const LONGEST_WAIT_MS: u64 = 1000;
+/// These connections are in no poll. They are looked at with this interval.
+const LOOK_INTERVAL_MS: u64 = 10;
+
+/// What an attempt to accept has found.
+pub enum Arrival {
+    Connection(Stream, SocketAddr),
+    /// A connection was closed for lack of descriptors.
+    Refused,
+    Nothing,
+}
+
+/// Accepts the connections of one port for clients.
+#[derive(Default)]
+pub struct Reserve {
+    waiting: VecDeque<Unknown>,
+}
+
+struct Unknown {
+    stream: Stream,
+    peer: SocketAddr,
+    supply: DescriptorSupply,
+    until_ms: u64,
+}
+
+impl Reserve {
+    /// Returns the next connection that may be served. `takes_words` is false on a port for TLS,
+    /// where a word cannot be told from a client before the handshake.
+    ///
+    /// # Errors
+    /// Those of [`Listener::accept`].
+    pub fn accept(
+        &mut self,
+        listener: &Listener,
+        takes_words: bool,
+        now_ms: u64,
+    ) -> io::Result<Arrival> {
+        loop {
+            if let Some(decided) = self.decide(now_ms) {
+                return Ok(decided);
+            }
+            let Some((stream, peer)) = listener.accept()? else { return Ok(Arrival::Nothing) };
+            let supply = DescriptorSupply::at(&stream);
+            if supply.admits_client() {
+                return Ok(Arrival::Connection(stream, peer));
+            }
+            let new = Unknown { stream, peer, supply, until_ms: now_ms + LONGEST_WAIT_MS };
+            if !takes_words || !supply.admits_word() {
+                return Ok(new.refuse());
+            }
+            self.waiting.push_back(new);
+            if self.waiting.len() > supply.most_strangers(MOST_WAITING)
+                && let Some(oldest) = self.waiting.pop_front()
+            {
+                return Ok(oldest.refuse());
+            }
+        }
+    }
+
+    /// Returns when [`Self::accept`] has to be called again, even without a new connection.
+    pub fn next_look_ms(&self, now_ms: u64) -> Option<u64> {
+        (!self.waiting.is_empty()).then_some(now_ms + LOOK_INTERVAL_MS)
+    }
+
+    /// Takes out the first waiting connection that has shown what it is, or whose time is over.
+    fn decide(&mut self, now_ms: u64) -> Option<Arrival> {
+        let (at, is_word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
+            let mut first = [0; 4];
+            match peek(&unknown.stream, &mut first) {
+                Some(4) => Some((at, Command::parse(&first).is_some())),
+                Some(_) if now_ms < unknown.until_ms => None,
+                _ => Some((at, false)),
+            }
+        })?;
+        let known = self.waiting.remove(at)?;
+        Some(if is_word { Arrival::Connection(known.stream, known.peer) } else { known.refuse() })
+    }
+}
+
+impl Unknown {
+    fn refuse(self) -> Arrival {
+        static REFUSED: Seldom = Seldom::new();
+        if let Some(more) = REFUSED.allow() {
+            warn!(
+                "Too many open files: the connection from /{} is closed, because {}. Find the host \
+                 with many connections (`cons`, /api/clients) and set maxClientCnxns, or raise the \
+                 limit (LimitNOFILE, ulimit -n){more}",
+                self.peer.ip(),
+                self.supply
+            );
+        }
+        self.stream.abort();
+        Arrival::Refused
+    }
+}
