@@ -1,20 +1,23 @@
 //! A small HTTP/1.1 server: connections, with TLS or without, limits, deadlines, and the framing of
 //! requests and answers. A [`Handler`] answers the requests.
 //!
-//! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`]. A new connection
-//! replaces the one that has been idle longest. The head of a request has `HEAD_TIME` in all, and
-//! bodies and answers have a minimum rate. If the system has no thread for us, the accepting thread
-//! answers requests itself, so that health checks still work.
+//! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`], or fewer if
+//! descriptors are scarce. A new connection replaces the slowest one (`places`). The head of a
+//! request has `HEAD_TIME` in all, and bodies and answers have a minimum rate. If the system has no
+//! thread for us, the accepting thread answers requests itself, so that health checks still work.
 
+mod places;
 mod wire;
 
 pub use wire::Body;
 
-use std::collections::HashMap;
+use crate::seldom::Seldom;
+use oxkeeper_net::DescriptorSupply;
+use places::{Place, Places, Urgency};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use wire::{Wire, converse, reason};
 
@@ -43,8 +46,6 @@ const PIECE_BYTES: usize = 64 << 10;
 const MOST_REQUESTS: usize = 10_000;
 /// Idle limit for a connection without a thread of its own, since all others wait for it.
 const HURRIED_TIME: Duration = Duration::from_secs(1);
-/// Interval between warnings about the same problem.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A request without its body.
 #[derive(Clone, Debug)]
@@ -182,26 +183,31 @@ pub fn serve(
     tls: Option<&TlsPort>,
 ) {
     let places = Arc::new(Places::default());
-    let (mut no_connection, mut no_thread) = (Seldom::default(), Seldom::default());
+    let (no_connection, no_descriptor, no_thread) = (Seldom::new(), Seldom::new(), Seldom::new());
     loop {
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
             Err(error) => {
                 // Most likely there are no free descriptors, which only time can change.
-                no_connection.tell(|| format!("HTTP: no connection can be taken: {error}"));
+                if let Some(more) = no_connection.allow() {
+                    warn!("HTTP: no connection can be taken: {error}{more}");
+                }
                 std::thread::sleep(Duration::from_millis(50));
                 continue;
             }
         };
-        let Some(place) = Place::take(&places, &stream) else {
-            debug!("HTTP: all {MOST_CONNECTIONS} connections are busy, {peer} is refused");
-            if tls.is_none() {
-                let _ = stream.set_nonblocking(true);
-                let _ = (&*stream).write(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let supply = DescriptorSupply::at(&stream);
+        if !supply.admits_operator_or_member() {
+            if let Some(more) = no_descriptor.allow() {
+                warn!(
+                    "HTTP: the connection from {peer} is closed, because only the descriptors for \
+                     files are left. Raise the limit of open files (LimitNOFILE, ulimit -n){more}"
+                );
             }
             continue;
-        };
-        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        }
+        let place = places.take(&stream, peer, supply.most_strangers(MOST_CONNECTIONS));
         let connection = Arc::new(Connection {
             stream,
             peer,
@@ -215,27 +221,13 @@ pub fn serve(
             .stack_size(1 << 20)
             .spawn(move || of_thread.serve(idle_time, MOST_REQUESTS));
         if let Err(error) = spawned {
-            no_thread.tell(|| {
-                format!(
-                    "HTTP: no thread for a connection, requests are answered one by one: {error}"
-                )
-            });
+            if let Some(more) = no_thread.allow() {
+                warn!(
+                    "HTTP: no thread for a connection, requests are answered one by one: \
+                     {error}{more}"
+                );
+            }
             connection.serve(idle_time.min(HURRIED_TIME), 1);
-        }
-    }
-}
-
-/// Limits the warnings about a problem that may occur often.
-#[derive(Default)]
-struct Seldom {
-    warned_at: Option<Instant>,
-}
-
-impl Seldom {
-    fn tell(&mut self, line: impl FnOnce() -> String) {
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            self.warned_at = Some(Instant::now());
-            warn!("{}", line());
         }
     }
 }
@@ -261,6 +253,7 @@ impl Connection {
             idle_time,
             tls,
             handler: &*self.handler,
+            place: &self.place,
         };
         if let Err(error) = converse(&mut wire, self, most_requests) {
             debug!("HTTP: the connection of {} ends: {error}", self.peer);
@@ -268,59 +261,71 @@ impl Connection {
     }
 }
 
-/// The open connections.
-#[derive(Default)]
-struct Places(Mutex<Table>);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{self, Sender};
+    use std::sync::{Mutex, RwLock};
 
-#[derive(Default)]
-struct Table {
-    next: u64,
-    taken: HashMap<u64, (Arc<TcpStream>, Option<Instant>)>,
-}
-
-impl Places {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Reports each request that it gets. `/stuck` waits as long as the test holds `lock`.
+    struct Pages {
+        entered: Mutex<Sender<()>>,
+        lock: RwLock<()>,
     }
-}
 
-/// A connection's entry, removed when this is dropped.
-struct Place {
-    places: Arc<Places>,
-    number: u64,
-}
+    impl Handler for Pages {
+        fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
+            let _ = self.entered.lock().expect("no panic").send(());
+            match request.path.as_str() {
+                "/reads" => drop(body.read_all(100)),
+                "/stuck" => drop(self.lock.read()),
+                "/long" => {
+                    let content = Content::File(File::open("/dev/zero").expect("Linux"), 1 << 40);
+                    return Response { status: 200, fields: Vec::new(), content };
+                }
+                _ => {}
+            }
+            Response::text(200, "text/plain", "ok")
+        }
+    }
 
-impl Place {
-    /// Adds a connection. If there are too many, the one that has been idle longest is closed.
-    fn take(places: &Arc<Places>, stream: &Arc<TcpStream>) -> Option<Self> {
-        let mut table = places.table();
-        if table.taken.len() >= MOST_CONNECTIONS {
-            let idle = table
-                .taken
-                .iter()
-                .filter_map(|(number, (_, since))| Some((*since.as_ref()?, *number)))
-                .min();
-            let (_, number) = idle?;
-            if let Some((stream, _)) = table.taken.remove(&number) {
-                let _ = stream.shutdown(Shutdown::Both);
+    /// Each row: what the slow clients send, and how many of them reach the handler.
+    #[test]
+    fn probes_are_answered_beside_any_crowd() {
+        let (all, body) =
+            (MOST_CONNECTIONS + 6, "HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n");
+        for (request, handled) in [
+            (String::new(), 0),
+            ("GET /livez HT".to_owned(), 0),
+            (format!("POST /ignores {body}"), all),
+            (format!("POST /reads {body}"), all),
+            ("GET /long HTTP/1.0\r\n\r\n".to_owned(), all),
+            ("GET /stuck HTTP/1.0\r\n\r\n".to_owned(), MOST_CONNECTIONS * 7 / 8),
+        ] {
+            let listener = bind(Some(Ipv4Addr::LOCALHOST.into()), 0).expect("a port");
+            let address = listener.local_addr().expect("bound");
+            let (entered, entries) = mpsc::channel();
+            let pages = Arc::new(Pages { entered: Mutex::new(entered), lock: RwLock::new(()) });
+            let _held = pages.lock.write().expect("free");
+            let handler: Arc<dyn Handler> = pages.clone();
+            std::thread::spawn(move || serve(&listener, Duration::MAX / 4, &handler, None));
+            let send = |request: &str| {
+                let mut stream = TcpStream::connect(address).expect("it listens");
+                stream.write_all(request.as_bytes()).expect("it is open");
+                stream
+            };
+            let mut crowd = Vec::new();
+            for number in 0..all {
+                crowd.push(send(&request));
+                if number < handled {
+                    entries.recv_timeout(BODY_TIME).expect(&request);
+                }
+            }
+            for probe in ["/livez", "/readyz"] {
+                let mut answer = String::new();
+                let _ = send(&format!("GET {probe} HTTP/1.0\r\n\r\n")).read_to_string(&mut answer);
+                assert!(answer.starts_with("HTTP/1.1 200"), "{probe} beside {request:?}: {answer}");
             }
         }
-        let number = table.next;
-        table.next += 1;
-        table.taken.insert(number, (stream.clone(), Some(Instant::now())));
-        Some(Self { places: places.clone(), number })
-    }
-
-    /// Notes whether the connection is idle: it is until the head of a request is complete.
-    fn set_idle(&self, idle: bool) {
-        if let Some((_, since)) = self.places.table().taken.get_mut(&self.number) {
-            *since = idle.then(Instant::now);
-        }
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.places.table().taken.remove(&self.number);
     }
 }

@@ -10,6 +10,7 @@ pub(super) struct Wire<'a> {
     /// `None` on a plain connection.
     pub(super) tls: Option<Session>,
     pub(super) handler: &'a dyn Handler,
+    pub(super) place: &'a Place,
 }
 
 impl Wire<'_> {
@@ -22,7 +23,7 @@ impl Wire<'_> {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             self.stream.set_read_timeout(Some(left))?;
-            match self.stream.read(&mut piece) {
+            match self.stream.read(&mut piece).inspect(|count| self.place.transferred(*count)) {
                 Ok(0) => return Ok(false),
                 Ok(count) if self.tls.is_some() => {
                     let before = self.buffer.len();
@@ -87,7 +88,7 @@ impl Wire<'_> {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
                 self.stream.set_write_timeout(Some(time))?;
-                match stream.write(left) {
+                match stream.write(left).inspect(|count| self.place.transferred(*count)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                     Ok(count) => left = &left[count..],
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -128,7 +129,7 @@ pub(super) fn converse(
     let Connection { peer, place, handler, .. } = connection;
     wire.stream.set_nodelay(true)?;
     for left in (0..most_requests).rev() {
-        place.set_idle(true);
+        place.begin_request();
         if wire.buffer.is_empty() {
             match wire.fill(Instant::now() + wire.idle_time) {
                 Ok(true) => {}
@@ -151,7 +152,8 @@ pub(super) fn converse(
                 return hang_up(wire);
             }
         };
-        place.set_idle(false);
+        let urgency = Urgency::of(&head.request.path);
+        place.work(urgency)?;
         let is_head = head.request.method == "HEAD";
         let mut body = Body {
             wire,
@@ -159,11 +161,15 @@ pub(super) fn converse(
             expects_continue: head.expects_continue,
             deadline: Instant::now() + BODY_TIME,
             patience: None,
+            urgency: Some(urgency),
         };
         let response = handler.handle(&head.request, &mut body);
-        let keep_alive = head.keep_alive && left > 0 && body.drain();
-        answer(wire, response, is_head, keep_alive)?;
-        if !keep_alive {
+        body.urgency = None;
+        place.pause();
+        // The answer does not wait for a body that the handler has not needed.
+        let keep_alive = head.keep_alive && left > 0 && body.may_be_drained();
+        answer(body.wire, response, is_head, keep_alive)?;
+        if !keep_alive || !body.drain() {
             return hang_up(wire);
         }
     }
@@ -337,6 +343,8 @@ pub struct Body<'a, 'w> {
     deadline: Instant,
     /// Limit for one read; by default that of the connection.
     patience: Option<Duration>,
+    /// That of the request, as long as the handler works on it.
+    urgency: Option<Urgency>,
 }
 
 impl Body<'_, '_> {
@@ -367,13 +375,19 @@ impl Body<'_, '_> {
         if bytes.len() > most_bytes { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
     }
 
+    /// Returns false if it is known that the rest of the body cannot be skipped.
+    fn may_be_drained(&self) -> bool {
+        match self.framing {
+            Framing::Done => true,
+            Framing::Length(left) | Framing::Chunk(left) if left > DRAINED_BYTES as u64 => false,
+            // A client that waits for `100 Continue` has not sent its body.
+            _ => !self.expects_continue && Instant::now() < self.deadline,
+        }
+    }
+
     /// Discards the rest of the body. Returns false if it is too long, and the connection has to
     /// end.
     fn drain(&mut self) -> bool {
-        // A client that waits for `100 Continue` has not sent its body.
-        if self.is_empty() || self.expects_continue {
-            return self.is_empty();
-        }
         let drained = io::copy(&mut self.by_ref().take(DRAINED_BYTES as u64), &mut io::sink());
         drained.is_ok() && self.is_empty()
     }
@@ -400,7 +414,19 @@ impl Body<'_, '_> {
         let deadline = self
             .patience
             .map_or(self.deadline, |patience| self.deadline.min(Instant::now() + patience));
-        if self.wire.fill(deadline)? { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        let has_more = self.wait_for_client(|wire| wire.fill(deadline))?;
+        if has_more { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    /// Lets the connection be replaced while the handler waits for the socket.
+    fn wait_for_client<T>(
+        &mut self,
+        wait: impl FnOnce(&mut Wire<'_>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let place = self.wire.place;
+        place.pause();
+        let outcome = wait(self.wire);
+        self.urgency.map_or(Ok(()), |urgency| place.work(urgency)).and(outcome)
     }
 
     /// Continues with the next chunk, or ends the body.
@@ -438,7 +464,8 @@ impl Body<'_, '_> {
 impl Read for Body<'_, '_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if std::mem::take(&mut self.expects_continue) {
-            self.wire.send(b"HTTP/1.1 100 Continue\r\n\r\n", self.deadline)?;
+            let deadline = self.deadline;
+            self.wait_for_client(|wire| wire.send(b"HTTP/1.1 100 Continue\r\n\r\n", deadline))?;
         }
         loop {
             match self.framing {
@@ -498,6 +525,7 @@ pub(super) fn answer(
         Content::Bytes(bytes) => bytes.len() as u64,
         Content::File(_, length) => *length,
     };
+    wire.place.begin_answer(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
     let mut head = format!(
         "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
         reason(status),
