@@ -6,7 +6,7 @@ use oxkeeper_compat_tests::connection::Connection;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
-use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::wire::{acl, op, request};
 use oxkeeper_testkit::TIMEOUT;
 
 /// Creates sessions, watches, ephemerals, and more than 128 transactions to report.
@@ -57,6 +57,20 @@ fn answers(subject: Subject) -> BTreeMap<String, Vec<String>> {
             text.lines().filter(|found| found.starts_with(line)).map(str::to_owned).collect();
         answers.insert(format!("srvr, the line {line}"), found);
     }
+    // A connection whose watches have fired still counts. One that has removed them does not.
+    for (name, last) in [
+        ("fired", request::set_data("/words", Some(b"y"), -1)),
+        ("removed", request::watches(op::REMOVE_WATCHES, "/words", 2)),
+    ] {
+        client.connect(name);
+        client.ask(name, &request::read(op::DATA, "/words", true));
+        client.ask(name, &last);
+        for (word, shape) in WORDS.iter().filter(|(word, _)| word.starts_with("wch")) {
+            let text = ask(&server, &bytes(word));
+            answers.insert(format!("{word}, {name}"), normalized(*shape, &text));
+        }
+    }
+    client.drain("b");
     for (name, sent) in [
         ("a word and a line end", &b"ruok\r\n"[..]),
         ("a word and more", b"ruokxxxxxxxx"),
@@ -169,4 +183,46 @@ fn java_39_is_like_itself() {
 #[test]
 fn oxkeeper_is_like_java_39() {
     compare(Subject::Oxkeeper, KNOWN);
+}
+
+/// The lists are longer than the slices in which the server reads them, and each client has a
+/// reactor of its own.
+#[test]
+fn long_reports_are_complete_and_name_the_heavy_client() {
+    let options = Options::usual().line("oxkeeper.reactors", "3");
+    let server = Server::start(Subject::Oxkeeper, &options);
+    let mut client = Conversation::begin(server.address());
+    let paths: Vec<String> = (0..5000).map(|number| format!("/w{number:04}")).collect();
+    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    for (name, watched) in [("a", &paths[..4500]), ("b", &paths[2000..]), ("c", &paths[..1])] {
+        client.connect(name);
+        client.ask(name, &request::set_watches(0, &[&[], watched, &[]]));
+    }
+    client.ask_as("c", -4, &request::auth("digest", b"alice:secret"));
+    let creates: Vec<_> = (0..2500).map(|n| request::create_flags(&format!("/e{n}"), 1)).collect();
+    client.ask("c", &request::multi(op::MULTI, &creates));
+    assert!(!client.is_lost());
+
+    assert_eq!(ask(&server, b"wchs"), "3 connections watching 5000 paths\nTotal watches:7501\n");
+    let count = |text: &str, start: &str| text.lines().filter(|l| l.starts_with(start)).count();
+    let (by_path, by_session) = (ask(&server, b"wchp"), ask(&server, b"wchc"));
+    assert!(by_path.lines().filter(|line| line.starts_with('/')).eq(paths));
+    assert_eq!(count(&by_path, "\t0x"), 7501);
+    assert_eq!((count(&by_session, "0x"), count(&by_session, "\t/w")), (3, 7501));
+    let dump = ask(&server, b"dump");
+    assert_eq!((count(&dump, "\t0x"), count(&dump, "\t/e")), (3, 2500));
+
+    let clients = || {
+        let told: serde_json::Value = serde_json::from_str(&ask(&server, b"clts")).expect("JSON");
+        let row = |c: &serde_json::Value| {
+            format!("{} {} {}", c["watches"], c["ephemerals"], c["identities"])
+        };
+        let mut rows: Vec<String> =
+            told["clients"].as_array().expect("a list").iter().map(row).collect();
+        rows.sort();
+        rows
+    };
+    assert_eq!(clients(), ["1 2500 [\"digest:alice\"]", "3000 0 []", "4500 0 []"]);
+    client.ask("c", &request::set_acl("/", &[acl(31, "auth", "")], -1));
+    assert_eq!(clients()[0], "1 2500 []", "only an administrator may know the identities");
 }

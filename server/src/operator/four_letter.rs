@@ -1,4 +1,5 @@
-//! The thread that answers four-letter words, so that no reactor waits for a long answer.
+//! The threads that answer four-letter words, so that no reactor waits for an answer. Words whose
+//! answers may be long have a thread of their own, and `srvr` or `ruok` never wait behind them.
 
 use crate::clients::connection::UnsentAnswer;
 use crate::clients::tasks::{Question, ReactorTask, Tasks};
@@ -8,12 +9,12 @@ use crate::dispatch::status::Status;
 use crate::operator::views::Views;
 use log::warn;
 use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, render};
-use std::collections::VecDeque;
-use std::fmt;
+use oxkeeper_monitor::seldom::Seldom;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
+use std::sync::mpsc::{self, Receiver, SendError};
 use std::time::Duration;
+use std::{fmt, thread};
 
 /// Some millions of watches. A longer answer is cut off, with a warning in the log.
 const LONGEST_ANSWER_BYTES: usize = 256 << 20;
@@ -40,34 +41,32 @@ impl FourLetterWords {
     pub fn run(self, questions: &Receiver<Question>) {
         let unsent = Arc::new(AtomicUsize::new(0));
         // The connections bound it: each has one word at most.
-        let mut waiting: VecDeque<Question> = VecDeque::new();
-        loop {
-            let mut asked = if waiting.is_empty() {
-                questions.recv().map_err(|_| RecvTimeoutError::Disconnected)
-            } else {
-                questions.recv_timeout(UNSENT_PAUSE)
-            };
-            // Short answers never wait behind long ones, except for the one that is being written.
-            loop {
-                match asked {
-                    Ok(question) if self.may_be_long(question.command) => {
-                        waiting.push_back(question)
-                    }
-                    Ok(question) => self.reply(&question, &unsent),
-                    Err(RecvTimeoutError::Timeout) => break,
-                    Err(RecvTimeoutError::Disconnected) => return,
+        let (to_long, long) = mpsc::channel();
+        let (words, unsent) = (&self, &unsent);
+        let answer_long =
+            move || long.iter().for_each(|question| words.reply_in_turn(&question, unsent));
+        thread::scope(move |scope| {
+            let builder = thread::Builder::new().name("ReportThread".to_owned());
+            if let Err(error) = builder.spawn_scoped(scope, answer_long) {
+                warn!("Short four-letter words will wait behind long ones: no thread: {error}");
+            }
+            for question in questions {
+                if !words.may_be_long(question.command) {
+                    words.reply(&question, unsent);
+                } else if let Err(SendError(question)) = to_long.send(question) {
+                    words.reply_in_turn(&question, unsent);
                 }
-                asked = questions.try_recv().map_err(|failure| match failure {
-                    TryRecvError::Empty => RecvTimeoutError::Timeout,
-                    TryRecvError::Disconnected => RecvTimeoutError::Disconnected,
-                });
             }
-            waiting.retain(|question| question.alive.strong_count() > 0);
-            if unsent.load(Ordering::Relaxed) < UNSENT_LIMIT_BYTES
-                && let Some(question) = waiting.pop_front()
-            {
-                self.reply(&question, &unsent);
+        });
+    }
+
+    /// Replies once earlier answers have been read, unless the client has gone by then.
+    fn reply_in_turn(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
+        while question.alive.strong_count() > 0 && !self.dispatcher.services.is_stopping() {
+            if unsent.load(Ordering::Relaxed) < UNSENT_LIMIT_BYTES {
+                return self.reply(question, unsent);
             }
+            thread::sleep(UNSENT_PAUSE);
         }
     }
 
@@ -84,9 +83,13 @@ impl FourLetterWords {
         let text = self.answer(question);
         let unsent = UnsentAnswer::new(unsent, text.len());
         let task = ReactorTask::Answer { connection: question.connection, text, unsent };
-        if self.tasks[question.reactor].push(task).is_err() {
+        static DROPPED: Seldom = Seldom::new();
+        if self.tasks[question.reactor].push(task).is_err()
+            && let Some(more) = DROPPED.allow()
+        {
             warn!(
-                "The answer to {} is dropped: its reactor has too much to do",
+                "The answer to {} is dropped: its reactor has too much to do. Ask again, or ask \
+                 the AdminServer{more}",
                 question.command.name()
             );
         }
@@ -99,6 +102,9 @@ impl FourLetterWords {
         }
         if let Some(text) = self.move_leader(command) {
             return text.into_bytes();
+        }
+        if command == Command::Clts && self.views.is_serving() {
+            return self.views.clients_for_anybody().into_bytes();
         }
         self.carry_out(question);
         self.views
@@ -132,8 +138,16 @@ impl FourLetterWords {
             Ok(())
         });
         let rendered = render(command, view, &mut chunks).and_then(|()| chunks.finish());
-        if rendered.is_err() {
-            warn!("The answer to {} was cut off after {} bytes", command.name(), text.len());
+        static CUT_OFF: Seldom = Seldom::new();
+        if rendered.is_err()
+            && let Some(more) = CUT_OFF.allow()
+        {
+            warn!(
+                "The answer to {name} was cut off after {} bytes. The AdminServer's \
+                 /commands/{name} has no such limit{more}",
+                text.len(),
+                name = command.name()
+            );
         }
         // As in Java, each chunk counts as a packet, and the statistics in the answer do not
         // include it.

@@ -6,6 +6,7 @@ use log::warn;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
 use oxkeeper_monitor::admin::http::TlsPort;
+use oxkeeper_monitor::seldom::Seldom;
 
 /// Returns what the AdminServer's port takes besides plain connections. Its stores are those of the
 /// links between servers, as in Java.
@@ -58,12 +59,16 @@ fn open(
 /// The port has checked it with the trust store for servers. Clients are those whom the trust store
 /// of the port for clients knows, as in Java, so both must be the same.
 pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
+    static OTHER_STORES: Seldom = Seldom::new();
     if !trusts_clients(config) {
-        warn!(
-            "x509 is refused by the AdminServer: ssl.trustStore.location and \
-             ssl.quorum.trustStore.location must name the same file for it, and so must \
-             ssl.revocationList.location, if it is set, and ssl.quorum.revocationList.location"
-        );
+        if let Some(more) = OTHER_STORES.allow() {
+            warn!(
+                "x509 is refused by the AdminServer: ssl.trustStore.location and \
+                 ssl.quorum.trustStore.location must name the same file for it, and so must \
+                 ssl.revocationList.location, if it is set, and \
+                 ssl.quorum.revocationList.location{more}"
+            );
+        }
         return None;
     }
     crate::sasl::identify(&crate::sasl::x509_scheme(config), certificate)

@@ -53,11 +53,7 @@ impl Audience<'_> {
 /// Returns whether these identities may read the znode at a path and each one above it, as far as
 /// they exist.
 pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
-    let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
-    above
-        .chain([path])
-        .map_while(|path| tree.get(path))
-        .all(|node| services.schemes.permits(node.acl(), perms::READ, ids))
+    tree.nodes_along(path).all(|node| services.schemes.permits(node.acl(), perms::READ, ids))
 }
 
 /// Looks at disks, descriptors and memory until the server stops and this thread is unparked. It

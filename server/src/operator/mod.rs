@@ -10,4 +10,7 @@ pub mod limits;
 mod loopback;
 pub mod metrics_server;
 mod ports;
+mod slices;
 mod views;
+
+pub use views::count_paths_together;

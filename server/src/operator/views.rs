@@ -1,35 +1,49 @@
-//! Gathers the state of the server for four-letter words, the AdminServer and `/metrics`. It takes
-//! one lock at a time.
+//! Gathers the state of the server for four-letter words, the AdminServer and `/metrics`.
+//!
+//! No lock is held for a time that grows with the tree, the watches, the sessions or the
+//! connections: numbers are counters, and lists are read in [`slices`]. A list is therefore not of
+//! one moment. What lasts throughout is in it once; what comes or goes meanwhile may be missing.
+
+mod connections;
+mod sessions;
+mod watches;
+
+pub use connections::connections_of;
+pub use watches::count_paths_together;
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
-use crate::operator::health;
+use crate::operator::{health, slices};
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::MetricsProvider;
 use oxkeeper_java_text::Zone;
+use oxkeeper_kernel::resources;
+use oxkeeper_monitor::clients::Rates;
 use oxkeeper_monitor::four_letter::environment;
 use oxkeeper_monitor::four_letter::{
-    ConfigurationView, ConnectionBucket, ConnectionSession, ConnectionView, DigestView,
-    MetricsView, Mode, Needs, ServerView, SessionBucket, SessionsView, Statistics,
+    ConfigurationView, DigestView, MetricsView, Mode, Needs, ServerView, Statistics,
 };
 use oxkeeper_monitor::metrics::{Family, Gauge, GaugeSet, GaugeValues, prometheus};
-use oxkeeper_proto::{OpCode, SessionId, Zxid, path};
-use oxkeeper_replica::front::ConnectionInfo;
-use oxkeeper_replica::sessions::{SessionTracker, deadline};
+use oxkeeper_proto::{Zxid, path};
+use oxkeeper_replica::sessions::SessionTracker;
+use oxkeeper_tree::watches::cost_of_path;
 use oxkeeper_zab::{LearnerView, Role};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::cell::LazyCell;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 const BUSIEST_PATHS: usize = 100;
+/// Reading a quota parses two znodes, which costs as much as copying this many paths.
+const QUOTA_COST: usize = 16;
 
 pub struct Views {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
     version: String,
     zone: Zone,
+    rates: Mutex<Rates>,
 }
 
 impl Views {
@@ -38,6 +52,7 @@ impl Views {
         Self {
             version: oxkeeper_monitor::version::full(),
             zone: Zone::local(),
+            rates: Mutex::default(),
             services,
             dispatcher,
         }
@@ -61,7 +76,7 @@ impl Views {
         serves: fn(Status) -> bool,
         with: impl FnOnce(&ServerView<'_>) -> R,
     ) -> R {
-        let reading = self.services.metrics.read();
+        let reading = LazyCell::new(|| self.services.metrics.read());
         let (mode, serving) = self.mode_and_service(serves);
         let gauges = match needs.metrics {
             true if !serving => GaugeValues::without_server(),
@@ -91,8 +106,7 @@ impl Views {
         self.fill(needs, &mut view);
         if needs.statistics {
             let mut statistics = Statistics::from_reading(&reading);
-            statistics.connections =
-                self.each_front(|front| front.connections().count()).into_iter().sum();
+            statistics.connections = self.connection_count();
             let (leading, epoch) = {
                 let core = self.dispatcher.core();
                 statistics.outstanding = core.in_flight() as u64;
@@ -118,7 +132,8 @@ impl Views {
                 observer_master_id: self.observer_master_id(mode),
             });
         }
-        let by_path = if needs.watches_by_path { self.watches_by_path() } else { Vec::new() };
+        let by_path =
+            if needs.watches_by_path { self.watches_by_path() } else { Default::default() };
         let by_session =
             if needs.watches_by_session { self.watches_by_session() } else { Vec::new() };
         let ephemerals = if needs.sessions { self.ephemerals() } else { Vec::new() };
@@ -185,27 +200,12 @@ impl Views {
         (mode, serves(status.get()))
     }
 
-    /// What `crst` does.
-    pub fn reset_connections(&self) {
-        self.each_front(|front| front.reset_connection_stats());
-    }
-
-    fn each_front<T>(&self, mut f: impl FnMut(&mut oxkeeper_replica::front::Front) -> T) -> Vec<T> {
-        self.dispatcher.reactors.iter().map(|r| f(&mut unpoisoned(r.front.lock()))).collect()
-    }
-
-    fn connections(&self) -> Vec<ConnectionInfo> {
-        self.each_front(|front| front.connections().collect::<Vec<_>>())
-            .into_iter()
-            .flatten()
-            .collect()
-    }
-
     fn fill<'v>(&'v self, needs: Needs, view: &mut ServerView<'v>) {
         let Self { dispatcher, services, .. } = self;
         view.trace_mask = services.trace_mask.load(Ordering::Relaxed);
         if needs.connections {
-            view.connections = self.connections().iter().map(connection_view).collect();
+            view.connections =
+                self.connections().map(|info| connections::connection_view(&info)).collect();
         }
         if needs.busy_paths {
             view.busy_paths = services.busy_paths.busiest(services.now().mono_ms, BUSIEST_PATHS);
@@ -230,27 +230,7 @@ impl Views {
             }
         }
         if needs.sessions {
-            let now = services.now();
-            let wall = |mono_ms: u64| now.wall_ms + mono_ms as i64 - now.mono_ms as i64;
-            let buckets = |tracker: &SessionTracker| {
-                let bucket = |(at_ms, ids): (u64, &BTreeSet<SessionId>)| SessionBucket {
-                    expires_ms: wall(at_ms),
-                    sessions: ids.iter().copied().collect(),
-                };
-                tracker.buckets().map(bucket).collect()
-            };
-            let (is_learner, local, global) = {
-                let core = dispatcher.core();
-                let is_learner =
-                    services.config.ensemble.is_some() && core.peer().role() != Role::Leading;
-                (is_learner, core.local_sessions().map(buckets), buckets(core.sessions()))
-            };
-            view.sessions = match is_learner {
-                true => {
-                    SessionsView::Learner { local, global: dispatcher.tree().sessions().collect() }
-                }
-                false => SessionsView::Tracked { local, global },
-            };
+            view.sessions = self.sessions();
             view.connection_buckets = self.connection_buckets();
             view.zone = Some(&self.zone);
         }
@@ -262,83 +242,18 @@ impl Views {
                 .collect();
         }
         if needs.watch_summary {
-            for reactor in &dispatcher.reactors {
-                let summary = reactor.shared.watches().summary();
-                view.watch_summary.connections += summary.connections;
-                view.watch_summary.watches += summary.watches;
-            }
-            view.watch_summary.paths = self.watches_by_path().len();
+            view.watch_summary = self.watch_summary();
         }
         if needs.environment {
             view.environment = environment::gather(&self.version);
         }
     }
 
-    /// Returns the connections by the time at which silence closes them.
-    fn connection_buckets(&self) -> Vec<ConnectionBucket> {
-        let now = self.services.now();
-        let tick_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms).max(1);
-        let mut buckets: BTreeMap<i64, Vec<_>> = BTreeMap::new();
-        for connection in self.connections() {
-            let timeout_ms = if connection.session == SessionId::NONE {
-                tick_ms as i32
-            } else {
-                connection.timeout_ms
-            };
-            let at_ms = deadline(tick_ms, now.mono_ms, timeout_ms) as i64 - now.mono_ms as i64
-                + now.wall_ms;
-            buckets.entry(at_ms).or_default().push((connection.peer, connection.session));
-        }
-        buckets
-            .into_iter()
-            .map(|(expires_ms, connections)| ConnectionBucket { expires_ms, connections })
-            .collect()
-    }
-
-    fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
-        let tree = self.dispatcher.tree();
-        tree.ephemeral_owners()
-            .map(|(session, _)| (session, tree.ephemerals(session).collect()))
-            .collect()
-    }
-
-    fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
-        let mut paths: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
-        for reactor in &self.dispatcher.reactors {
-            let sessions = unpoisoned(reactor.front.lock()).sessions_by_slot();
-            let mut unlimited = usize::MAX;
-            reactor.shared.watches().visit_paths(0, &mut unlimited, |path, watchers| {
-                let of_path = paths.entry(path.to_owned()).or_default();
-                of_path.extend(watchers.iter().filter_map(|slot| sessions.get(*slot as usize)));
-            });
-        }
-        paths.into_iter().collect()
-    }
-
-    fn watches_by_session(&self) -> Vec<(SessionId, Vec<String>)> {
-        let mut by_session = Vec::new();
-        for reactor in &self.dispatcher.reactors {
-            let sessions = unpoisoned(reactor.front.lock()).sessions_by_slot();
-            let watches = reactor.shared.watches();
-            for (slot, session) in sessions.into_iter().enumerate() {
-                let (mut paths, mut unlimited) = (Vec::new(), usize::MAX);
-                watches.visit_paths_of(slot as u32, 0, &mut unlimited, |path| {
-                    paths.push(path.to_owned())
-                });
-                if watches.is_listed(slot as u32) {
-                    by_session.push((session, paths));
-                }
-            }
-        }
-        by_session
-    }
-
     fn gauges(&self, mode: Mode) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
         // The other locks come before that of the tree.
-        let fronts =
-            self.each_front(|front| (front.connections().count(), front.connection_drop_chance()));
-        let connections: usize = fronts.iter().map(|(connections, _)| connections).sum();
+        let connections = self.connection_count();
+        let drop_chance = unpoisoned(dispatcher.reactors[0].front.lock()).connection_drop_chance();
         let watches: usize =
             dispatcher.reactors.iter().map(|r| r.shared.watches().watch_count()).sum();
         let (outstanding, local_sessions) = {
@@ -355,7 +270,8 @@ impl Views {
                 members,
             )
         };
-        let (open_files, most_files) = (open_files(), most_files());
+        let open_files = resources::descriptors().map_or(0, |share| share.used as i64);
+        let most_files = most_files();
         let tree = dispatcher.tree();
         let mut gauges = GaugeValues::default();
         gauges
@@ -374,7 +290,8 @@ impl Views {
                 Gauge::OutstandingTlsHandshake,
                 services.tls_handshakes.load(Ordering::Relaxed) as i64,
             )
-            .set_decimal(Gauge::ConnectionDropProbability, fronts[0].1);
+            .set_decimal(Gauge::ConnectionDropProbability, drop_chance);
+        drop(tree);
         if let Some(members) = &members {
             let count = |which: &dyn Fn(&LearnerView) -> bool| {
                 learners.iter().filter(|learner| which(learner)).count() as i64
@@ -421,53 +338,30 @@ impl Views {
                 }
             }
         }
-        for quota in tree.quotas() {
-            let Some(namespace) = path::components(&quota.root).next() else { continue };
-            gauges
-                .set_for(GaugeSet::QuotaCountLimitPerNamespace, namespace, quota.limit.count())
-                .set_for(GaugeSet::QuotaBytesLimitPerNamespace, namespace, quota.limit.bytes())
-                .set_for(GaugeSet::QuotaCountUsagePerNamespace, namespace, quota.usage.count())
-                .set_for(GaugeSet::QuotaBytesUsagePerNamespace, namespace, quota.usage.bytes());
-        }
+        self.add_quotas(&mut gauges);
         gauges
     }
-}
 
-fn connection_view(info: &ConnectionInfo) -> ConnectionView {
-    let stats = &info.stats;
-    let session = (info.session != SessionId::NONE).then(|| ConnectionSession {
-        id: info.session,
-        last_operation: stats.last_op.map_or("NA", OpCode::short_name),
-        established_ms: info.established_ms,
-        timeout_ms: info.timeout_ms,
-        last_cxid: stats.last_cxid,
-        last_zxid: stats.last_zxid,
-        last_response_ms: stats.last_response_ms as i64,
-        last_latency_ms: stats.last_latency_ms as i64,
-        min_latency_ms: stats.latency.min_ms as i64,
-        average_latency_ms: stats.latency.total_ms.checked_div(stats.latency.count).unwrap_or(0)
-            as i64,
-        max_latency_ms: stats.latency.max_ms as i64,
-    });
-    ConnectionView {
-        address: info.peer,
-        interest_ops: u32::from(info.session != SessionId::NONE && info.reading),
-        is_by_secure_port: info.is_by_secure_port,
-        queued: info.queued as u64,
-        received: stats.received,
-        sent: stats.sent,
-        session,
-    }
-}
-
-fn open_files() -> i64 {
-    match std::fs::read_dir("/proc/self/fd") {
-        Ok(entries) => entries.count() as i64,
-        // Counting them takes one more.
-        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => {
-            most_files()
-        }
-        Err(_) => 0,
+    fn add_quotas(&self, gauges: &mut GaugeValues) {
+        slices::walk(String::new(), |first, budget| {
+            let tree = self.dispatcher.tree();
+            for root in tree.quota_roots_from(&first) {
+                if *budget == 0 {
+                    return Some(root.to_owned());
+                }
+                *budget = budget.saturating_sub(QUOTA_COST * cost_of_path(root));
+                let (Some(quota), Some(name)) = (tree.quota(root), path::components(root).next())
+                else {
+                    continue;
+                };
+                gauges
+                    .set_for(GaugeSet::QuotaCountLimitPerNamespace, name, quota.limit.count())
+                    .set_for(GaugeSet::QuotaBytesLimitPerNamespace, name, quota.limit.bytes())
+                    .set_for(GaugeSet::QuotaCountUsagePerNamespace, name, quota.usage.count())
+                    .set_for(GaugeSet::QuotaBytesUsagePerNamespace, name, quota.usage.bytes());
+            }
+            None
+        });
     }
 }
 

@@ -54,8 +54,8 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
             .digests
             .iter()
             .try_for_each(|entry| writeln!(out, "{:x}: {}", entry.zxid, entry.digest)),
-        // The runtime answers whether the leader was asked.
-        Command::Rqld | Command::Ydld => Ok(()),
+        // The runtime answers whether the leader was asked, and has the rates of the clients.
+        Command::Rqld | Command::Ydld | Command::Clts => Ok(()),
         Command::Isro => out.write_str(if view.mode == Mode::ReadOnly { "ro" } else { "rw" }),
         Command::Mntr => monitor(view, out),
         Command::Srst => writeln!(out, "Server stats reset."),

@@ -340,7 +340,7 @@ pub struct DigestView {
 /// Numbers of `wchs`. Watches of data and existence; those of children do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchSummary {
-    /// Open connections that have ever set a watch, as Java counts them.
+    /// Open connections that have set a watch, also if it has fired, as Java counts them.
     pub connections: usize,
     /// Watched paths.
     pub paths: usize,

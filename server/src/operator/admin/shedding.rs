@@ -3,11 +3,16 @@
 
 use super::guard::Refusal;
 use super::{Attached, json, operate};
+use crate::operator::slices::{self, SLICE};
+use crate::operator::views::connections_of;
 use crate::system::locks::unpoisoned;
-use log::info;
+use log::{info, warn};
 use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::{self, AdminCommand};
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
+use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::inbox::Item;
 use std::hash::{BuildHasher, RandomState};
 
 const LONGEST_BODY_BYTES: usize = 4096;
@@ -19,7 +24,15 @@ pub fn answer(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let change = |attached: &Attached| {
+        static OFF: Seldom = Seldom::new();
         if !config.shed_connections_enabled {
+            if let Some(more) = OFF.allow() {
+                warn!(
+                    "shed_connections from {} is refused: \
+                     oxkeeper.admin.shedConnections.enabled=true allows it{more}",
+                    request.peer
+                );
+            }
             return Err((403, "this is off: oxkeeper.admin.shedConnections.enabled=false"));
         }
         let percentage = percentage(&body.read_all(LONGEST_BODY_BYTES).unwrap_or_default())?;
@@ -54,8 +67,15 @@ fn shed(attached: &Attached, percentage: u8) -> usize {
     let is_chosen = |session| random.hash_one(session) % 100 < u64::from(percentage);
     let mut count = 0;
     for reactor in &attached.dispatcher.reactors {
-        count += unpoisoned(reactor.front.lock()).close_some(is_chosen);
-        reactor.wakeup.wake();
+        let mut chosen = connections_of(reactor);
+        chosen.retain(|info| info.session != SessionId::NONE && is_chosen(info.session));
+        count += chosen.len();
+        for slice in chosen.chunks(SLICE) {
+            let closes = slice.iter().map(|info| Item::Close { connection: info.id });
+            unpoisoned(reactor.shared.inbox.lock()).items.extend(closes);
+            reactor.wakeup.wake();
+            slices::pause();
+        }
     }
     count
 }

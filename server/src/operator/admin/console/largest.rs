@@ -1,11 +1,13 @@
 //! The znodes with the most data and the most children, among those that everybody may read.
 
 use crate::operator::admin::{Attached, guard};
+use crate::operator::slices;
 use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Identity;
 use oxkeeper_monitor::admin::http::Response;
 use oxkeeper_monitor::json::Json;
 use oxkeeper_proto::perms;
+use oxkeeper_tree::watches::cost_of_path;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Mutex;
@@ -16,8 +18,8 @@ const LARGEST: usize = 20;
 /// Bound on the search, and the time for which its result is used.
 const MOST_SEARCHED: usize = 300_000;
 const SEARCH_LASTS: Duration = Duration::from_secs(60);
-/// Znodes that are visited under one lock of the tree: some tens of microseconds.
-const SEARCHED_AT_ONCE: usize = 200;
+/// A znode is looked up by its path, which costs as much as copying this many paths.
+const VISIT_COST: usize = 4;
 
 /// The last search for the largest znodes.
 #[derive(Default)]
@@ -59,8 +61,18 @@ pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
     })
 }
 
-/// Visits the znodes that everybody may read, some under each lock. Only the names of children wait
-/// in memory, no paths.
+/// A znode whose children are still to be visited.
+struct Parent {
+    /// Length of its path, with which the paths of its descendants begin.
+    path_bytes: usize,
+    /// The number of the next part of its children.
+    part: usize,
+    /// What is left of the last part.
+    names: Vec<Box<str>>,
+}
+
+/// Visits the znodes that everybody may read, in slices. Of each parent on the way, only one part
+/// of the names waits in memory.
 fn search(attached: &Attached) -> Found {
     let mut found = Found {
         at: Instant::now(),
@@ -70,36 +82,52 @@ fn search(attached: &Attached) -> Found {
         by_children: Vec::new(),
     };
     let (mut by_data, mut by_children) = (Best::default(), Best::default());
-    // Parents whose children are still to be visited, with the names that are left.
-    let mut open: Vec<(String, Vec<Box<str>>)> = vec![(String::new(), vec!["".into()])];
-    while !open.is_empty() && !attached.services.is_stopping() {
+    let mut path = String::new();
+    // The root is the only child of a parent that does not exist.
+    let mut open = vec![Parent { path_bytes: 0, part: 0, names: vec!["".into()] }];
+    slices::walk((), |(), budget| {
         let tree = attached.dispatcher.tree();
-        for _ in 0..SEARCHED_AT_ONCE {
-            let Some((parent, names)) = open.last_mut() else { break };
-            let Some(name) = names.pop() else {
-                open.pop();
+        while *budget > 0 {
+            // The search ends when it is back above the root.
+            let is_above_root = open.len() == 1;
+            let parent = open.last_mut().filter(|last| !is_above_root || !last.names.is_empty())?;
+            path.truncate(parent.path_bytes);
+            let Some(name) = parent.names.pop() else {
+                *budget = budget.saturating_sub(VISIT_COST * cost_of_path(&path));
+                match tree.get(&path).and_then(|node| node.children_in_part(parent.part)) {
+                    Some(names) => {
+                        parent.names.extend(names.map(Box::from));
+                        parent.part += 1;
+                        let cost = parent.names.iter().map(|name| cost_of_path(name)).sum();
+                        *budget = budget.saturating_sub(cost);
+                    }
+                    None => drop(open.pop()),
+                }
                 continue;
             };
-            let path = format!("{parent}/{name}");
+            path.push('/');
+            path.push_str(&name);
+            *budget = budget.saturating_sub(VISIT_COST * cost_of_path(&path));
             let Some(node) = tree
                 .get(&path)
                 .filter(|node| attached.services.schemes.permits(node.acl(), perms::READ, &[]))
             else {
                 continue;
             };
+            if found.searched == MOST_SEARCHED {
+                found.is_whole = false;
+                return None;
+            }
             found.searched += 1;
             by_data.offer(node.data().map_or(0, <[u8]>::len), &path);
             by_children.offer(node.child_count(), &path);
-            if node.child_count() == 0 {
-                continue;
+            if node.child_count() > 0 {
+                let path_bytes = if name.is_empty() { 0 } else { path.len() };
+                open.push(Parent { path_bytes, part: 0, names: Vec::new() });
             }
-            let waiting: usize = open.iter().map(|(_, names)| names.len()).sum();
-            let room = MOST_SEARCHED.saturating_sub(found.searched + waiting);
-            found.is_whole &= node.child_count() <= room;
-            let parent = if path == "/" { String::new() } else { path };
-            open.push((parent, node.children().take(room).map(Into::into).collect()));
         }
-    }
+        (!attached.services.is_stopping()).then_some(())
+    });
     Found { by_data: by_data.sorted(), by_children: by_children.sorted(), ..found }
 }
 

@@ -1,0 +1,115 @@
+//! Reads of the tree for operators. Each can be interrupted and taken up again, so that a report
+//! holds the tree only for a short slice.
+
+use crate::owners::OwnerKind;
+use crate::tree::{Node, ROOT, Tree};
+use crate::watches::cost_of_path;
+use oxkeeper_proto::SessionId;
+
+/// How far a walk over all ephemeral nodes has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EphemeralCursor {
+    owner: i64,
+    slot: u32,
+}
+
+impl EphemeralCursor {
+    /// The beginning of a walk.
+    pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
+}
+
+impl Tree {
+    /// Returns the sessions from this id on, with their timeouts in milliseconds.
+    pub fn sessions_from(&self, first: SessionId) -> impl Iterator<Item = (SessionId, i32)> {
+        self.sessions.range(first.0..).map(|(id, timeout_ms)| (SessionId(*id), *timeout_ms))
+    }
+
+    /// Visits ephemeral nodes in the order of their owners, until `budget` is used up
+    /// ([`cost_of_path`]). Returns where the walk goes on; `None` at its end. The tree may change
+    /// between two calls: a node that stays is visited once.
+    pub fn visit_all_ephemerals(
+        &self,
+        from: EphemeralCursor,
+        budget: &mut usize,
+        mut visit: impl FnMut(SessionId, String),
+    ) -> Option<EphemeralCursor> {
+        for owner in self.owners.iter_from(from.owner) {
+            let first = if owner.raw == from.owner { from.slot } else { 0 };
+            for slot in owner.nodes.ascending_from(first) {
+                if *budget == 0 {
+                    return Some(EphemeralCursor { owner: owner.raw, slot });
+                }
+                let OwnerKind::Ephemeral(session) = owner.kind else {
+                    *budget -= 1;
+                    break;
+                };
+                let path = self.path_of(slot);
+                *budget = budget.saturating_sub(cost_of_path(&path));
+                visit(session, path);
+            }
+        }
+        None
+    }
+
+    /// Returns the root and the nodes below it on the way to a path, as far as they exist.
+    pub fn nodes_along<'a>(&'a self, path: &'a str) -> impl Iterator<Item = Node<'a>> {
+        let mut names = path.strip_prefix('/').into_iter().flat_map(|rest| rest.split('/'));
+        let next = move |slot: &u32| self.find_child(*slot, names.next()?.as_bytes());
+        std::iter::successors(Some(ROOT), next).map(|slot| self.node(slot))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NoopSink, TreeOptions};
+    use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
+    use oxkeeper_proto::txn::{LoggedTxn, Txn};
+
+    fn apply(tree: &mut Tree, client_id: i64, txn: Txn<'_>) {
+        let header = TxnHeader { zxid: tree.last_zxid().0 + 1, client_id, ..TxnHeader::default() };
+        tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink);
+    }
+
+    fn create(tree: &mut Tree, owner: i64, path: &str) {
+        let (path, ephemeral) = (Some(path.into()), owner != 0);
+        let txn = CreateTxn { path, ephemeral, parent_c_version: -1, ..CreateTxn::default() };
+        apply(tree, owner, Txn::Create(txn));
+    }
+
+    #[test]
+    fn ephemerals_that_stay_are_visited_once_while_others_come_and_go() {
+        let mut tree = Tree::new(TreeOptions::default());
+        let mut staying = Vec::new();
+        for number in 0..300 {
+            let owner = [-5, 7, 9][number % 3];
+            create(&mut tree, owner, &format!("/stays{number}"));
+            create(&mut tree, owner, &format!("/goes{number}"));
+            staying.push((SessionId(owner), format!("/stays{number}")));
+        }
+        let (mut seen, mut next, mut slices) = (Vec::new(), Some(EphemeralCursor::FIRST), 0);
+        while let Some(from) = next {
+            let before = seen.len();
+            next = tree.visit_all_ephemerals(from, &mut 7, |owner, path| seen.push((owner, path)));
+            assert!(seen.len() <= before + 7);
+            let path = Some(format!("/goes{slices}").into());
+            apply(&mut tree, 0, Txn::Delete(DeleteTxn { path }));
+            create(&mut tree, 7, &format!("/comes{slices}"));
+            slices += 1;
+        }
+        assert!(seen.is_sorted_by_key(|(owner, _)| *owner));
+        seen.retain(|(_, path)| path.starts_with("/stays"));
+        seen.sort();
+        staying.sort();
+        assert_eq!(seen, staying);
+    }
+
+    #[test]
+    fn the_way_to_a_path_ends_at_the_first_missing_node() {
+        let mut tree = Tree::new(TreeOptions::default());
+        ["/a", "/a/b", "/a/b/c"].iter().for_each(|path| create(&mut tree, 0, path));
+        for (path, nodes) in [("/", 1), ("/a/b", 3), ("/a/b/c/d", 4), ("/a/x/b", 2), ("a", 1)] {
+            assert_eq!(tree.nodes_along(path).count(), nodes, "{path}");
+        }
+    }
+}

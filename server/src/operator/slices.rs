@@ -1,0 +1,26 @@
+//! Long reports take their locks for one slice of work at a time.
+
+use std::time::Duration;
+
+/// Items in a slice; a long path counts as several. That is less than a millisecond.
+pub const SLICE: usize = 2048;
+/// Long enough for a thread that has been woken to run.
+const PAUSE: Duration = Duration::from_micros(50);
+
+/// Calls `slice` with a cursor and a budget until it returns no further cursor. It takes the locks
+/// that it needs, and the caller holds none.
+pub fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
+    let mut cursor = first;
+    while let Some(next) = slice(cursor, &mut { SLICE }) {
+        cursor = next;
+        pause();
+    }
+}
+
+/// Lets others have the lock between two slices.
+///
+/// The standard library's locks are not fair. Releasing one wakes a waiter, but this thread would
+/// take the lock again before that one runs, slice after slice.
+pub fn pause() {
+    std::thread::sleep(PAUSE);
+}
