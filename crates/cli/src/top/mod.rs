@@ -1,9 +1,10 @@
 //! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the
 //! busiest paths and clients.
 //!
-//! `question` asks the servers, `picture` formats the answers with `table`, and this module
-//! handles time, keys and the terminal. No session is needed.
+//! `question` asks the servers, `picture` formats the answers with `clients` and `table`, and this
+//! module handles time, keys and the terminal. No session is needed.
 
+mod clients;
 mod picture;
 mod question;
 mod table;
@@ -12,6 +13,7 @@ use crate::ask::{self, AdminPort};
 use crate::failure::Failure;
 use crate::invocation::security_of_admin_servers;
 use crate::text;
+use clients::Sort;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use picture::Picture;
@@ -22,7 +24,7 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 /// Arguments for the usage text.
-pub const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port]";
+pub const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port] [-s order]";
 
 /// The options.
 pub const OPTIONS: OptionTable = OptionTable::free(&[
@@ -33,6 +35,10 @@ pub const OPTIONS: OptionTable = OptionTable::free(&[
     ),
     CliOption::valued("i", "Seconds between two pictures, default 2"),
     CliOption::valued("n", "End after so many pictures"),
+    CliOption::valued(
+        "s",
+        "Sort the clients by cpu (default), requests, in, out, unsent, watches or ephemerals",
+    ),
     CliOption::flag("b", "Print one picture after the other, for a file or a pipe"),
 ]);
 
@@ -58,6 +64,7 @@ pub fn run(
         return Err(usage());
     }
     let interval = Duration::from_secs_f64(interval);
+    let sort = given.value("s").map_or(Some(Sort::default()), Sort::find).ok_or_else(usage)?;
     let is_batch = given.has("b") || !is_terminal;
     let count: Option<u64> = given
         .value("n")
@@ -84,9 +91,9 @@ pub fn run(
         return Err(Failure::refused("top: no server is named"));
     }
     if is_batch {
-        print_pictures(&mut servers, interval, count)
+        print_pictures(&mut servers, interval, count, sort)
     } else {
-        show(&mut servers, interval, count)
+        show(&mut servers, interval, count, sort)
     }
 }
 
@@ -94,6 +101,7 @@ fn print_pictures(
     servers: &mut [Server],
     interval: Duration,
     count: Option<u64>,
+    sort: Sort,
 ) -> Result<(), Failure> {
     let mut printed = 0;
     while count.is_none_or(|count| printed < count) {
@@ -110,6 +118,7 @@ fn print_pictures(
             height: usize::MAX,
             interval,
             has_colours: false,
+            sort,
         };
         let mut out = std::io::stdout().lock();
         if picture
@@ -153,22 +162,30 @@ fn nobody_answers(servers: &[Server]) -> Option<String> {
     Some(format!("top: no server answers ({})", reasons.join("; ")))
 }
 
-fn show(servers: &mut [Server], interval: Duration, count: Option<u64>) -> Result<(), Failure> {
+fn show(
+    servers: &mut [Server],
+    interval: Duration,
+    count: Option<u64>,
+    mut sort: Sort,
+) -> Result<(), Failure> {
     let _screen =
         Screen::enter().map_err(|error| Failure::refused(format!("top: no terminal: {error}")))?;
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;
         question::ask_all(servers);
-        draw(servers, interval);
+        draw(servers, interval, sort);
         shown += 1;
         loop {
             let left = next.saturating_duration_since(Instant::now());
             match wait_for_key(left) {
                 Some(b'q' | b'Q' | 3 | 27) => return Ok(()),
                 Some(b' ') => break,
-                // The size of the window may have changed.
-                Some(_) => draw(servers, interval),
+                // Any other key draws again, since the size of the window may have changed.
+                Some(key) => {
+                    sort = Sort::find(&char::from(key).to_string()).unwrap_or(sort);
+                    draw(servers, interval, sort);
+                }
                 None => break,
             }
         }
@@ -176,12 +193,12 @@ fn show(servers: &mut [Server], interval: Duration, count: Option<u64>) -> Resul
     Ok(())
 }
 
-fn draw(servers: &[Server], interval: Duration) {
+fn draw(servers: &[Server], interval: Duration, sort: Sort) {
     let size = tcgetwinsize(std::io::stdout())
         .map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
     let (width, height) =
         (if size.0 == 0 { 80 } else { size.0 }, if size.1 == 0 { 24 } else { size.1 });
-    let lines = Picture { servers, width, height, interval, has_colours: true }.lines();
+    let lines = Picture { servers, width, height, interval, has_colours: true, sort }.lines();
     let mut text = String::from("\x1b[H");
     for line in lines.iter().take(height) {
         text += line;

@@ -1,7 +1,8 @@
 //! Formats the answers of the servers as lines of text that fit into the window.
 
-use super::question::{Answer, Busy, Client, Server};
-use super::table::{Column, Table, cut, shortened, wrapped};
+use super::clients::{Clients, Sort};
+use super::question::{Answer, Busy, Server};
+use super::table::{Column, Table, cut, wrapped};
 use crate::health;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +19,8 @@ pub struct Picture<'a> {
     pub interval: Duration,
     /// Whether to use colours, as on a terminal.
     pub has_colours: bool,
+    /// The order of the clients.
+    pub sort: Sort,
 }
 
 const BOLD: &str = "\x1b[1m";
@@ -45,17 +48,6 @@ const SERVER_COLUMNS: &[Column] = &[
     ("VERSION", 11),
 ];
 
-const CLIENT_COLUMNS: &[Column] = &[
-    ("CLIENT", 0),
-    ("REQ/S", 0),
-    ("QUEUED", 2),
-    ("LAT avg", 4),
-    ("max ms", 5),
-    ("LAST", 3),
-    ("SESSION", 0),
-    ("SERVER", 1),
-];
-
 const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 
 /// Lines that the further columns of servers leave for paths and clients.
@@ -81,20 +73,17 @@ impl Picture<'_> {
         lines.extend(texts);
         // Without a terminal, the twenty busiest are printed.
         let is_paper = self.height == usize::MAX;
-        let clients = self.busiest_clients();
+        let clients = Clients::of(self.servers, self.sort);
         let paths = self.busiest_paths();
         if !paths.is_empty() {
             // Paths get half of the remaining lines, or more if there are few clients.
             let left = self.height.saturating_sub(lines.len() + 4);
             let room =
-                if is_paper { 20 } else { (left / 2).max(left.saturating_sub(clients.len())) };
+                if is_paper { 20 } else { (left / 2).max(left.saturating_sub(clients.count())) };
             lines.extend(self.table(PATH_COLUMNS, paths.iter().take(room).map(path_row)));
         }
         let room = if is_paper { 20 } else { self.height.saturating_sub(lines.len() + 2) };
-        let rows = clients.into_iter().take(room).map(|(rate, client, server)| {
-            client_row(rate, client, shortened(server, self.width / 4))
-        });
-        lines.extend(self.table(CLIENT_COLUMNS, rows));
+        lines.extend(self.table(&clients.columns(), clients.rows(self.width).take(room)));
         lines.truncate(self.height);
         lines
     }
@@ -118,7 +107,10 @@ impl Picture<'_> {
             .iter()
             .find(|server| server.answer.as_ref().is_ok_and(|answer| answer.role == "leader"));
         let leader = leader.map(|server| format!(", leader {}", server.name)).unwrap_or_default();
-        let quit = if self.has_colours { ", q quits" } else { "" };
+        let quit = match self.has_colours {
+            true => format!(", clients by {} (keys c r i o u w e), q quits", self.sort.name()),
+            false => String::new(),
+        };
         format!(
             "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
              s{quit}",
@@ -233,32 +225,6 @@ impl Picture<'_> {
         paths
     }
 
-    /// Returns clients with their requests per second, the busiest first. In the first picture,
-    /// which has no rates, they are sorted by the number of requests.
-    fn busiest_clients(&self) -> Vec<(Option<f64>, &Client, &str)> {
-        let mut clients: Vec<(Option<f64>, &Client, &str)> = Vec::new();
-        for server in self.servers {
-            let Ok(answer) = &server.answer else { continue };
-            for client in &answer.clients {
-                // Connections without a session are those of four-letter words, such as ours.
-                if !client.session.is_empty() {
-                    let rate = server
-                        .change
-                        .as_ref()
-                        .and_then(|change| change.clients.get(&client.address).copied());
-                    clients.push((rate, client, &server.name));
-                }
-            }
-        }
-        clients.sort_by(|a, b| {
-            b.0.unwrap_or(0.0)
-                .total_cmp(&a.0.unwrap_or(0.0))
-                .then(b.1.received.cmp(&a.1.received))
-                .then(a.1.address.cmp(&b.1.address))
-        });
-        clients
-    }
-
     /// Formats a text in a style, in as many lines as it needs.
     fn paragraph(&self, style: &str, text: &str) -> Vec<String> {
         wrapped(text, self.width).iter().map(|line| self.styled(style, line)).collect()
@@ -315,22 +281,9 @@ fn path_row(busy: &Busy) -> Vec<String> {
     vec![busy.path.clone(), short(busy.reads), short(busy.writes)]
 }
 
-fn client_row(rate: Option<f64>, client: &Client, server: String) -> Vec<String> {
-    vec![
-        client.address.clone(),
-        rate.map_or("-".to_owned(), short),
-        client.queued.to_string(),
-        latency(&client.average_latency),
-        latency(&client.maximum_latency),
-        client.last_operation.clone(),
-        client.session.clone(),
-        server,
-    ]
-}
-
 /// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
 /// unit of their own.
-fn latency(printed_ms: &str) -> String {
+pub fn latency(printed_ms: &str) -> String {
     match printed_ms.parse::<f64>() {
         Err(_) => "-".to_owned(),
         Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
@@ -341,7 +294,7 @@ fn latency(printed_ms: &str) -> String {
 }
 
 /// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
-fn short(number: f64) -> String {
+pub fn short(number: f64) -> String {
     match number {
         n if n < 10.0 && n.fract() != 0.0 => format!("{n:.1}"),
         n if n < 10_000.0 => format!("{n:.0}"),
@@ -353,7 +306,10 @@ fn short(number: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::question::{Change, tests::answer};
+    use super::super::question::{
+        Change,
+        tests::{answer, answer_with_usage},
+    };
     use super::*;
     use crate::ask::AdminPort;
 
@@ -387,8 +343,14 @@ mod tests {
             answer.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
             answer.paths[0].path = "/目录".repeat(40);
             let interval = Duration::from_secs(2);
-            let picture =
-                Picture { servers: &servers, width: 80, height: 40, interval, has_colours: false };
+            let picture = Picture {
+                servers: &servers,
+                width: 80,
+                height: 40,
+                interval,
+                has_colours: false,
+                sort: Sort::default(),
+            };
             let lines = picture.lines();
             assert!(lines.iter().all(|line| cut(line, 80) == line), "{lines:#?}");
             let text = lines.join(" ");
@@ -399,6 +361,33 @@ mod tests {
                 assert!(text.contains(wanted), "{wanted}: {lines:#?}");
             }
         }
+    }
+
+    #[test]
+    fn each_order_puts_its_culprit_on_top_with_its_figure() {
+        let mut servers = servers();
+        servers[0].answer = Ok(answer_with_usage());
+        for (number, name) in ["cpu", "r", "IN", "out", "unsent", "w", "EPHEM"].iter().enumerate() {
+            let (sort, interval) = (Sort::find(name).expect(name), Duration::from_secs(2));
+            let picture = |width| Picture {
+                servers: &servers,
+                width,
+                height: 60,
+                interval,
+                has_colours: false,
+                sort,
+            };
+            for width in [80, 200] {
+                let lines = picture(width).lines();
+                let titles = lines.iter().position(|line| line.starts_with("CLIENT "));
+                let top = &lines[titles.expect("a table") + 1];
+                assert!(top.starts_with(&format!("192.168.100.200:5000{number}")), "{lines:#?}");
+                for wanted in ["75.0k", "0x100000a2b3c0001", "digest:alice"] {
+                    assert!(top.contains(wanted), "{wanted}: {lines:#?}");
+                }
+            }
+        }
+        assert_eq!([Sort::find(""), Sort::find("size")], [None, None]);
     }
 
     #[test]
@@ -426,6 +415,7 @@ mod tests {
             height: usize::MAX,
             interval,
             has_colours: false,
+            sort: Sort::default(),
         }
         .lines();
         assert_eq!(
@@ -460,6 +450,7 @@ mod tests {
             height: 24,
             interval: Duration::from_secs(1),
             has_colours: false,
+            sort: Sort::default(),
         }
         .lines();
         let text = lines.join(" ");
@@ -480,6 +471,7 @@ mod tests {
             height: 9,
             interval: Duration::from_secs(1),
             has_colours: true,
+            sort: Sort::default(),
         }
         .lines();
         assert!(lines.len() <= 9);

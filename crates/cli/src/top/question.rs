@@ -62,8 +62,10 @@ pub struct Answer {
     pub followers: Option<(u64, u64)>,
     /// Time that `srvr` took.
     pub answered_in: Duration,
-    /// Client connections.
+    /// Client connections: all of them, or the heaviest if `has_usage`.
     pub clients: Vec<Client>,
+    /// Whether the server has told what its clients use.
+    has_usage: bool,
     /// The busiest paths, from Oxkeeper servers only.
     pub paths: Vec<Busy>,
     /// What is wrong, from Oxkeeper servers only, worst first.
@@ -73,7 +75,7 @@ pub struct Answer {
 }
 
 /// A client connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Client {
     /// `address:port`
     pub address: String,
@@ -89,6 +91,29 @@ pub struct Client {
     pub average_latency: String,
     /// Maximum latency, ms.
     pub maximum_latency: String,
+    /// From Oxkeeper servers only.
+    pub usage: Option<Usage>,
+}
+
+/// What a client uses. The server computes the rates.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Usage {
+    /// Share of one processor.
+    pub cpu_percent: f64,
+    /// Packets from the client.
+    pub requests_per_s: f64,
+    /// Bytes from the client.
+    pub bytes_in_per_s: f64,
+    /// Bytes to the client.
+    pub bytes_out_per_s: f64,
+    /// Bytes that wait for the client.
+    pub unsent_bytes: f64,
+    /// Number of its watches.
+    pub watches: f64,
+    /// Number of its ephemeral znodes.
+    pub ephemerals: f64,
+    /// What it has logged in as, separated by commas.
+    pub identities: String,
 }
 
 /// Requests for a path per second.
@@ -186,14 +211,16 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
     }
     let words = [
         ("mntr", Answer::read_mntr as fn(&mut Answer, &str)),
+        ("clts", Answer::read_clts),
         ("cons", Answer::read_cons),
         ("wchs", Answer::read_wchs),
         ("busy", Answer::read_busy),
     ];
-    // Java's servers do not know `busy`, and take it for the length of a message. `wchs` adds
-    // nothing to `mntr`, and is more work for the server.
+    // Java's servers do not know `busy` and `clts`, and take them for the length of a message.
+    // `cons` adds nothing to `clts`, and `wchs` nothing to `mntr`.
     let is_needed = |four: &str, answer: &Answer| match four {
-        "busy" => is_ours,
+        "busy" | "clts" => is_ours,
+        "cons" => !answer.has_usage,
         "wchs" => answer.watches.is_none(),
         _ => true,
     };
@@ -202,10 +229,15 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
             continue;
         }
         if !unanswered.contains(&four) {
-            let text = word(name, four)?;
-            if !text.starts_with(&format!("{four} is not executed because")) {
-                read(&mut answer, &text);
-                continue;
+            match word(name, four) {
+                Ok(text) if text.starts_with(&format!("{four} is not executed because")) => {}
+                // An earlier Oxkeeper closes the connection.
+                Ok(text) if four == "clts" && text.is_empty() => {}
+                Err(error) if four == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
+                text => {
+                    read(&mut answer, &text?);
+                    continue;
+                }
             }
             unanswered.push(four);
         }
@@ -254,6 +286,11 @@ impl Answer {
                     .flatten()
                     .map(|(key, value)| format!("zk_{key}\t{value}\n"));
                 self.read_mntr(&lines.collect::<String>());
+            }
+            "clts" => {
+                if !self.read_usage(&admin.json("/api/clients")?) {
+                    return Err(io::Error::other("the console is off, or needs a login"));
+                }
             }
             "cons" => {
                 let told = admin.command("connections")?;
@@ -307,6 +344,19 @@ impl Answer {
         self.clients.extend(text.lines().filter_map(client));
     }
 
+    fn read_clts(&mut self, text: &str) {
+        self.read_usage(&serde_json::from_str(text).unwrap_or_default());
+    }
+
+    /// Reads the answer to `clts` or `/api/clients`. Returns false if it is a refusal.
+    fn read_usage(&mut self, told: &Value) -> bool {
+        if let Some(clients) = told["clients"].as_array() {
+            (self.clients, self.has_usage) =
+                (clients.iter().map(client_with_usage).collect(), true);
+        }
+        self.has_usage
+    }
+
     fn read_busy(&mut self, text: &str) {
         self.paths.extend(text.lines().filter_map(busy));
     }
@@ -351,6 +401,7 @@ fn client(line: &str) -> Option<Client> {
         last_operation: text("lop"),
         average_latency: text("avglat"),
         maximum_latency: text("maxlat"),
+        usage: None,
     })
 }
 
@@ -366,6 +417,33 @@ fn client_of_json(connection: &Value) -> Client {
         last_operation: connection["last_operation"].as_str().unwrap_or_default().to_owned(),
         average_latency: number("avg_latency").to_string(),
         maximum_latency: number("max_latency").to_string(),
+        usage: None,
+    }
+}
+
+fn client_with_usage(client: &Value) -> Client {
+    let text = |key: &str| client[key].as_str().unwrap_or_default().to_owned();
+    let count = |key: &str| client[key].as_u64().unwrap_or(0);
+    let figure = |key: &str| client[key].as_f64().unwrap_or(0.0);
+    let identities = client["identities"].as_array().into_iter().flatten();
+    Client {
+        address: text("address"),
+        session: text("session"),
+        queued: count("queued"),
+        received: count("requests"),
+        last_operation: text("last_operation"),
+        average_latency: count("average_ms").to_string(),
+        maximum_latency: count("max_ms").to_string(),
+        usage: Some(Usage {
+            cpu_percent: figure("cpu_percent"),
+            requests_per_s: figure("requests_per_s"),
+            bytes_in_per_s: figure("bytes_in_per_s"),
+            bytes_out_per_s: figure("bytes_out_per_s"),
+            unsent_bytes: figure("unsent_bytes"),
+            watches: figure("watches"),
+            ephemerals: figure("ephemerals"),
+            identities: identities.filter_map(Value::as_str).collect::<Vec<_>>().join(","),
+        }),
     }
 }
 
@@ -428,6 +506,24 @@ pub(super) mod tests {
         answer
     }
 
+    /// Client 0 is the heaviest by the first measure, client 1 by the second, and so on.
+    pub(in crate::top) fn answer_with_usage() -> Answer {
+        let rates = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
+        let keys = rates.into_iter().chain(["unsent_bytes", "watches", "ephemerals"]);
+        let clients = keys.zip(0..).map(|(key, number)| {
+            serde_json::json!({
+                "address": format!("192.168.100.200:5000{number}"),
+                "session": "0x100000a2b3c0001",
+                "identities": ["digest:alice"],
+                key: 75_000,
+            })
+        });
+        let mut answer = answer();
+        answer
+            .read_clts(&serde_json::json!({ "clients": clients.collect::<Vec<_>>() }).to_string());
+        answer
+    }
+
     #[test]
     fn answers_are_read() {
         let answer = answer();
@@ -459,7 +555,8 @@ pub(super) mod tests {
                 received: 40,
                 last_operation: "GETD".into(),
                 average_latency: "1".into(),
-                maximum_latency: "7".into()
+                maximum_latency: "7".into(),
+                usage: None,
             }
         );
         assert_eq!(
@@ -499,7 +596,7 @@ pub(super) mod tests {
         use std::io::{Read, Write};
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         for (srvr, expected) in [
-            (SRVR, &["srvr", "hlth", "mntr", "cons", "wchs", "busy", "srvr", "hlth"][..]),
+            (SRVR, &["srvr", "hlth", "mntr", "clts", "cons", "wchs", "busy", "srvr", "hlth"][..]),
             (not_serving, &["srvr", "hlth", "srvr"]),
         ] {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
