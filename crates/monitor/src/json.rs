@@ -119,7 +119,11 @@ impl Json {
     }
 
     fn quote(&mut self, text: &str) {
-        let _ = write!(self.text, "\"{}\"", Escaped(text));
+        if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
+            let _ = write!(self.text, "\"{}\"", Escaped(text));
+        } else {
+            self.text.extend(["\"", text, "\""]);
+        }
     }
 }
 

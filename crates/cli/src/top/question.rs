@@ -5,6 +5,7 @@ use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::{Finding, Health};
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
+use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};
@@ -224,8 +225,15 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
         "wchs" => answer.watches.is_none(),
         _ => true,
     };
+    // The AdminServer is looked for at the first refusal. Once it is known it is asked first, since
+    // the whitelist probably lacks the further words, too.
+    let found: OnceCell<Option<AdminServer>> = OnceCell::new();
     for (four, read) in words {
         if !is_needed(four, &answer) {
+            continue;
+        }
+        let known = found.get().and_then(Option::as_ref);
+        if known.is_some_and(|admin| answer.read_admin(admin, four).is_ok()) {
             continue;
         }
         if !unanswered.contains(&four) {
@@ -241,14 +249,10 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
             }
             unanswered.push(four);
         }
-        answer.refused.push(four);
-    }
-    if !answer.refused.is_empty()
-        && let Ok(admin) = AdminServer::of(name, admin)
-    {
-        let mut refused = std::mem::take(&mut answer.refused);
-        refused.retain(|four| is_needed(four, &answer) && answer.read_admin(&admin, four).is_err());
-        answer.refused = refused;
+        let admin = found.get_or_init(|| AdminServer::of(name, admin).ok()).as_ref();
+        if known.is_some() || admin.is_none_or(|admin| answer.read_admin(admin, four).is_err()) {
+            answer.refused.push(four);
+        }
     }
     Ok(answer)
 }

@@ -95,20 +95,21 @@ impl SummaryReading {
 
     pub(super) fn merge<'a>(detail: Detail, cells: impl Iterator<Item = &'a SummaryCell>) -> Self {
         let (mut count, mut sum, mut min, mut max) = (0, 0i64, i64::MAX, i64::MIN);
-        let mut merged = (detail == Detail::Advanced).then(Merged::new);
-        for cell in cells {
+        // Most cells are empty, since each thread records only a few metrics.
+        let mut merged = None;
+        for cell in cells.filter(|cell| cell.count() > 0) {
             count += cell.count();
             sum = sum.wrapping_add(cell.sum());
             min = min.min(cell.min());
             max = max.max(cell.max());
-            if let Some(merged) = &mut merged {
-                cell.add_to(merged);
+            if detail == Detail::Advanced {
+                cell.add_to(merged.get_or_insert_with(Merged::new));
             }
         }
         let (min, max) = if min > max { (0, 0) } else { (min, max) };
-        let percentiles = merged.map(|merged| {
-            [0.5, 0.95, 0.99, 0.999].map(|quantile| merged.quantile(quantile).clamp(min, max))
-        });
+        let quantile = |part| merged.as_ref().map_or(0, |all| all.quantile(part).clamp(min, max));
+        let percentiles =
+            (detail == Detail::Advanced).then(|| [0.5, 0.95, 0.99, 0.999].map(quantile));
         Self { count, sum, min, max, percentiles }
     }
 }
