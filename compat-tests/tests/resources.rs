@@ -2,7 +2,7 @@
 //! recovers by itself. Limits are set on the test's own servers; mounts and other users need root.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -106,10 +106,10 @@ fn without_descriptors_those_who_are_in_are_served() {
     wait_for("the AdminServer is silent", &log, || is_ruok(admin));
 }
 
-/// Each port of the leader alone gets as many silent connections as the leader has descriptors.
+/// Each port of the leader gets more silent connections than it may keep.
 #[test]
 fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
-    const LIMIT: usize = 200;
+    const LIMIT: usize = 300;
     let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
         .with_admin()
         .line("maxClientCnxns", "0")
@@ -123,10 +123,11 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
     let mut first = Client::open(address).expect("a session");
     let process = ensemble.members[2].server.process_id().to_string();
     run("prlimit", &["--pid", &process, &format!("--nofile={LIMIT}:{LIMIT}")]).expect("a limit");
-    let _leaked: Vec<TcpStream> = [address, at(8080), at(2888), at(3888)]
-        .iter()
-        .flat_map(|port| (0..LIMIT).filter_map(move |_| TcpStream::connect(port).ok()))
-        .collect();
+    let _leaked: Vec<TcpStream> =
+        [(address, LIMIT), (at(8080), 80), (at(2888), 80), (at(3888), 80)]
+            .into_iter()
+            .flat_map(|(port, count)| (0..count).filter_map(move |_| TcpStream::connect(port).ok()))
+            .collect();
     for text in ["Too many open files", "places of a port", "have not said who they are"] {
         wait_for(text, &log, || says(&log, text));
     }
@@ -138,7 +139,17 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
         assert_eq!(first.ask(&request::create(&format!("/{number}"), "")), Some(0));
     }
     assert_eq!(http::get_at(at(8080), "/livez").expect("an answer").status, 200);
-    assert!(four_letter(address, b"srvr").expect("an answer").contains("Mode: leader"));
+    // A collector that never closes its connections.
+    let _unclosed: Vec<TcpStream> = (0..LIMIT / 4)
+        .map(|_| {
+            let (mut stream, mut answer) =
+                (TcpStream::connect(address).expect("open"), String::new());
+            stream.write_all(b"srvr").expect("sent");
+            stream.read_to_string(&mut answer).expect("an answer");
+            assert!(answer.contains("Mode: leader"), "{answer}");
+            stream
+        })
+        .collect();
     let text = fs::read_to_string(&log).expect("log");
     assert_eq!(text.matches("Too many open files").count(), 1, "{text}");
 }

@@ -4,15 +4,15 @@
 //! are in use at least, and a port that closes each socket above a bound leaves all higher numbers
 //! to others. Nothing has to be counted, and a limit that is changed from outside counts at once.
 //!
-//! | numbers | who may keep an accepted socket there |
-//! |---|---|
-//! | below the reserve | everybody |
-//! | first quarter of the reserve | four-letter words, and those of the next row |
-//! | second and third quarter | the ports for HTTP and for other servers, each with few strangers |
-//! | last quarter | nobody: it is left for files, and for connections that the server makes |
+//! | numbers | clients | four-letter words | strangers on a port for HTTP or for servers |
+//! |---|---|---|---|
+//! | below the reserve | yes | yes | up to an eighth of the limit |
+//! | first half of the reserve | no | yes | up to a sixteenth of the reserve |
+//! | third quarter | no | short ones | the same |
+//! | last quarter, which is left for files | no | no | one, so that a probe or a member gets in |
 
 use rustix::io::Errno;
-use rustix::net::RecvFlags;
+use rustix::net::{RecvFlags, Shutdown};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,7 @@ use std::{fmt, io};
 /// warns, at 80 %, before a client is refused.
 const RESERVE_ONE_OF: u64 = 6;
 const LARGEST_RESERVE: u64 = 1024;
-/// So many strangers may be on a port, however low the limit is.
+/// So many strangers may be on a port, however low the limit is, until descriptors are exhausted.
 const LEAST_STRANGERS: u64 = 4;
 
 /// The lowest number that an accepted socket has had: about as many are the server's own.
@@ -57,19 +57,22 @@ impl DescriptorSupply {
         self.left > self.reserve
     }
 
-    /// Whether it may stay open for a four-letter word.
-    pub fn admits_word(self) -> bool {
-        self.left > self.reserve * 3 / 4
+    /// Whether it may stay open for a four-letter word whose answer may be long.
+    pub fn admits_long_word(self) -> bool {
+        self.left > self.reserve / 2
     }
 
-    /// Whether it may stay open on a port for HTTP or for other servers.
-    pub fn admits_operator_or_member(self) -> bool {
-        self.left > self.reserve / 4
+    /// Whether only the descriptors for files were left.
+    pub fn is_exhausted(self) -> bool {
+        self.left <= self.reserve / 4
     }
 
     /// Returns how many descriptors its port may spend now on connections that it could close for
     /// a new one: `wanted`, unless the limit is low or the reserve has been reached.
     pub fn most_strangers(self, wanted: usize) -> usize {
+        if self.is_exhausted() {
+            return 1;
+        }
         let share = if self.admits_client() { self.limit / 8 } else { self.reserve / 16 };
         usize::try_from(share.max(LEAST_STRANGERS)).map_or(wanted, |share| share.min(wanted))
     }
@@ -95,6 +98,13 @@ pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
     }
 }
 
+/// Lets reads of a socket return the end behind the bytes that have arrived, as if the peer had
+/// closed its side.
+pub fn end_input(socket: impl AsFd) {
+    // It fails only if the connection has ended.
+    let _ = rustix::net::shutdown(socket, Shutdown::Read);
+}
+
 /// The table takes 8 bytes of the kernel's memory for each.
 const TABLE_SIZE: u64 = 1 << 16;
 
@@ -118,23 +128,24 @@ mod tests {
     use super::*;
 
     /// Each row: the limit and the server's own descriptors; the first number that is refused to a
-    /// client, a word and a member; the strangers of a port before the reserve and within it.
+    /// client, a long word and any word; the strangers of a port before the reserve and within it.
     #[test]
     fn each_kind_of_connection_leaves_descriptors_to_the_next() {
         for (limit, own, bounds, strangers) in [
-            (256, 20, [214, 225, 246], [32, 4]),
-            (1024, 20, [854, 897, 982], [64, 10]),
-            (65_536, 20, [64_512, 64_768, 65_280], [64, 64]),
-            (150, 140, [145, 147, 149], [18, 4]),
+            (256, 20, [214, 235, 246], [32, 4]),
+            (1024, 20, [854, 939, 982], [64, 10]),
+            (65_536, 20, [64_512, 65_024, 65_280], [64, 64]),
+            (150, 140, [145, 148, 149], [18, 4]),
         ] {
             let at = |number| DescriptorSupply::new(limit, own, number);
             let admits = [
                 DescriptorSupply::admits_client,
-                DescriptorSupply::admits_word,
-                DescriptorSupply::admits_operator_or_member,
+                DescriptorSupply::admits_long_word,
+                |supply: DescriptorSupply| !supply.is_exhausted(),
             ];
             assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
             assert_eq!([own, bounds[0]].map(|number| at(number).most_strangers(64)), strangers);
+            assert_eq!(at(bounds[2]).most_strangers(64), 1);
         }
     }
 

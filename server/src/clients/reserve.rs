@@ -6,9 +6,9 @@
 //! they are.
 
 use log::warn;
-use oxkeeper_monitor::four_letter::Command;
+use oxkeeper_monitor::four_letter::{Command, may_be_long};
 use oxkeeper_monitor::seldom::Seldom;
-use oxkeeper_net::{DescriptorSupply, Listener, Stream, peek};
+use oxkeeper_net::{DescriptorSupply, Listener, Stream, end_input, peek};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -62,7 +62,7 @@ impl Reserve {
                 return Ok(Arrival::Connection(stream, peer));
             }
             let new = Unknown { stream, peer, supply, until_ms: now_ms + LONGEST_WAIT_MS };
-            if !takes_words || !supply.admits_word() {
+            if !takes_words || supply.is_exhausted() {
                 return Ok(new.refuse());
             }
             self.waiting.push_back(new);
@@ -81,16 +81,22 @@ impl Reserve {
 
     /// Takes out the first waiting connection that has shown what it is, or whose time is over.
     fn decide(&mut self, now_ms: u64) -> Option<Arrival> {
-        let (at, is_word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
+        let (at, word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
             let mut first = [0; 4];
             match peek(&unknown.stream, &mut first) {
-                Some(4) => Some((at, Command::parse(&first).is_some())),
+                Some(4) => Some((at, Command::parse(&first))),
                 Some(_) if now_ms < unknown.until_ms => None,
-                _ => Some((at, false)),
+                _ => Some((at, None)),
             }
         })?;
         let known = self.waiting.remove(at)?;
-        Some(if is_word { Arrival::Connection(known.stream, known.peer) } else { known.refuse() })
+        if word.is_none_or(|word| may_be_long(word) && !known.supply.admits_long_word()) {
+            return Some(known.refuse());
+        }
+        // A reactor waits for the peer to close after an answer. A collector that never does would
+        // hold a descriptor of the reserve.
+        end_input(&known.stream);
+        Some(Arrival::Connection(known.stream, known.peer))
     }
 }
 

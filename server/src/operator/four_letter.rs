@@ -8,7 +8,7 @@ use crate::dispatch::hand_over::{self, Wish};
 use crate::dispatch::status::Status;
 use crate::operator::views::Views;
 use log::warn;
-use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, render};
+use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, may_be_long, render};
 use oxkeeper_monitor::seldom::Seldom;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -51,7 +51,7 @@ impl FourLetterWords {
                 warn!("Short four-letter words will wait behind long ones: no thread: {error}");
             }
             for question in questions {
-                if !words.may_be_long(question.command) {
+                if !may_be_long(question.command) || !words.whitelist.allows(question.command) {
                     words.reply(&question, unsent);
                 } else if let Err(SendError(question)) = to_long.send(question) {
                     words.reply_in_turn(&question, unsent);
@@ -68,15 +68,6 @@ impl FourLetterWords {
             }
             thread::sleep(UNSENT_PAUSE);
         }
-    }
-
-    fn may_be_long(&self, command: Command) -> bool {
-        let needs = command.needs();
-        self.whitelist.allows(command)
-            && (needs.connections
-                || needs.sessions
-                || needs.watches_by_path
-                || needs.watches_by_session)
     }
 
     fn reply(&self, question: &Question, unsent: &Arc<AtomicUsize>) {

@@ -188,7 +188,6 @@ impl Listeners {
         registry: &Registry,
         now_ms: u64,
     ) -> Vec<(Connection, DescriptorSupply)> {
-        static NO_DESCRIPTOR: Seldom = Seldom::new();
         static NOT_ACCEPTED: Seldom = Seldom::new();
         let mut accepted = Vec::new();
         let (mut count, mut most) = (0, usize::MAX);
@@ -207,17 +206,6 @@ impl Listeners {
                         let supply = DescriptorSupply::at(&stream);
                         count += 1;
                         most = most.min(supply.most_strangers(self.options.most_strangers) / 4);
-                        if !supply.admits_operator_or_member() {
-                            if let Some(more) = NO_DESCRIPTOR.allow() {
-                                warn!(
-                                    "The connection of {address} to {} is closed, because only \
-                                     the descriptors for files are left. Raise the limit of open \
-                                     files (LimitNOFILE, ulimit -n){more}",
-                                    port.address
-                                );
-                            }
-                            continue;
-                        }
                         match Connection::register(
                             registry,
                             stream.into(),

@@ -419,11 +419,17 @@ impl Peers {
         for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
             static TOO_MANY: Seldom = Seldom::new();
             self.most_unidentified = supply.most_strangers(MOST_UNIDENTIFIED);
-            if self.readers.len() >= MOST_LINKS {
+            // Links that claim to be learners could otherwise take the descriptors for files. The
+            // configured members always have room, each also while its last link is still open.
+            let of_members =
+                2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
+            let most = if supply.is_exhausted() { of_members } else { MOST_LINKS };
+            if self.readers.len() >= most {
                 if let Some(more) = TOO_MANY.allow() {
                     warn!(
-                        "Too many links: the one from {} is refused. A server takes {MOST_LINKS}; \
-                         let observers connect to followers with observerMasterPort{more}",
+                        "Too many links: the one from {} is refused. This server takes {most}. \
+                         Raise a low limit of open files, or let observers connect to followers \
+                         with observerMasterPort{more}",
                         connection.address
                     );
                 }

@@ -15,6 +15,7 @@ use oxkeeper_zab::packet::LearnerInfo;
 use oxkeeper_zab::{LinkId, PacketKind, Sid};
 use std::collections::{HashMap, VecDeque};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 const SCRATCH_BYTES: usize = 256 << 10;
@@ -95,14 +96,8 @@ impl Readers {
         self.readers.insert(reader.link.id, reader);
     }
 
-    /// Closes the oldest accepted links that have not said who they are, so that a new one makes at
-    /// most `most`.
-    pub fn limit_unidentified(
-        &mut self,
-        registry: &Registry,
-        most: usize,
-        inputs: &mut Vec<Input>,
-    ) {
+    /// Returns the accepted links that have not said who they are, the oldest first.
+    pub fn unidentified(&self) -> Vec<(LinkId, SocketAddr)> {
         let mut unidentified: Vec<_> = self
             .readers
             .values()
@@ -112,6 +107,17 @@ impl Readers {
             .map(|reader| (reader.link.id, reader.link.peer))
             .collect();
         unidentified.sort_unstable_by_key(|(id, _)| id.0);
+        unidentified
+    }
+
+    /// Closes the oldest of these, so that a new one makes at most `most`.
+    pub fn limit_unidentified(
+        &mut self,
+        registry: &Registry,
+        most: usize,
+        inputs: &mut Vec<Input>,
+    ) {
+        let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
             note_replaced_stranger(*address);
             self.fail(registry, *id, "a new connection has taken its place", inputs);

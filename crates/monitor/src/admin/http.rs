@@ -183,7 +183,7 @@ pub fn serve(
     tls: Option<&TlsPort>,
 ) {
     let places = Arc::new(Places::default());
-    let (no_connection, no_descriptor, no_thread) = (Seldom::new(), Seldom::new(), Seldom::new());
+    let (no_connection, no_thread) = (Seldom::new(), Seldom::new());
     loop {
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
@@ -197,17 +197,8 @@ pub fn serve(
             }
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let supply = DescriptorSupply::at(&stream);
-        if !supply.admits_operator_or_member() {
-            if let Some(more) = no_descriptor.allow() {
-                warn!(
-                    "HTTP: the connection from {peer} is closed, because only the descriptors for \
-                     files are left. Raise the limit of open files (LimitNOFILE, ulimit -n){more}"
-                );
-            }
-            continue;
-        }
-        let place = places.take(&stream, peer, supply.most_strangers(MOST_CONNECTIONS));
+        let most = DescriptorSupply::at(&stream).most_strangers(MOST_CONNECTIONS);
+        let place = places.take(&stream, peer, most);
         let connection = Arc::new(Connection {
             stream,
             peer,

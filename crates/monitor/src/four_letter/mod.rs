@@ -8,5 +8,5 @@ pub mod render;
 pub mod view;
 
 pub use oxkeeper_config::four_letter::{Command, Needs, Whitelist};
-pub use render::{Chunks, render};
+pub use render::{Chunks, may_be_long, render};
 pub use view::*;

@@ -15,6 +15,12 @@ use crate::metrics::{JavaDouble, PathRate, Value, report, report_own, report_pro
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
+/// Returns whether the answer grows with the connections, the sessions or the watches.
+pub fn may_be_long(command: Command) -> bool {
+    let needs = command.needs();
+    needs.connections || needs.sessions || needs.watches_by_path || needs.watches_by_session
+}
+
 /// Writes the answer to an allowed word into a `String`, or into [`Chunks`] if it may be long. The
 /// caller has carried out `srst`, `crst` and `stmk` already. [`Command::TelnetClose`] has no
 /// answer.

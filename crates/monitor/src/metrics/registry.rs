@@ -79,8 +79,8 @@ impl Shared {
         if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
             log::warn!(
                 "The metrics *_per_namespace leave out top-level znodes after the first {KEYS_MAX} \
-                 names, and those with more than {LONGEST_KEY_BYTES} bytes. Put such znodes below a \
-                 common parent"
+                 names, and those with more than {LONGEST_KEY_BYTES} bytes. Put such znodes below \
+                 a common parent"
             );
         }
     }

@@ -32,7 +32,7 @@ impl Views {
         SessionsView::Learner { local, global }
     }
 
-    /// Returns the sessions of a tracker by their deadlines; `None` if the core has no such tracker.
+    /// Returns the sessions of a tracker by their deadlines; `None` if the core lacks it.
     fn session_buckets(
         &self,
         tracker: impl Fn(&Core) -> Option<&SessionTracker>,

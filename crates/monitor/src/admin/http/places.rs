@@ -2,8 +2,8 @@
 //!
 //! A connection either works, in the handler, or waits: for its client to send or to read, or for
 //! its turn to work. Only so many work at once, and a new connection replaces one that waits. The
-//! one that goes is the furthest behind the minimum rate. An upload or download that keeps this rate
-//! therefore outlasts clients that stall or trickle, and so does a request that has just arrived.
+//! one that goes is the furthest behind the minimum rate. An upload or download that keeps this
+//! rate outlasts clients that stall or trickle, and so does a request that has just arrived.
 
 use super::LEAST_BYTES_PER_SECOND;
 use crate::seldom::Seldom;
@@ -118,7 +118,7 @@ impl Places {
         static REPLACED: Seldom = Seldom::new();
         let mut table = self.table();
         table.most = most;
-        let room = most.saturating_sub(table.count(State::Works)).max(LEAST_WAITING);
+        let room = most.saturating_sub(table.count(State::Works)).max(LEAST_WAITING.min(most));
         let too_many = (table.count(State::Waits) + 1).saturating_sub(room);
         let mut replaced = None;
         if too_many > 0 {
@@ -138,9 +138,9 @@ impl Places {
             && let Some(more) = REPLACED.allow()
         {
             warn!(
-                "HTTP: all {most} places of a port are taken, so the slowest connection, from \
-                 {slowest}, is closed. Let that client close its connections, or keep it from the \
-                 port{more}"
+                "HTTP: the places of a port are taken ({most} now), so the slowest connection, \
+                 from {slowest}, is closed. Let that client close its connections, or keep it from \
+                 the port{more}"
             );
         }
         Place { places: self.clone(), number }
