@@ -41,6 +41,9 @@ macro_rules! words {
 words! {
     /// The busiest paths: reads per second, writes per second, path. (Oxkeeper only.)
     Busy "busy" [busy_paths];
+    /// The heaviest clients with their processor time, bytes, watches and ephemerals, as JSON. It
+    /// names their identities only if a client without a login has ADMIN on `/`. (Oxkeeper only.)
+    Clts "clts" [connections];
     /// The active configuration.
     Conf "conf" [configuration, directory_sizes];
     /// Connections with their statistics.

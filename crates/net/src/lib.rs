@@ -12,7 +12,7 @@ mod read;
 mod stream;
 mod write;
 
-pub use descriptors::reserve_descriptors;
+pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_ipv4_only};
 pub use protected::{Opened, Protection};

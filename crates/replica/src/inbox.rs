@@ -163,6 +163,11 @@ impl FrontShared {
         self.change_watches()
     }
 
+    /// See [`Watches::count_paths_in`].
+    pub fn count_paths_in(&self, census: std::sync::Arc<oxkeeper_tree::watches::PathCensus>) {
+        self.change_watches().count_paths_in(census);
+    }
+
     /// Locks the watches, to change them.
     pub(crate) fn change_watches(&self) -> ChangingWatches<'_> {
         ChangingWatches {

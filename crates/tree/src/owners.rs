@@ -173,6 +173,11 @@ impl Owners {
         matches!(owner.kind, OwnerKind::Ephemeral(_)).then_some(owner)
     }
 
+    /// Returns the owners from this `ephemeralOwner` on.
+    pub fn iter_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
+        self.by_raw.range(raw..).map(|(_, owner)| self.get(*owner))
+    }
+
     /// Returns all owners by their `ephemeralOwner`.
     pub fn iter(&self) -> impl Iterator<Item = &Owner> {
         self.by_raw.values().map(|owner| self.get(*owner))

@@ -221,6 +221,11 @@ impl Tree {
         self.quotas.roots.iter().filter_map(|root| self.quota(root))
     }
 
+    /// Returns the roots of the quotas from this one on, in ascending order.
+    pub fn quota_roots_from(&self, first: &str) -> impl Iterator<Item = &str> {
+        self.quotas.roots.range(first.to_owned()..).map(String::as_str)
+    }
+
     /// Updates the quotas after the creation of a node, which may belong to one.
     pub(crate) fn quota_created(&mut self, parent_path: &str, name: &str) {
         let Some(root) = parent_path.strip_prefix(QUOTAS) else { return };

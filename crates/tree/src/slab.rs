@@ -37,11 +37,6 @@ impl<T> Slab<T> {
         number
     }
 
-    /// Returns all items in the order of their numbers.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.segments.iter().flatten()
-    }
-
     #[inline]
     pub fn get(&self, number: u32) -> &T {
         &self.segments[(number >> SHIFT) as usize][number as usize & (SEGMENT - 1)]

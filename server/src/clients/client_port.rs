@@ -3,6 +3,7 @@
 
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::earlier;
+use crate::clients::reserve::{Arrival, Reserve};
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
@@ -30,6 +31,7 @@ pub struct ClientPort {
     /// When connections may be waiting.
     accept_at_ms: Option<u64>,
     pending_move: Option<Move>,
+    reserve: Reserve,
 }
 
 /// What an attempt to accept has found.
@@ -64,7 +66,14 @@ impl ClientPort {
         let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
         let limits =
             ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize));
-        Self { listener, limits, handshake_limits: None, accept_at_ms: None, pending_move: None }
+        Self {
+            listener,
+            limits,
+            handshake_limits: None,
+            accept_at_ms: None,
+            pending_move: None,
+            reserve: Reserve::default(),
+        }
     }
 
     /// Creates a port for TLS. The limits of the configuration count there once a handshake is
@@ -104,9 +113,17 @@ impl ClientPort {
     /// Accepts the next connection if the limits allow it.
     pub fn accept(&mut self, services: &Services, recorder: &Recorder, now_ms: u64) -> Next {
         let Some(listener) = &self.listener else { return Next::Nothing };
-        let (stream, peer) = match listener.accept() {
-            Ok(Some(accepted)) => accepted,
-            Ok(None) => return Next::Nothing,
+        let takes_words = self.handshake_limits.is_none();
+        let (stream, peer) = match self.reserve.accept(listener, takes_words, now_ms) {
+            Ok(Arrival::Connection(stream, peer)) => (stream, peer),
+            Ok(Arrival::Refused) => {
+                recorder.add(Counter::ConnectionRejected, 1);
+                return Next::Refused;
+            }
+            Ok(Arrival::Nothing) => {
+                self.accept_at_ms = self.reserve.next_look_ms(now_ms);
+                return Next::Nothing;
+            }
             Err(error) => {
                 warn!("Error accepting new connection: {error}");
                 self.accept_at_ms = Some(now_ms + ACCEPT_PAUSE_MS);

@@ -9,4 +9,5 @@ pub mod deadlines;
 pub mod handshakes;
 pub mod logins;
 pub mod reactor;
+mod reserve;
 pub mod tasks;

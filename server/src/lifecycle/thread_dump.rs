@@ -36,6 +36,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("SessionTracker", "expires sessions, reaps containers and TTL nodes"),
     ("Resources", "looks at free disk space, descriptors and memory"),
     ("CommandThread", "answers four-letter words"),
+    ("ReportThread", "answers four-letter words with long answers"),
     ("QuorumPeer", "talks to the other members"),
     ("Heartbeats", "sends and answers signs of life, and carries votes"),
     ("LearnerHandler", "brings a learner up to date"),

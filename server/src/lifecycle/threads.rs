@@ -56,7 +56,10 @@ pub fn open_reactors(
         let poll = Poll::new()?;
         Ok((ReactorHandle::new(index, &poll, services, options.clone(), &in_flight)?, poll))
     };
-    (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))
+    let (reactors, polls): (Vec<_>, _) =
+        (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))?;
+    crate::operator::count_paths_together(&reactors);
+    Ok((reactors, polls))
 }
 
 /// Starts the threads that write snapshots, record milestones and move memory into huge pages.
