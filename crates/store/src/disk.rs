@@ -129,6 +129,20 @@ pub trait DiskFile: Send + Sync {
     }
 }
 
+/// Reads a file from front to back.
+pub(crate) struct FileReader {
+    pub file: FileRef,
+    pub offset: u64,
+}
+
+impl io::Read for FileReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let n = self.file.read_at(buffer, self.offset)?;
+        self.offset += n as u64;
+        Ok(n)
+    }
+}
+
 /// The longest file that [`Disk::read`] reads.
 pub const LONGEST_SMALL_FILE_BYTES: u64 = 16 << 20;
 /// The step in which the data of a padded file are searched.

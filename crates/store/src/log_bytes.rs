@@ -2,6 +2,7 @@
 //! than the memory. [`crate::log_format`] knows what they mean.
 
 use crate::disk::{DiskRef, FileRef, OpenMode, end_of_data, read_full};
+use crate::log_ahead::LogAhead;
 use crate::log_format::FILE_HEADER;
 use crate::names;
 use oxkeeper_proto::zxid::Zxid;
@@ -97,19 +98,23 @@ impl LogFile {
         Self::new(disk.open(&directory.join(name), OpenMode::Read)?, name)
     }
 
+    /// Opens the log that begins with `zxid` under any name, such as that of one set aside.
+    pub fn open_as(disk: &DiskRef, directory: &Path, name: &str, zxid: Zxid) -> io::Result<Self> {
+        Self::named(disk.open(&directory.join(name), OpenMode::Read)?, name, zxid)
+    }
+
     pub(crate) fn new(file: FileRef, name: &str) -> io::Result<Self> {
+        Self::named(file, name, names::log_zxid(name).expect("the name of a log"))
+    }
+
+    fn named(file: FileRef, name: &str, zxid: Zxid) -> io::Result<Self> {
         let length = end_of_data(&*file)? as usize;
-        Ok(Self {
-            name: name.to_owned(),
-            zxid: names::log_zxid(name).expect("the name of a log"),
-            file,
-            length,
-            begin: FILE_HEADER.len(),
-        })
+        Ok(Self { name: name.to_owned(), zxid, file, length, begin: FILE_HEADER.len() })
     }
 
     /// Starts at this offset, at which a record is known to begin.
-    pub(crate) fn from(self, offset: Option<u64>) -> Self {
+    #[must_use]
+    pub fn from(self, offset: Option<u64>) -> Self {
         Self { begin: offset.map_or(self.begin, |offset| offset as usize), ..self }
     }
 
@@ -121,6 +126,12 @@ impl LogFile {
     /// Returns its bytes.
     pub fn bytes(&self) -> LogWindow {
         LogWindow::new(self.file.clone(), self.length, self.begin)
+    }
+
+    /// Returns its bytes for one pass from its first record on. A thread reads a long log ahead,
+    /// with up to 3 MiB.
+    pub fn bytes_ahead(&self) -> LogAhead {
+        LogAhead::new(self.file.clone(), self.bytes())
     }
 }
 

@@ -154,6 +154,18 @@ pub fn scan_bytes(
     bytes: &mut impl LogBytes,
     mut visit: impl FnMut(&Record<'_>),
 ) -> io::Result<Scan> {
+    let scan = scan_while(bytes, |record| {
+        visit(record);
+        true
+    })?;
+    Ok(scan.expect("nothing has ended the scan"))
+}
+
+/// As [`scan_bytes`], until `visit` returns false. The result is `None` then.
+pub fn scan_while(
+    bytes: &mut impl LogBytes,
+    mut visit: impl FnMut(&Record<'_>) -> bool,
+) -> io::Result<Option<Scan>> {
     let data_end = data_end(bytes)?;
     let mut scan = Scan {
         has_header: false,
@@ -165,27 +177,29 @@ pub fn scan_bytes(
     };
     if bytes.length() < FILE_HEADER.len() || data_end < 4 || bytes.get(0..4)? != &FILE_HEADER[..4] {
         scan.end = judge_header(bytes, data_end)?;
-        return Ok(scan);
+        return Ok(Some(scan));
     }
     scan.has_header = true;
     scan.good_end = bytes.begin();
     loop {
         let offset = scan.good_end;
         if offset >= data_end {
-            return Ok(scan);
+            return Ok(Some(scan));
         }
         let problem = match record_at(bytes, offset)? {
             Ok(record) => {
                 scan.first.get_or_insert(record.zxid);
                 scan.last = Some(record.zxid);
                 scan.good_end = record.end();
-                visit(&record);
-                continue;
+                if visit(&record) {
+                    continue;
+                }
+                return Ok(None);
             }
             Err(problem) => problem,
         };
         scan.end = judge(bytes, offset, data_end, problem)?;
-        return Ok(scan);
+        return Ok(Some(scan));
     }
 }
 

@@ -19,6 +19,10 @@ pub const CLEAN: &str = "oxkeeper.clean";
 pub const EPOCHS: &str = "oxkeeper.epochs";
 /// The record of the log directory that belongs here ([`crate::log_directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
+/// The newest notes on sessions, beside the logs ([`crate::session_notes`]).
+pub const SESSIONS: &str = "oxkeeper.sessions";
+/// The notes before those.
+pub const OLDER_SESSIONS: &str = "oxkeeper.sessions.old";
 /// The torn tail that the last start has cut off.
 pub const TORN: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.

@@ -5,7 +5,7 @@ use super::{
     read_tail,
 };
 use crate::chunk::Chunk;
-use crate::disk::{DiskRef, FileRef, OpenMode};
+use crate::disk::{DiskRef, FileReader, OpenMode};
 use crate::names::Compression;
 use simd_adler32::Adler32;
 use std::io::{self, BufRead, Read};
@@ -283,20 +283,6 @@ fn read_ahead(mut bytes: Box<dyn Read + Send>) -> io::Result<Feed> {
         }
     })?;
     Ok(Feed::Ahead { full, empty })
-}
-
-/// Reads a file from front to back.
-struct FileReader {
-    file: FileRef,
-    offset: u64,
-}
-
-impl Read for FileReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let n = self.file.read_at(buffer, self.offset)?;
-        self.offset += n as u64;
-        Ok(n)
-    }
 }
 
 struct SnappyReader<R> {

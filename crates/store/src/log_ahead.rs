@@ -1,0 +1,181 @@
+//! The bytes of a long log for one pass from front to back: a thread reads them ahead while the
+//! caller checks and decodes the records.
+
+use crate::chunk::Chunk;
+use crate::disk::{FileReader, FileRef};
+use crate::log_bytes::{LogBytes, LogWindow};
+use std::io;
+use std::ops::Range;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+const CHUNK_BYTES: usize = 512 << 10;
+/// The number of chunks that wait for the caller.
+const CHUNKS_AHEAD: usize = 3;
+/// The length below which a thread costs more than it saves.
+const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
+/// The longest range that is put together from chunks. A longer one may come from a damaged length,
+/// and is left to the window, which checks the sum before it holds the record.
+const LONGEST_JOINED_BYTES: usize = 4 << 20;
+
+/// See [`LogFile::bytes_ahead`](crate::log_bytes::LogFile::bytes_ahead). A range that does not
+/// continue the pass is read through the window.
+pub struct LogAhead {
+    window: LogWindow,
+    /// Full chunks from the thread, and the way back for used ones. The thread ends when these are
+    /// dropped.
+    feed: Option<(Receiver<io::Result<Chunk>>, SyncSender<Chunk>)>,
+    chunk: Chunk,
+    /// The offset of the chunk.
+    chunk_start: usize,
+    /// The last range that reached beyond a chunk.
+    joined: Vec<u8>,
+    /// Its offset.
+    joined_start: usize,
+}
+
+impl LogAhead {
+    pub(crate) fn new(file: FileRef, window: LogWindow) -> Self {
+        let is_long = window.length() >= READ_AHEAD_FROM_BYTES;
+        // Without a thread the window does all the work.
+        let feed = is_long.then(|| start(file, window.length()).ok()).flatten();
+        let (chunk, joined) = (Chunk::default(), Vec::new());
+        Self { window, feed, chunk, chunk_start: 0, joined, joined_start: 0 }
+    }
+
+    fn chunk_end(&self) -> usize {
+        self.chunk_start + self.chunk.len()
+    }
+
+    /// Puts a range into `joined`. Returns false if it does not continue the pass.
+    fn join(&mut self, range: &Range<usize>) -> io::Result<bool> {
+        if self.feed.is_none() || range.len() > LONGEST_JOINED_BYTES {
+            return Ok(false);
+        }
+        let in_chunk = self.chunk_start..=self.chunk_end();
+        let joined = self.joined_start..self.joined_start + self.joined.len();
+        if in_chunk.contains(&range.start) {
+            self.joined.clear();
+            self.joined_start = range.start;
+        } else if !joined.contains(&range.start) || !in_chunk.contains(&joined.end) {
+            return Ok(false);
+        }
+        loop {
+            let at = self.joined_start + self.joined.len();
+            if at >= range.end {
+                return Ok(true);
+            }
+            if at == self.chunk_end() && !self.next_chunk()? {
+                return Ok(false);
+            }
+            let end = range.end.min(self.chunk_end());
+            self.joined
+                .extend_from_slice(&self.chunk[at - self.chunk_start..end - self.chunk_start]);
+        }
+    }
+
+    /// Returns false if the file has become shorter since it was opened.
+    fn next_chunk(&mut self) -> io::Result<bool> {
+        let Some((full, used)) = &self.feed else { return Ok(false) };
+        let Ok(next) = full.recv() else { return Ok(false) };
+        let old = std::mem::replace(&mut self.chunk, next?);
+        self.chunk_start += old.len();
+        let _ = used.try_send(old);
+        Ok(true)
+    }
+}
+
+fn start(
+    file: FileRef,
+    length: usize,
+) -> io::Result<(Receiver<io::Result<Chunk>>, SyncSender<Chunk>)> {
+    let (filled, full) = sync_channel(CHUNKS_AHEAD);
+    let (used, empty) = sync_channel::<Chunk>(CHUNKS_AHEAD + 2);
+    std::thread::Builder::new().name("log-read".to_owned()).spawn(move || {
+        let mut source = FileReader { file, offset: 0 };
+        for _ in 0..length.div_ceil(CHUNK_BYTES) {
+            let mut chunk = empty.try_recv().unwrap_or_default();
+            let read = chunk.fill(&mut source, CHUNK_BYTES);
+            let is_last = chunk.len() < CHUNK_BYTES;
+            if filled.send(read.map(|()| chunk)).is_err() || is_last {
+                return;
+            }
+        }
+    })?;
+    Ok((full, used))
+}
+
+impl LogBytes for LogAhead {
+    fn length(&self) -> usize {
+        self.window.length()
+    }
+
+    fn begin(&self) -> usize {
+        self.window.begin()
+    }
+
+    #[inline]
+    fn get(&mut self, range: Range<usize>) -> io::Result<&[u8]> {
+        if range.start >= self.chunk_start && range.end <= self.chunk_end() {
+            Ok(&self.chunk[range.start - self.chunk_start..range.end - self.chunk_start])
+        } else if self.join(&range)? {
+            Ok(&self.joined[range.start - self.joined_start..range.end - self.joined_start])
+        } else {
+            self.window.get(range)
+        }
+    }
+
+    fn pass(
+        &mut self,
+        range: Range<usize>,
+        visit: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> io::Result<()> {
+        if range.len() > LONGEST_JOINED_BYTES || !self.join(&range)? {
+            return self.window.pass(range, visit);
+        }
+        visit(&self.joined[range.start - self.joined_start..range.end - self.joined_start]);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{DiskRef, OpenMode};
+    use crate::log_bytes::LogFile;
+    use crate::log_format::{FILE_HEADER, LogEnd, TXN_HEADER_BYTES, scan_bytes, write_record};
+    use crate::sim_disk::SimDisk;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    /// Records end at, before and behind the ends of chunks, and one is too long to be joined.
+    #[test]
+    fn a_log_is_the_same_as_through_the_window() {
+        let mut bytes = FILE_HEADER.to_vec();
+        let first = CHUNK_BYTES - FILE_HEADER.len() - 13;
+        let lengths = [first, CHUNK_BYTES - 18, 40, 700_000, 300_000, 1 << 20, 5 << 20, 50, 9000];
+        for (number, length) in lengths.into_iter().enumerate() {
+            let mut payload = vec![number as u8 + 1; length.max(TXN_HEADER_BYTES)];
+            payload[length - 1] = 0xee;
+            write_record(&mut bytes, &payload);
+        }
+        for damaged in [None, Some(1_500_000)] {
+            let mut bytes = bytes.clone();
+            damaged.into_iter().for_each(|at| bytes[at] ^= 1);
+            let disk = SimDisk::new();
+            disk.put(Path::new("/d/log.1"), &bytes);
+            let disk: DiskRef = Arc::new(disk);
+            let file = LogFile::open(&disk, Path::new("/d"), "log.1").unwrap();
+            let (mut ahead, mut windowed) = (Vec::new(), Vec::new());
+            let scan = scan_bytes(&mut file.bytes_ahead(), |record| ahead.push(record.end()));
+            let expected = scan_bytes(&mut file.bytes(), |record| windowed.push(record.end()));
+            assert_eq!((scan.unwrap(), &ahead), (expected.unwrap(), &windowed));
+            assert_eq!(ahead.len(), if damaged.is_some() { 3 } else { lengths.len() });
+
+            // A leader truncates the log after it was opened.
+            let writable = disk.open(Path::new("/d/log.1"), OpenMode::ReadWrite).unwrap();
+            writable.set_size(ahead[2] as u64).unwrap();
+            let scan = scan_bytes(&mut file.bytes_ahead(), |_| {}).unwrap();
+            assert_eq!((scan.good_end, scan.end), (ahead[2], LogEnd::Clean));
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! What the transaction log does not say of a session: the addresses and identities of its
+//! connections, and who has ended it.
+//!
+//! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
+//! [`names::OLDER_SESSIONS`]. A server never depends on them, so they are not fsynced, and one that
+//! cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it, [`Book`]
+//! reads it, and [`mirror`] copies it into a backup.
+//!
+//! ```text
+//! oxkeeper.sessions 1 <a number that no other file has>
+//! <Adler-32 of the rest> <session> <milliseconds since 1970> <fact> <its words>
+//! ```
+//! A line with a wrong checksum or an unknown fact is skipped. In words, `%`, blanks and control
+//! characters are escaped as in URLs.
+//!
+//! [`names::SESSIONS`]: crate::names::SESSIONS
+//! [`names::OLDER_SESSIONS`]: crate::names::OLDER_SESSIONS
+
+mod book;
+mod writer;
+
+pub use book::Book;
+pub use writer::{FILE_BYTES, Queue, Writer, mirror};
+
+use oxkeeper_proto::SessionId;
+use std::io::Write as _;
+use std::net::SocketAddr;
+
+/// Words are cut to this length, and a note has at most so many identities. Clients choose both.
+const LONGEST_WORD_BYTES: usize = 256;
+const MOST_IDENTITIES: usize = 8;
+/// The length of the checksum with its blank, and of the session behind it.
+const SUM_BYTES: usize = 9;
+const SESSION_BYTES: usize = 16;
+
+/// Something that has happened to a session on one server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// The session.
+    pub session: SessionId,
+    /// Milliseconds since 1970, by the clock of that server.
+    pub time_ms: i64,
+    /// What has happened.
+    pub fact: Fact,
+}
+
+/// See [`Note::fact`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fact {
+    /// A connection has opened or resumed the session.
+    Connected(Client),
+    /// The connection has proved a further identity. All of them are listed.
+    Identified(Client),
+    /// The client has asked to close the session.
+    Closed,
+    /// The connection has ended without that.
+    Disconnected(SocketAddr),
+    /// An operator has ended the session.
+    Ended {
+        /// Who that was; may be empty.
+        by: String,
+    },
+}
+
+/// The other end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Client {
+    /// Its address.
+    pub address: SocketAddr,
+    /// Scheme and user, as in `digest:alice`. Never a hash.
+    pub identities: Vec<String>,
+}
+
+impl Note {
+    /// Appends the note as a line.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        let Self { session, time_ms, fact } = self;
+        // Writing to a vector cannot fail.
+        let _ = write!(out, "00000000 {:016x} {time_ms} ", session.0);
+        let _ = match fact {
+            Fact::Connected(client) => write!(out, "connected {}", client.address),
+            Fact::Identified(client) => write!(out, "identified {}", client.address),
+            Fact::Closed => write!(out, "closed"),
+            Fact::Disconnected(address) => write!(out, "disconnected {address}"),
+            Fact::Ended { .. } => write!(out, "ended"),
+        };
+        match fact {
+            Fact::Connected(client) | Fact::Identified(client) => {
+                client.identities.iter().take(MOST_IDENTITIES).for_each(|id| push_word(out, id));
+            }
+            Fact::Ended { by } => push_word(out, by),
+            Fact::Closed | Fact::Disconnected(_) => {}
+        }
+        let sum = simd_adler32::adler32(&&out[start + SUM_BYTES..]);
+        let _ = write!(&mut out[start..], "{sum:08x}");
+        out.push(b'\n');
+    }
+
+    /// Reads a line without its end; `None` if it is damaged, or of a later version.
+    pub fn decode(line: &[u8]) -> Option<Self> {
+        let (sum, rest) = std::str::from_utf8(line).ok()?.split_once(' ')?;
+        if u32::from_str_radix(sum, 16).ok()? != simd_adler32::adler32(&rest.as_bytes()) {
+            return None;
+        }
+        let mut words = rest.split(' ').skip(1);
+        let time_ms = words.next()?.parse().ok()?;
+        let fact = match words.next()? {
+            name @ ("connected" | "identified") => {
+                let address = words.next()?.parse().ok()?;
+                let identities = words.take(MOST_IDENTITIES).map(word).collect::<Option<_>>()?;
+                let client = Client { address, identities };
+                if name == "connected" { Fact::Connected(client) } else { Fact::Identified(client) }
+            }
+            "closed" => Fact::Closed,
+            "disconnected" => Fact::Disconnected(words.next()?.parse().ok()?),
+            "ended" => Fact::Ended { by: word(words.next()?)? },
+            _ => return None,
+        };
+        Some(Self { session: session_of(line)?, time_ms, fact })
+    }
+}
+
+/// Returns the session of a line without checking the line.
+fn session_of(line: &[u8]) -> Option<SessionId> {
+    let digits = std::str::from_utf8(line.get(SUM_BYTES..SUM_BYTES + SESSION_BYTES)?).ok()?;
+    u64::from_str_radix(digits, 16).ok().map(|id| SessionId(id as i64))
+}
+
+/// Returns the complete lines of a file with their offsets.
+fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let mut start = 0;
+    memchr::memchr_iter(b'\n', bytes).map(move |end| {
+        let line = (start, &bytes[start..end]);
+        start = end + 1;
+        line
+    })
+}
+
+fn push_word(out: &mut Vec<u8>, text: &str) {
+    out.push(b' ');
+    let end = (0..=LONGEST_WORD_BYTES).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    for byte in text[..end].bytes() {
+        if byte <= b' ' || matches!(byte, b'%' | 0x7f) {
+            let _ = write!(out, "%{byte:02x}");
+        } else {
+            out.push(byte);
+        }
+    }
+}
+
+fn word(escaped: &str) -> Option<String> {
+    let mut parts = escaped.split('%');
+    let mut text = parts.next()?.to_owned();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        text.push(u8::from_str_radix(digits, 16).ok().filter(u8::is_ascii)?.into());
+        text.push_str(rest);
+    }
+    (text.len() <= LONGEST_WORD_BYTES).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(identities: &[&str]) -> Client {
+        let identities = identities.iter().map(|&identity| identity.to_owned()).collect();
+        Client { address: "[fe80::1%2]:40000".parse().unwrap(), identities }
+    }
+
+    fn line(fact: Fact) -> (Note, Vec<u8>) {
+        let note = Note { session: SessionId(-2), time_ms: 1_795_405_532_000, fact };
+        let mut line = Vec::new();
+        note.encode(&mut line);
+        assert_eq!(line.pop(), Some(b'\n'));
+        (note, line)
+    }
+
+    #[test]
+    fn no_name_breaks_its_line_and_no_changed_byte_passes() {
+        for fact in [
+            Fact::Connected(client(&[])),
+            Fact::Identified(client(&["x509:CN=a b,O=ü", "digest:\n00 %41\t\u{1b}[2J", "super:"])),
+            Fact::Closed,
+            Fact::Disconnected(client(&[]).address),
+            Fact::Ended { by: String::new() },
+            Fact::Ended { by: "digest:root from 10.0.0.7".to_owned() },
+        ] {
+            let (note, line) = line(fact);
+            assert!(line.iter().all(|byte| *byte >= b' '));
+            assert_eq!(Note::decode(&line), Some(note));
+            for at in 0..line.len() {
+                let mut changed = line.clone();
+                changed[at] ^= 1;
+                assert_eq!((Note::decode(&changed), Note::decode(&line[..at])), (None, None));
+            }
+        }
+    }
+
+    #[test]
+    fn long_and_many_identities_are_cut() {
+        let long = format!("a{}", "ü".repeat(5000));
+        let (_, line) = line(Fact::Identified(client(&[long.as_str(); 100])));
+        let expected = Fact::Identified(client(&[&long[..255]; MOST_IDENTITIES]));
+        assert_eq!(Note::decode(&line).map(|note| note.fact), Some(expected));
+    }
+
+    /// Later versions must read these bytes.
+    #[test]
+    fn the_first_format_is_read() {
+        let line =
+            b"232410fb 0100001234560000 1795405532000 identified 10.0.0.7:51000 digest:a%20b";
+        let address = "10.0.0.7:51000".parse().unwrap();
+        let fact = Fact::Identified(Client { address, identities: vec!["digest:a b".to_owned()] });
+        let session = SessionId(0x0100_0012_3456_0000);
+        assert_eq!(Note::decode(line), Some(Note { session, time_ms: 1_795_405_532_000, fact }));
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds the notes of a session in the files of one or more servers.
+
+use super::{Note, lines, session_of};
+use crate::disk::DiskRef;
+use crate::names;
+use oxkeeper_proto::SessionId;
+use std::io;
+use std::path::Path;
+
+/// The most notes of one session that are returned. The newest ones count.
+const MOST_NOTES: usize = 10_000;
+
+/// Files of notes in memory. A line is decoded only when its session is asked for.
+#[derive(Debug, Default)]
+pub struct Book {
+    files: Vec<Vec<u8>>,
+    /// Session, file and offset of each line, sorted.
+    index: Vec<(SessionId, u32, u32)>,
+}
+
+impl Book {
+    /// Adds the files of a `version-2` directory, if it has any.
+    ///
+    /// # Errors
+    /// When one of them cannot be read.
+    pub fn add_directory(&mut self, disk: &DiskRef, directory: &Path) -> io::Result<()> {
+        // The server may rename the newer file to the older one meanwhile. In this order that file
+        // is read twice, and in the other one not at all.
+        let [newer, older] = [names::SESSIONS, names::OLDER_SESSIONS].map(|name| {
+            match disk.read(&directory.join(name)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+                read => read,
+            }
+        });
+        self.add(older?);
+        self.add(newer?);
+        Ok(())
+    }
+
+    /// Adds the bytes of a file.
+    pub fn add(&mut self, bytes: Vec<u8>) {
+        let file = self.files.len() as u32;
+        let entry = |(at, line)| Some((session_of(line)?, file, u32::try_from(at).ok()?));
+        self.index.extend(lines(&bytes).filter_map(entry));
+        self.index.sort_unstable();
+        self.files.push(bytes);
+    }
+
+    /// Returns the notes of a session, oldest first.
+    pub fn notes(&self, session: SessionId) -> Vec<Note> {
+        let from = self.index.partition_point(|entry| entry.0 < session);
+        let to = self.index.partition_point(|entry| entry.0 <= session);
+        let decode = |&(_, file, at): &(SessionId, u32, u32)| {
+            let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
+            Note::decode(line)
+        };
+        let entries = &self.index[from.max(to.saturating_sub(MOST_NOTES))..to];
+        let mut notes: Vec<Note> = Vec::new();
+        let mut found: Vec<Note> = entries.iter().filter_map(decode).collect();
+        found.sort_by_key(|note| note.time_ms);
+        for note in found {
+            // A file may have been added twice.
+            let mut same_time =
+                notes.iter().rev().take_while(|known| known.time_ms == note.time_ms);
+            if !same_time.any(|known| *known == note) {
+                notes.push(note);
+            }
+        }
+        notes
+    }
+}

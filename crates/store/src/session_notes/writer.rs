@@ -1,0 +1,278 @@
+//! Brings notes from the threads that serve clients into the two files, and from there into a
+//! backup.
+
+use super::{Fact, Note, lines, session_of};
+use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
+use crate::names::{OLDER_SESSIONS, SESSIONS};
+use oxkeeper_proto::SessionId;
+use oxkeeper_proto::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The length at which a file is full. There are two.
+pub const FILE_BYTES: u64 = 8 << 20;
+/// Notes are dropped while this many bytes wait for the disk.
+const QUEUE_BYTES: usize = 1 << 20;
+const TITLE: &str = "oxkeeper.sessions 1";
+/// The first line is never longer.
+const TITLE_BYTES: usize = 64;
+
+/// Encoded notes that wait for the [`Writer`].
+#[derive(Debug, Default)]
+pub struct Queue {
+    waiting: Mutex<Waiting>,
+    filled: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    lines: Vec<u8>,
+    /// The writer's thread sleeps in [`Queue::take`].
+    is_awaited: bool,
+    is_closed: bool,
+}
+
+impl Queue {
+    /// Adds a note, or drops it if the disk is far behind. Never waits for the disk.
+    pub fn push(&self, note: &Note) {
+        let mut waiting = self.lock();
+        if waiting.lines.len() < QUEUE_BYTES {
+            note.encode(&mut waiting.lines);
+        }
+        if std::mem::take(&mut waiting.is_awaited) {
+            drop(waiting);
+            self.filled.notify_one();
+        }
+    }
+
+    /// Waits for lines and takes them. `None` once the queue is closed and empty.
+    pub fn take(&self) -> Option<Vec<u8>> {
+        let mut waiting = self.lock();
+        while waiting.lines.is_empty() && !waiting.is_closed {
+            waiting.is_awaited = true;
+            waiting = self.filled.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+        }
+        Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
+    }
+
+    /// Ends [`Queue::take`].
+    pub fn close(&self) {
+        self.lock().is_closed = true;
+        self.filled.notify_one();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Appends to the newer file of a directory, and makes it the older one when it is full.
+pub struct Writer {
+    disk: DiskRef,
+    directory: PathBuf,
+    file_bytes: u64,
+    /// The newer file and its length. `None` before the first note, and after an error.
+    open: Option<(FileRef, u64)>,
+}
+
+impl Writer {
+    /// Touches no file. A server passes [`FILE_BYTES`].
+    pub fn new(disk: &DiskRef, directory: &Path, file_bytes: u64) -> Self {
+        Self { disk: disk.clone(), directory: directory.to_owned(), file_bytes, open: None }
+    }
+
+    /// Appends lines from the [`Queue`]. `is_open` tells whether a session still exists.
+    ///
+    /// # Errors
+    /// When the disk fails. The lines are lost, and the next call tries again.
+    pub fn append(&mut self, lines: &[u8], is_open: impl Fn(SessionId) -> bool) -> io::Result<()> {
+        let (mut file, mut length) = match self.open.take() {
+            Some(open) => open,
+            None => self.open_newer()?,
+        };
+        if length + lines.len() as u64 > self.file_bytes {
+            let kept = self.still_needed(is_open);
+            self.disk
+                .rename(&self.directory.join(SESSIONS), &self.directory.join(OLDER_SESSIONS))?;
+            (file, length) = self.open_newer()?;
+            file.write_all_at(&kept, length)?;
+            length += kept.len() as u64;
+        }
+        file.write_all_at(lines, length)?;
+        self.open = Some((file, length + lines.len() as u64));
+        Ok(())
+    }
+
+    fn open_newer(&self) -> io::Result<(FileRef, u64)> {
+        let path = self.directory.join(SESSIONS);
+        let file = match self.disk.open(&path, OpenMode::ReadWrite) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.disk.open(&path, OpenMode::Create)?
+            }
+            opened => opened?,
+        };
+        let length = file.size()?;
+        let mut last = [0];
+        let first = if length == 0 {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            format!("{TITLE} {:x}\n", now.as_nanos())
+        } else if read_full(&*file, &mut last, length - 1)? == 1 && last == *b"\n" {
+            String::new()
+        } else {
+            // A crash or a full disk has cut the last line, which must not spoil the next one.
+            "\n".to_owned()
+        };
+        file.write_all_at(first.as_bytes(), length)?;
+        Ok((file, length + first.len() as u64))
+    }
+
+    /// Returns the lines of the older file that must outlive it, up to half a file.
+    ///
+    /// A service may keep its session for months, while short ones fill both files in a day. Its
+    /// connections are therefore carried on while it is open, and for as long as the newer file has
+    /// its end. Ends themselves are not carried on, so that a session is forgotten at last.
+    fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
+        let read = |name| self.disk.read(&self.directory.join(name)).unwrap_or_default();
+        let is_connection =
+            |note: &Note| matches!(note.fact, Fact::Connected(_) | Fact::Identified(_));
+        let ended: HashSet<SessionId> = lines(&read(SESSIONS))
+            .filter_map(|(_, line)| Note::decode(line).filter(|note| !is_connection(note)))
+            .map(|note| note.session)
+            .collect();
+        let mut kept = Vec::new();
+        for (_, line) in lines(&read(OLDER_SESSIONS)) {
+            if session_of(line).is_some_and(|id| ended.contains(&id) || is_open(id))
+                && Note::decode(line).is_some_and(|note| is_connection(&note))
+                && ((kept.len() + line.len()) as u64) < self.file_bytes / 2
+            {
+                kept.extend_from_slice(line);
+                kept.push(b'\n');
+            }
+        }
+        kept
+    }
+}
+
+/// Copies what is new in the notes of one `version-2` directory to another one, which then has the
+/// two newest files that it has seen. A file is recognised by its first line, under either name.
+///
+/// # Errors
+/// When a file cannot be read or written. The next call goes on.
+pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
+    let open = |path: PathBuf, mode| -> io::Result<Option<(Vec<u8>, FileRef)>> {
+        let file = match disk.open(&path, mode) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let mut first = [0; TITLE_BYTES];
+        let count = read_full(&*file, &mut first, 0)?;
+        Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
+    };
+    // As in `Book::add_directory`, the newer one is opened first so that a rename hides none.
+    let newer = open(from.join(SESSIONS), OpenMode::Read)?;
+    let older = open(from.join(OLDER_SESSIONS), OpenMode::Read)?;
+    for (title, source) in older.into_iter().chain(newer) {
+        let newer = open(to.join(SESSIONS), OpenMode::ReadWrite)?;
+        let older = open(to.join(OLDER_SESSIONS), OpenMode::ReadWrite)?;
+        let has_newer = newer.is_some();
+        let target = match newer.into_iter().chain(older).find(|(known, _)| *known == title) {
+            Some((_, target)) => target,
+            None => {
+                if has_newer {
+                    disk.rename(&to.join(SESSIONS), &to.join(OLDER_SESSIONS))?;
+                }
+                disk.open(&to.join(SESSIONS), OpenMode::Create)?
+            }
+        };
+        let (mut at, end) = (target.size()?, source.size()?);
+        while at < end {
+            let mut piece = vec![0; (end - at).min(QUEUE_BYTES as u64) as usize];
+            let count = read_full(&*source, &mut piece, at)?;
+            target.write_all_at(&piece[..count], at)?;
+            at += piece.len() as u64;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RealDisk;
+    use crate::session_notes::{Book, Client};
+
+    const SMALL_FILE_BYTES: u64 = 2000;
+
+    fn connected(session: i64) -> Note {
+        let client = Client { address: ([10, 0, 0, 7], 1).into(), identities: Vec::new() };
+        Note { session: SessionId(session), time_ms: session, fact: Fact::Connected(client) }
+    }
+
+    fn closed(session: i64) -> Note {
+        Note { session: SessionId(session), time_ms: 1 << 40, fact: Fact::Closed }
+    }
+
+    fn append(writer: &mut Writer, note: &Note, open: &[i64]) {
+        let mut line = Vec::new();
+        note.encode(&mut line);
+        writer.append(&line, |session| open.contains(&session.0)).unwrap();
+    }
+
+    fn notes(directory: &Path, session: i64) -> Vec<Note> {
+        let mut book = Book::default();
+        book.add_directory(&RealDisk::shared(), directory).unwrap();
+        book.notes(SessionId(session))
+    }
+
+    #[test]
+    fn the_files_are_bounded_and_keep_a_long_session_until_after_its_end() {
+        let (disk, scratch) = (RealDisk::shared(), tempfile::tempdir().unwrap());
+        let (directory, backup) = (scratch.path().join("logs"), scratch.path().join("backup"));
+        [&directory, &backup].map(|path| std::fs::create_dir(path).unwrap());
+        let mut writer = Writer::new(&disk, &directory, SMALL_FILE_BYTES);
+        append(&mut writer, &connected(1), &[1]);
+        for session in 2..400 {
+            let open: &[i64] = if session <= 200 { &[1] } else { &[] };
+            append(&mut writer, &connected(session), open);
+            append(&mut writer, &closed(if session == 200 { 1 } else { session }), open);
+            let files = disk.list(&directory).unwrap();
+            assert!(files.len() <= 2 && files.iter().all(|file| file.size <= SMALL_FILE_BYTES));
+            let long = notes(&directory, 1);
+            assert!(long.first() == Some(&connected(1)) || (session > 200 && long.is_empty()));
+            // Sometimes the backup misses a whole file.
+            if session % 7 == 0 && session % 100 < 50 {
+                mirror(&disk, &directory, &backup).unwrap();
+                for file in files {
+                    let read = |directory: &Path| disk.read(&directory.join(&file.name)).unwrap();
+                    assert_eq!(read(&backup), read(&directory), "{} at {session}", file.name);
+                }
+            }
+        }
+        assert_eq!((notes(&directory, 1), notes(&directory, 2)), (vec![], vec![]));
+        assert_eq!(notes(&directory, 399), [connected(399), closed(399)]);
+    }
+
+    #[test]
+    fn a_cut_line_spoils_no_other() {
+        let (disk, directory) = (RealDisk::shared(), tempfile::tempdir().unwrap());
+        let mut writer = Writer::new(&disk, directory.path(), FILE_BYTES);
+        append(&mut writer, &connected(1), &[]);
+        append(&mut writer, &connected(2), &[]);
+        let file = disk.open(&directory.path().join(SESSIONS), OpenMode::ReadWrite).unwrap();
+        file.set_size(file.size().unwrap() - 5).unwrap();
+        append(&mut Writer::new(&disk, directory.path(), FILE_BYTES), &connected(3), &[]);
+        let found = [1, 2, 3].map(|session| notes(directory.path(), session));
+        assert_eq!(found, [vec![connected(1)], vec![], vec![connected(3)]]);
+    }
+
+    #[test]
+    fn a_queue_without_a_disk_drops_notes() {
+        let queue = Queue::default();
+        (0..20_000).for_each(|session| queue.push(&connected(session)));
+        queue.close();
+        assert!((QUEUE_BYTES..QUEUE_BYTES + 100).contains(&queue.take().unwrap().len()));
+        assert_eq!(queue.take(), None);
+    }
+}
