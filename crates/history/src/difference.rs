@@ -1,0 +1,69 @@
+//! The difference between two values of a znode, line by line.
+
+use similar::{ChangeTag, TextDiff};
+use std::time::Duration;
+
+const CONTEXT_LINES: usize = 3;
+/// After this time the result is still right, but no longer the shortest.
+const LONGEST_SEARCH: Duration = Duration::from_millis(50);
+/// Beyond this number of lines the tables of the search would be far larger than the values.
+const MOST_LINES: usize = 50_000;
+
+/// A part of a difference. Its text has its line end, if the value has one there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Line<'a> {
+    /// Both values have it.
+    Same(&'a str),
+    /// Only the old value has it.
+    Removed(&'a str),
+    /// Only the new value has it.
+    Added(&'a str),
+    /// Equal lines are left out here.
+    Skipped,
+}
+
+/// Compares two values. Equal ones have no lines, and `None` means that one of them is no text.
+/// Values with more than 50,000 lines are removed and added as a whole.
+pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>> {
+    let (before, after) = (str::from_utf8(before).ok()?, str::from_utf8(after).ok()?);
+    if before == after {
+        return Some(Vec::new());
+    }
+    let split = |text: &'a str| text.split_inclusive('\n').take(MOST_LINES + 1).collect::<Vec<_>>();
+    let (old, new) = (split(before), split(after));
+    if old.len().max(new.len()) > MOST_LINES {
+        return Some(vec![Line::Removed(before), Line::Added(after)]);
+    }
+    let compared = TextDiff::configure().timeout(LONGEST_SEARCH).diff_slices(&old, &new);
+    let mut lines = Vec::new();
+    for group in compared.grouped_ops(CONTEXT_LINES) {
+        if !lines.is_empty() {
+            lines.push(Line::Skipped);
+        }
+        let changes = group.iter().flat_map(|op| op.iter_changes(&old, &new));
+        lines.extend(changes.map(|change| match change.tag() {
+            ChangeTag::Equal => Line::Same(change.value()),
+            ChangeTag::Delete => Line::Removed(change.value()),
+            ChangeTag::Insert => Line::Added(change.value()),
+        }));
+    }
+    Some(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Line::*;
+
+    #[test]
+    fn changed_lines_come_with_their_neighbours() {
+        let lines = difference(b"a\n1\n2\n3\n4\n5\n6\n7\nz", b"b\n1\n2\n3\n4\n5\n6\n7\nz\n");
+        let first = [Removed("a\n"), Added("b\n"), Same("1\n"), Same("2\n"), Same("3\n"), Skipped];
+        let second = [Same("5\n"), Same("6\n"), Same("7\n"), Removed("z"), Added("z\n")];
+        assert_eq!(lines, Some([&first[..], &second].concat()));
+        assert_eq!(difference(b"", b"new"), Some(vec![Added("new")]));
+        assert_eq!((difference(b"a", b"a"), difference(b"a", b"\xff")), (Some(vec![]), None));
+        let long = "\n".repeat(MOST_LINES + 1);
+        assert_eq!(difference(b"a", long.as_bytes()), Some(vec![Removed("a"), Added(&long)]));
+    }
+}

@@ -1,0 +1,246 @@
+//! What a search finds: events, gaps, and notes on a session.
+
+use oxkeeper_proto::{AclList, ErrorCode, SessionId, Zxid};
+use oxkeeper_store::session_notes::{Client, Note};
+use std::fmt;
+use std::sync::Arc;
+
+/// One finding of a search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// A transaction, or a part of one.
+    Event(Event),
+    /// Transactions that the files do not have.
+    Gap(Gap),
+    /// A note on the session that was asked for.
+    Note(Note),
+}
+
+/// A transaction's place in the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    /// Its zxid.
+    pub zxid: Zxid,
+    /// Milliseconds since 1970, by the clock of the leader that made it.
+    pub time_ms: i64,
+}
+
+/// A change of one znode, or of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// Its transaction, which may have further events.
+    pub zxid: Zxid,
+    /// Milliseconds since 1970, by the clock of the leader.
+    pub time_ms: i64,
+    /// The session of the transaction; [`SessionId::NONE`] for the server itself.
+    pub session: SessionId,
+    /// The last connection of that session up to then that the notes know, with all identities that
+    /// it has ever proved.
+    pub client: Option<Arc<Client>>,
+    /// What was done.
+    pub action: Action,
+    /// The znode; empty for an event of a session.
+    pub path: String,
+    /// Whether it is a part of a multi.
+    pub is_in_multi: bool,
+    /// The length of the new data, if the event sets data.
+    pub size: Option<usize>,
+    /// The znode just before; `None` for a create, or if nothing is known of it.
+    pub before: Option<Value>,
+    /// The znode just after; `None` for a delete.
+    pub after: Option<Value>,
+}
+
+/// See [`Event::action`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A znode was created.
+    Create(Kind),
+    /// Its data were set.
+    SetData {
+        /// Their new version.
+        version: i32,
+    },
+    /// The members of the ensemble were changed, which sets `/zookeeper/config`.
+    Reconfig,
+    /// Its ACL was set.
+    SetAcl {
+        /// The new version of the ACL.
+        version: i32,
+    },
+    /// A client has deleted it.
+    Delete,
+    /// The server has deleted an empty container, or a znode whose time to live was over.
+    Reap,
+    /// An ephemeral znode went with its session.
+    DeleteWithSession(Ending),
+    /// A session was opened.
+    Open {
+        /// Its timeout.
+        timeout_ms: i32,
+    },
+    /// A session has ended.
+    End(Ending),
+    /// A write or a whole multi has failed. The log does not have the path.
+    Refused(ErrorCode),
+}
+
+impl Action {
+    /// Returns ZooKeeper's name of the operation.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Create(_) => "create",
+            Self::SetData { .. } => "setData",
+            Self::Reconfig => "reconfig",
+            Self::SetAcl { .. } => "setACL",
+            Self::Delete | Self::DeleteWithSession(_) => "delete",
+            Self::Reap => "deleteContainer",
+            Self::Open { .. } => "createSession",
+            Self::End(_) => "closeSession",
+            Self::Refused(_) => "error",
+        }
+    }
+}
+
+/// The kind of a znode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It stays until a client deletes it.
+    Persistent,
+    /// It goes after its last child.
+    Container,
+    /// It has this time to live, in milliseconds.
+    Ttl(i64),
+    /// It goes with this session.
+    Ephemeral(SessionId),
+}
+
+/// Why a session has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// Its client has closed it.
+    Closed,
+    /// Its client was silent for the timeout.
+    Expired,
+    /// This operator has ended it. The name may be empty.
+    Operator(String),
+}
+
+impl Ending {
+    /// Returns a word for it.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Closed => "closed",
+            Self::Expired => "expired",
+            Self::Operator(_) => "operator",
+        }
+    }
+}
+
+/// What a znode held at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Value {
+    /// Its data.
+    pub data: Data,
+    /// The ACL that protected them; `None` if it is unknown. It has the hashes of `digest` users.
+    pub acl: Option<AclList>,
+}
+
+/// See [`Value::data`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Data {
+    /// They were not asked for, or are older than the history.
+    #[default]
+    Unknown,
+    /// The client has passed null.
+    Null,
+    /// The bytes.
+    Bytes(Arc<[u8]>),
+}
+
+impl Data {
+    pub(crate) fn of(bytes: Option<&[u8]>) -> Self {
+        bytes.map_or(Self::Null, |bytes| Self::Bytes(bytes.into()))
+    }
+
+    /// Returns the bytes if they are known. Null has none.
+    pub fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::Unknown => None,
+            Self::Null => Some(&[]),
+            Self::Bytes(bytes) => Some(bytes),
+        }
+    }
+}
+
+impl Value {
+    /// Estimates the memory that it holds, as if nothing were shared.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let entries = self.acl.iter().flat_map(|acl| acl.iter());
+        let of_acl: usize = entries.map(|entry| 72 + entry.scheme.len() + entry.id.len()).sum();
+        self.data.bytes().map_or(0, <[u8]>::len) + of_acl
+    }
+}
+
+/// A part of the history that the files do not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The last zxid before it.
+    pub after: Zxid,
+    /// The first transaction behind it; `None` if no log has one.
+    pub before: Option<Zxid>,
+    /// The time of `after`, if a log has that transaction.
+    pub after_ms: Option<i64>,
+    /// The time of `before`.
+    pub before_ms: Option<i64>,
+    /// Why it is there.
+    pub cause: Cause,
+}
+
+/// See [`Gap::cause`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// No log has the transactions.
+    Missing,
+    /// This log was removed after the directory was listed.
+    Purged(String),
+    /// A log is damaged.
+    Damaged {
+        /// Its name.
+        log: String,
+        /// The place and kind of the damage.
+        reason: String,
+    },
+    /// This log has other transactions under zxids that were used before.
+    Fork(String),
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.before {
+            Some(before) => {
+                write!(f, "Nothing is known between zxid {} and {before}: ", self.after)
+            }
+            None => write!(f, "Nothing is known after zxid {}: ", self.after),
+        }?;
+        match &self.cause {
+            Cause::Missing => {
+                f.write_str(
+                    "no log has these transactions. It was purged or removed, or this member got \
+                     a snapshot from its leader in their place",
+                )?;
+                if self.after.epoch() > 0 && self.after_ms.is_some() {
+                    f.write_str("; then the last ones before it may never have been committed")?;
+                }
+                Ok(())
+            }
+            Cause::Purged(log) => write!(f, "{log} was purged during the search"),
+            Cause::Damaged { log, reason } => write!(f, "{log} is damaged: {reason}"),
+            Cause::Fork(log) => write!(
+                f,
+                "{log} uses earlier zxids again, so the files belong to two histories. What \
+                 follows is of the later one"
+            ),
+        }
+    }
+}

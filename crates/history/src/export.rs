@@ -1,0 +1,115 @@
+//! A subtree as it was at a zxid or a time.
+
+use crate::entry::Gap;
+use crate::error::Error;
+use crate::files::History;
+use crate::past::{END, Past};
+use crate::query::Scope;
+use crate::subtree::{Keep, Node, Subtree};
+use crate::walk::Step;
+use oxkeeper_proto::Zxid;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+/// Threads read the clock before they get their turn, so the times in a log go back by this much
+/// without any clock being wrong.
+const JITTER_MS: i64 = 100;
+
+/// A state in a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Point {
+    /// The newest one.
+    End,
+    /// That after this transaction. A zxid with the counter 0 is the beginning of its epoch.
+    Zxid(Zxid),
+    /// That just before this transaction.
+    Before(Zxid),
+    /// That after the last transaction up to this time, in milliseconds since 1970.
+    Time(i64),
+}
+
+/// A subtree of the past.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Export {
+    /// The last transaction that it contains.
+    pub zxid: Zxid,
+    /// Its time, if it was read from a log.
+    pub time_ms: Option<i64>,
+    /// The znodes by their paths, so parents come before their children. All have data and ACL.
+    pub nodes: BTreeMap<String, Node>,
+    /// A transaction that does not fit the znodes before it, so that some are probably missing from
+    /// the logs.
+    pub misfit: Option<Zxid>,
+}
+
+impl History<'_> {
+    /// Returns a znode and all below it as they were.
+    ///
+    /// # Errors
+    /// The files do not have that state, the znode did not exist in it, or the budget is spent.
+    pub fn export(&self, path: &str, point: Point) -> Result<Export, Error> {
+        let target = match point {
+            Point::End => END,
+            Point::Zxid(zxid) => zxid,
+            Point::Before(zxid) => Zxid(zxid.0.saturating_sub(1)),
+            Point::Time(time_ms) => self.zxid_at(time_ms)?,
+        };
+        let scope = Scope::subtree(path);
+        let blank = Subtree::new(&scope, Keep::All, self.budget.memory_bytes);
+        let Past { subtree, zxid, time_ms, next } = self.past(&blank, Zxid::ZERO..=target, None)?;
+        let missing = match point {
+            Point::End => None,
+            Point::Before(wanted) => (next != Some(wanted)).then_some(wanted),
+            Point::Zxid(_) | Point::Time(_) => {
+                let begins_epoch = target.counter() == 0 && next == Some(target.next());
+                (zxid != target && !begins_epoch).then_some(target)
+            }
+        };
+        if let Some(wanted) = missing {
+            return Err(Error::NoSuchZxid { wanted, below: zxid, above: next });
+        }
+        let Subtree { nodes, misfit, .. } = subtree;
+        if !nodes.contains_key(path) {
+            return Err(Error::NoNode(path.to_owned(), zxid));
+        }
+        if let Some((path, _)) = nodes.iter().find(|(_, node)| node.value.acl.is_none()) {
+            return Err(Error::UnknownAcl(path.clone()));
+        }
+        Ok(Export { zxid, time_ms, nodes, misfit })
+    }
+
+    /// Finds the last transaction up to a time. All logs are read, since a clock may have stepped
+    /// back anywhere in them.
+    fn zxid_at(&self, time_ms: i64) -> Result<Zxid, Error> {
+        let mut last: Option<Zxid> = None;
+        // The gap behind `last`, if there is no transaction between them.
+        let mut gap: Option<Gap> = None;
+        // The latest time of the transactions behind `last`.
+        let mut latest_ms: Option<i64> = None;
+        // An earlier answer, after which the clock had gone on.
+        let mut rival = None;
+        self.walk(self.origin(), |step| {
+            match step {
+                Step::Gap(found) if last == Some(found.after) => gap = Some(found),
+                Step::Gap(_) => {}
+                Step::Record(at, _) if at.time_ms > time_ms => {
+                    latest_ms = latest_ms.max(Some(at.time_ms));
+                }
+                Step::Record(at, _) => {
+                    if latest_ms.take().is_some_and(|ms| ms.saturating_sub(at.time_ms) > JITTER_MS)
+                    {
+                        rival = rival.or(last);
+                    }
+                    (last, gap) = (Some(at.zxid), None);
+                }
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        match (last, rival, gap) {
+            (None, ..) => Err(Error::BeforeHistory),
+            (Some(last), Some(rival), _) => Err(Error::AmbiguousTime(rival, last)),
+            (Some(_), None, Some(gap)) => Err(Error::InGap(gap)),
+            (Some(last), None, None) => Ok(last),
+        }
+    }
+}

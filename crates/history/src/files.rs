@@ -1,0 +1,199 @@
+//! The files of one history, and the bounds within which they are read.
+
+use crate::clients::Clients;
+use crate::entry::Moment;
+use crate::error::Error;
+use crate::snapshot::Reach;
+use crate::walk::Step;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::standing::Record;
+use oxkeeper_store::{DiskRef, RealDisk, names};
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+/// [`Budget::proceed`] is asked after this many bytes.
+const STRIDE_BYTES: usize = 1 << 20;
+
+/// Where a history is.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The directory with the snapshots.
+    pub snapshots: PathBuf,
+    /// The directory with the logs.
+    pub logs: PathBuf,
+    /// The label of a history that was set aside there, to be read in place of the present one.
+    pub aside: Option<String>,
+    /// Further directories with notes on sessions, such as those of other members.
+    pub notes: Vec<PathBuf>,
+}
+
+impl Source {
+    /// Names the present history in two `version-2` directories.
+    pub fn new(snapshots: PathBuf, logs: PathBuf) -> Self {
+        Self { snapshots, logs, aside: None, notes: Vec::new() }
+    }
+}
+
+/// The bounds of all work on a [`History`].
+#[derive(Clone, Copy)]
+pub struct Budget<'a> {
+    /// The memory for znodes and for the entries of a page. Buffers take up to 12 MiB beside it,
+    /// and the notes on the sessions of a server up to 22 MiB.
+    pub memory_bytes: usize,
+    /// Asked after each MiB that was read. It may sleep, and ends the work by returning false.
+    pub proceed: &'a dyn Fn() -> bool,
+}
+
+impl Budget<'_> {
+    /// No bounds.
+    pub const UNLIMITED: Budget<'static> = Budget { memory_bytes: usize::MAX, proceed: &|| true };
+}
+
+/// The logs and snapshots that a directory had when it was opened. Each is opened only while it is
+/// read, so that a search holds few descriptors and keeps no purged file on the disk.
+pub struct History<'a> {
+    pub(crate) source: Source,
+    pub(crate) budget: Budget<'a>,
+    pub(crate) disk: DiskRef,
+    /// Oldest first, as the snapshots.
+    pub(crate) logs: Vec<Log>,
+    pub(crate) snapshots: Vec<Snapshot>,
+    /// `oxkeeper.epochs`, which ZooKeeper and backups do not have.
+    pub(crate) record: Option<Record>,
+    pub(crate) clients: OnceCell<Clients>,
+    aside: BTreeSet<String>,
+    unreported_bytes: Cell<usize>,
+}
+
+pub(crate) struct Log {
+    pub zxid: Zxid,
+    pub name: String,
+}
+
+pub(crate) struct Snapshot {
+    pub zxid: Zxid,
+    pub name: String,
+    /// What a reading has shown, or why it has failed.
+    pub reach: OnceCell<Result<Reach, String>>,
+}
+
+impl<'a> History<'a> {
+    /// Lists the files.
+    ///
+    /// # Errors
+    /// A directory cannot be read, or there are no files of a history.
+    pub fn open(source: &Source, budget: Budget<'a>) -> Result<Self, Error> {
+        let disk = RealDisk::shared();
+        let mut aside = BTreeSet::new();
+        let mut list = |directory: &Path, parse: fn(&str) -> Option<Zxid>| {
+            let entries = disk.list(directory);
+            let entries =
+                entries.map_err(|error| Error::Unreadable(directory.to_owned(), error))?;
+            let mut found = Vec::new();
+            for entry in entries {
+                let (name, label) = split_label(&entry.name);
+                if names::is_plain_log(name) {
+                    aside.extend(label.map(str::to_owned));
+                }
+                if let Some(zxid) = parse(name).filter(|_| label == source.aside.as_deref()) {
+                    found.push((zxid, entry.name));
+                }
+            }
+            found.sort();
+            Ok(found.into_iter())
+        };
+        // Snapshots come first. One that a running server wrote after the logs were listed would
+        // show transactions that no log seems to have.
+        let snapshots: Vec<Snapshot> = list(&source.snapshots, |name| {
+            names::snapshot_zxid(name).filter(|_| names::is_plain_snapshot(name))
+        })?
+        .map(|(zxid, name)| Snapshot { zxid, name, reach: OnceCell::new() })
+        .collect();
+        let logs: Vec<Log> =
+            list(&source.logs, |name| names::log_zxid(name).filter(|_| names::is_plain_log(name)))?
+                .map(|(zxid, name)| Log { zxid, name })
+                .collect();
+        if snapshots.is_empty() && logs.is_empty() {
+            return Err(Error::Empty(source.snapshots.clone()));
+        }
+        let record = disk.read(&source.snapshots.join(names::EPOCHS)).ok();
+        let record = record.filter(|_| source.aside.is_none());
+        Ok(Self {
+            source: source.clone(),
+            budget,
+            disk,
+            logs,
+            snapshots,
+            record: record.and_then(|bytes| Record::parse(&bytes)),
+            clients: OnceCell::new(),
+            aside,
+            unreported_bytes: Cell::new(0),
+        })
+    }
+
+    /// Returns the first transaction in the logs; `None` if they have none.
+    ///
+    /// # Errors
+    /// A log cannot be read, or the budget is spent.
+    pub fn beginning(&self) -> Result<Option<Moment>, Error> {
+        let mut first = None;
+        self.walk(self.origin(), |step| {
+            let Step::Record(at, _) = step else { return Ok(ControlFlow::Continue(())) };
+            first = Some(at);
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(first)
+    }
+
+    /// Returns the highest zxid in the name of a file.
+    pub fn newest_name(&self) -> Zxid {
+        let of_logs = self.logs.last().map(|log| log.zxid);
+        of_logs.max(self.snapshots.last().map(|snapshot| snapshot.zxid)).unwrap_or_default()
+    }
+
+    /// Returns the labels of the histories that restores and leaders have set aside here, for
+    /// [`Source::aside`].
+    pub fn set_aside(&self) -> impl Iterator<Item = &str> {
+        self.aside.iter().map(String::as_str)
+    }
+
+    /// Returns whether the files prove that a transaction was committed. A member logs a proposal
+    /// before a quorum has it, and a new leader may truncate it again.
+    pub fn is_committed(&self, zxid: Zxid) -> bool {
+        let recorded = self.record.as_ref().and_then(|record| record.last_committed);
+        // Only a standalone server has epoch 0.
+        zxid.epoch() == 0
+            || zxid.epoch() < self.newest_name().epoch()
+            || recorded.is_some_and(|committed| zxid <= committed.zxid)
+            || self.snapshots.last().is_some_and(|snapshot| zxid <= snapshot.zxid)
+    }
+
+    /// Returns the zxid behind which the logs should have everything.
+    pub(crate) fn origin(&self) -> Zxid {
+        let of_logs = self.logs.first().map(|log| Zxid(log.zxid.0 - 1));
+        let of_snapshots = self.snapshots.first().map(|snapshot| snapshot.zxid);
+        of_logs.into_iter().chain(of_snapshots).min().unwrap_or_default()
+    }
+
+    /// Counts bytes that were read against the budget.
+    #[inline]
+    pub(crate) fn spend(&self, bytes: usize) -> Result<(), Error> {
+        let unreported = self.unreported_bytes.get() + bytes;
+        let is_due = unreported >= STRIDE_BYTES;
+        self.unreported_bytes.set(if is_due { 0 } else { unreported });
+        if is_due && !(self.budget.proceed)() { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    /// Counts the opening of a file, so that many small ones are bounded, too.
+    pub(crate) fn spend_file(&self) -> Result<(), Error> {
+        self.spend(STRIDE_BYTES / 4)
+    }
+}
+
+/// Splits `oxkeeper.aside.<name>.<label>`. Other names have no label.
+fn split_label(name: &str) -> (&str, Option<&str>) {
+    let parts = name.strip_prefix(names::ASIDE_PREFIX).and_then(|rest| rest.rsplit_once('.'));
+    parts.map_or((name, None), |(name, label)| (name, Some(label)))
+}

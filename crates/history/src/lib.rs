@@ -1,0 +1,37 @@
+//! The past of znodes and sessions, read from the logs and snapshots of a server or a backup.
+//!
+//! [`History::search`] and [`History::latest`] list changes, and [`History::export`] gives a
+//! subtree as it was. The files may be ZooKeeper's, and their server may be running: nothing is
+//! written or locked. Logs and snapshots are streamed, and only the znodes that were asked for are
+//! held. Callers print the results and check permissions.
+//!
+//! `walk` reads the logs in order and finds the gaps. `snapshot` reads a subtree from a snapshot,
+//! `subtree` applies transactions to it, and `past` combines the three. `search` and `export` answer
+//! the questions.
+
+#![forbid(unsafe_code)]
+
+mod clients;
+mod difference;
+mod entry;
+mod error;
+mod export;
+mod files;
+mod page;
+mod past;
+mod query;
+mod search;
+mod snapshot;
+mod subtree;
+mod walk;
+
+pub use difference::{Line, difference};
+pub use entry::{Action, Cause, Data, Ending, Entry, Event, Gap, Kind, Moment, Value};
+pub use error::Error;
+pub use export::{Export, Point};
+pub use files::{Budget, History, Source};
+pub use oxkeeper_store::session_notes::{Client, Fact, Note};
+pub use page::Page;
+pub use query::{Bound, Detail, Query, Scope};
+pub use search::Searched;
+pub use subtree::Node;

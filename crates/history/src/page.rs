@@ -1,0 +1,122 @@
+//! Lists the newest events first, a page at a time, for callers whose time and memory are bounded.
+
+use crate::entry::{Entry, Moment, Value};
+use crate::error::Error;
+use crate::files::History;
+use crate::past::END;
+use crate::query::{Bound, Query};
+use oxkeeper_proto::Zxid;
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+/// The memory of an entry beside its path and values, roughly.
+const ENTRY_BYTES: usize = 300;
+
+/// The newest entries that a query finds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// Events and gaps, newest first. A transaction is on one page. Of one that is too large for a
+    /// page only the last events are listed.
+    pub entries: Vec<Entry>,
+    /// [`Query::until`] for the next page; `None` if the search has reached the beginning.
+    pub older: Option<Zxid>,
+}
+
+/// The newest entries of one log that fit into a page.
+struct Newest {
+    entries: VecDeque<Entry>,
+    bytes: usize,
+    /// The zxid of the last entry that has had to go.
+    dropped: Option<Zxid>,
+}
+
+impl History<'_> {
+    /// Returns up to `most` entries. The logs are searched one by one from the newest on, so that a
+    /// budget that ends the search leaves the newest entries and the place to go on from.
+    ///
+    /// # Errors
+    /// A log cannot be read, or the budget does not suffice for the newest log of the range.
+    pub fn latest(&self, query: &Query, most: usize) -> Result<Page, Error> {
+        let mut page = Page::default();
+        let mut until = if let Some(Bound::Zxid(until)) = query.until { until } else { END };
+        let mut free_bytes = self.budget.memory_bytes / 2;
+        let logs = self.logs.partition_point(|log| log.zxid <= until).max(1);
+        for index in (0..logs).rev() {
+            // The search of the first log begins with the gap before it, if there is one.
+            let since = (index > 0).then(|| self.logs[index].zxid);
+            let room = (most.max(1) - page.entries.len(), free_bytes);
+            let Newest { mut entries, bytes, dropped } =
+                match self.newest(query, since, until, room) {
+                    Err(Error::Stopped | Error::TooLarge) if index + 1 < logs => {
+                        return Ok(Page { older: Some(until), ..page });
+                    }
+                    found => found?,
+                };
+            if let Some(dropped) = dropped {
+                let is_alone = page.entries.is_empty()
+                    && entries.iter().all(|entry| zxid_of(entry) == dropped);
+                entries.retain(|entry| is_alone || zxid_of(entry) != dropped);
+                page.older = Some(if is_alone { Zxid(dropped.0 - 1) } else { dropped });
+            }
+            page.entries.extend(entries.into_iter().rev());
+            let Some(since) = since.filter(|_| dropped.is_none()) else { break };
+            if matches!(query.since, Some(Bound::Zxid(wanted)) if wanted >= since) {
+                break;
+            }
+            until = Zxid(since.0 - 1);
+            if page.entries.len() >= most || bytes >= free_bytes {
+                return Ok(Page { older: Some(until), ..page });
+            }
+            free_bytes -= bytes;
+        }
+        Ok(page)
+    }
+
+    /// Searches a range of zxids, and keeps as many entries and bytes as there is room for, but at
+    /// least one entry.
+    fn newest(
+        &self,
+        query: &Query,
+        since: Option<Zxid>,
+        until: Zxid,
+        (most, most_bytes): (usize, usize),
+    ) -> Result<Newest, Error> {
+        let (since, until) = (since.map(Bound::Zxid), Some(Bound::Zxid(until)));
+        let mut newest = Newest { entries: VecDeque::new(), bytes: 0, dropped: None };
+        self.search(&Query { since, until, ..query.clone() }, |entry| {
+            let is_wanted = match &entry {
+                Entry::Event(event) => {
+                    query.covers(Moment { zxid: event.zxid, time_ms: event.time_ms })
+                }
+                Entry::Gap(gap) => query.overlaps(gap),
+                Entry::Note(_) => false,
+            };
+            if is_wanted {
+                newest.bytes += memory_bytes(&entry);
+                newest.entries.push_back(entry);
+            }
+            while newest.entries.len() > if newest.bytes > most_bytes { 1 } else { most } {
+                let oldest = newest.entries.pop_front().expect("there are several");
+                newest.bytes -= memory_bytes(&oldest);
+                newest.dropped = Some(zxid_of(&oldest));
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(newest)
+    }
+}
+
+/// Returns the lowest [`Query::until`] with which an entry is found.
+fn zxid_of(entry: &Entry) -> Zxid {
+    match entry {
+        Entry::Event(event) => event.zxid,
+        Entry::Gap(gap) => Zxid(gap.after.0.saturating_add(1)),
+        Entry::Note(_) => unreachable!("a page has no notes"),
+    }
+}
+
+fn memory_bytes(entry: &Entry) -> usize {
+    let Entry::Event(event) = entry else { return ENTRY_BYTES };
+    let values = event.before.iter().chain(&event.after);
+    ENTRY_BYTES + event.path.len() + values.map(Value::memory_bytes).sum::<usize>()
+}

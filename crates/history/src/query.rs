@@ -1,0 +1,97 @@
+//! What a search looks for.
+
+use crate::entry::{Gap, Moment};
+use oxkeeper_proto::{SessionId, Zxid};
+
+/// The conditions of a search, all of which an event must meet.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The znodes.
+    pub scope: Scope,
+    /// Only what this session has done. Its opening, refused writes and end are events, too.
+    pub session: Option<SessionId>,
+    /// The first moment, inclusive.
+    pub since: Option<Bound>,
+    /// The last moment, inclusive.
+    pub until: Option<Bound>,
+    /// What events say of values.
+    pub detail: Detail,
+    /// Whether the notes on sessions are read, which name clients and operators.
+    pub with_clients: bool,
+}
+
+/// An end of a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bound {
+    /// A transaction, which need not exist.
+    Zxid(Zxid),
+    /// Milliseconds since 1970. Each transaction is judged by its own time, since clocks step back.
+    Time(i64),
+}
+
+/// What events say of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// Only the length of new data, and the ACL of a setACL.
+    Changes,
+    /// The data and ACLs in the transactions.
+    Values,
+    /// Data and ACL before and after each change. The znodes of the scope are held in memory, and a
+    /// snapshot is read if one of them is older than the logs that were searched.
+    Differences,
+}
+
+/// A znode, alone or with all below it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scope {
+    root: String,
+    has_descendants: bool,
+}
+
+impl Scope {
+    /// Returns the scope of one znode.
+    pub fn node(path: &str) -> Self {
+        Self { root: path.to_owned(), has_descendants: false }
+    }
+
+    /// Returns the scope of a znode and all below it.
+    pub fn subtree(path: &str) -> Self {
+        Self { root: path.to_owned(), has_descendants: true }
+    }
+
+    /// Valid paths have the same bytes in Java's encoding and in UTF-8.
+    #[inline]
+    pub(crate) fn contains(&self, path: &[u8]) -> bool {
+        match path.strip_prefix(self.root.as_bytes()) {
+            None => false,
+            Some([]) => true,
+            Some([next, ..]) => self.has_descendants && (*next == b'/' || self.root.len() == 1),
+        }
+    }
+}
+
+impl Query {
+    pub(crate) fn covers(&self, at: Moment) -> bool {
+        let compare = |bound| match bound {
+            Bound::Zxid(zxid) => at.zxid.cmp(&zxid),
+            Bound::Time(time_ms) => at.time_ms.cmp(&time_ms),
+        };
+        self.since.is_none_or(|since| compare(since).is_ge())
+            && self.until.is_none_or(|until| compare(until).is_le())
+    }
+
+    /// Returns whether a transaction of the range may be missing in a gap.
+    pub(crate) fn overlaps(&self, gap: &Gap) -> bool {
+        let is_too_early = match self.since {
+            Some(Bound::Zxid(since)) => gap.before.is_some_and(|before| before <= since),
+            Some(Bound::Time(since)) => gap.before_ms.is_some_and(|before| before < since),
+            None => false,
+        };
+        let is_too_late = match self.until {
+            Some(Bound::Zxid(until)) => gap.after >= until,
+            Some(Bound::Time(until)) => gap.after_ms.is_some_and(|after| after > until),
+            None => false,
+        };
+        !is_too_early && !is_too_late
+    }
+}

@@ -1,0 +1,200 @@
+//! Lists the events of znodes or of a session, oldest first.
+//!
+//! A transaction has the new value only. The search remembers what it has seen, and reads a snapshot
+//! only when it must show a znode that is older than that.
+
+use crate::entry::{Action, Ending, Entry, Event, Gap, Moment};
+use crate::error::Error;
+use crate::files::History;
+use crate::query::{Bound, Detail, Query};
+use crate::subtree::{Change, Keep, Subtree, ending, refusal};
+use crate::walk::{Flow, Step};
+use oxkeeper_proto::txn::{LoggedTxn, Txn};
+use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_store::session_notes::{Fact, Note};
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+/// What a search has passed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Searched {
+    /// The last transaction that it has read.
+    pub last: Option<Moment>,
+    /// Whether any transaction that it has read is in the range of the query.
+    pub has_range: bool,
+    /// Whether it has met the session of the query, in its range or not.
+    pub has_session: bool,
+}
+
+struct Search<'a, V> {
+    history: &'a History<'a>,
+    query: &'a Query,
+    visit: V,
+    /// What `visit` has last returned.
+    flow: ControlFlow<()>,
+    subtree: Subtree<'a>,
+    /// No later transaction has changed the scope.
+    last_change: Zxid,
+    /// A gap separates older snapshots from here.
+    oldest_snapshot: Zxid,
+    /// The notes on the session that are not reported yet.
+    notes: VecDeque<Note>,
+    searched: Searched,
+}
+
+impl History<'_> {
+    /// Passes what a query finds to `visit`, oldest first, until that breaks.
+    ///
+    /// # Errors
+    /// A log cannot be read, or the budget is spent. Damage is no error, but a gap.
+    pub fn search(
+        &self,
+        query: &Query,
+        visit: impl FnMut(Entry) -> ControlFlow<()>,
+    ) -> Result<Searched, Error> {
+        let begun = match query.since {
+            Some(Bound::Zxid(since)) => self.logs.partition_point(|log| log.zxid <= since),
+            Some(Bound::Time(_)) | None => 0,
+        };
+        let after = if begun > 0 { Zxid(self.logs[begun - 1].zxid.0 - 1) } else { self.origin() };
+        let keep = match query.detail {
+            Detail::Differences => Keep::All,
+            Detail::Changes | Detail::Values => Keep::Ephemerals(query.session),
+        };
+        // Two subtrees exist while one is read from a snapshot, and a page needs its share.
+        let mut subtree = Subtree::new(&query.scope, keep, self.budget.memory_bytes / 4);
+        subtree.reports_values = query.detail != Detail::Changes;
+        let session = query.session.filter(|_| query.with_clients);
+        let notes = session.map(|session| self.clients().notes(session)).unwrap_or_default();
+        let mut search = Search {
+            history: self,
+            query,
+            visit,
+            flow: ControlFlow::Continue(()),
+            subtree,
+            last_change: after,
+            oldest_snapshot: Zxid::ZERO,
+            searched: Searched { has_session: !notes.is_empty(), ..Searched::default() },
+            notes: notes.into(),
+        };
+        self.walk(after, |step| match step {
+            Step::Record(at, payload) => search.record(at, payload),
+            Step::Gap(gap) => Ok(search.gap(gap)),
+        })?;
+        search.report_notes(search.searched.last.map_or(after, |last| last.zxid), i64::MAX);
+        Ok(search.searched)
+    }
+}
+
+impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
+    #[inline]
+    fn record(&mut self, at: Moment, payload: &[u8]) -> Flow {
+        if matches!(self.query.until, Some(Bound::Zxid(until)) if at.zxid > until) {
+            self.notes.retain(|note| note.time_ms < at.time_ms);
+            return Ok(ControlFlow::Break(()));
+        }
+        self.searched.last = Some(at);
+        self.searched.has_range = self.searched.has_range || self.query.covers(at);
+        if let Some(logged) = self.subtree.decode(at.zxid, payload, self.query.session)? {
+            self.transaction(at, &logged)?;
+        }
+        Ok(self.flow)
+    }
+
+    fn transaction(&mut self, at: Moment, logged: &LoggedTxn<'_>) -> Result<(), Error> {
+        let session = SessionId(logged.header.client_id);
+        let is_asked_for = self.query.session == Some(session);
+        let is_shown = (is_asked_for || self.query.session.is_none()) && self.query.covers(at);
+        if is_asked_for {
+            self.searched.has_session = true;
+            if matches!(logged.txn, Txn::CloseSession(_)) {
+                // The event has what these say.
+                self.notes.retain(|note| !matches!(note.fact, Fact::Closed | Fact::Ended { .. }));
+            }
+            if !matches!(logged.txn, Txn::CreateSession(_)) {
+                self.report_notes(at.zxid, at.time_ms);
+            }
+        }
+        if is_shown && self.subtree.lacks(&logged.txn) {
+            self.complete_before(at.zxid)?;
+        }
+        // An incomplete subtree does not know which znodes go with such a transaction.
+        if matches!(logged.txn, Txn::CloseSession(None)) {
+            self.last_change = at.zxid;
+        }
+
+        let Self { history, query, visit, flow, subtree, last_change, .. } = self;
+        let mut report = |Change { mut action, path, size, before, after }: Change<'_>| {
+            *last_change = at.zxid;
+            if !is_shown || flow.is_break() {
+                return;
+            }
+            let known = query.with_clients.then(|| history.clients().of(session));
+            if let Action::End(ending) | Action::DeleteWithSession(ending) = &mut action
+                && let Some(operator) = known.as_ref().and_then(|known| known.ended_by.clone())
+            {
+                *ending = Ending::Operator(operator);
+            }
+            *flow = visit(Entry::Event(Event {
+                zxid: at.zxid,
+                time_ms: at.time_ms,
+                session,
+                client: known.and_then(|known| known.client_at(at.time_ms)),
+                action,
+                path: path.to_owned(),
+                is_in_multi: matches!(logged.txn, Txn::Multi(_)),
+                size,
+                before,
+                after,
+            }));
+        };
+        subtree.apply(logged, &mut report)?;
+        let of_session = match &logged.txn {
+            _ if !is_asked_for => None,
+            Txn::CreateSession(txn) => Some(Action::Open { timeout_ms: txn.time_out }),
+            Txn::CloseSession(_) => Some(Action::End(ending(&logged.header))),
+            txn => refusal(txn).map(Action::Refused),
+        };
+        if let Some(action) = of_session {
+            report(Change { action, path: "", size: None, before: None, after: None });
+        }
+        Ok(())
+    }
+
+    /// Replaces what the search has seen by the whole scope before a transaction, if the files have
+    /// it. Otherwise old values stay unknown until a later snapshot can be used.
+    fn complete_before(&mut self, zxid: Zxid) -> Result<(), Error> {
+        let snapshots = self.oldest_snapshot..=Zxid(zxid.0.saturating_sub(1));
+        match self.history.past(&self.subtree, snapshots, Some(self.last_change)) {
+            Ok(past) => self.subtree = past.subtree,
+            Err(Error::InGap(gap)) => self.oldest_snapshot = Zxid(gap.after.0.saturating_add(1)),
+            Err(Error::NoSnapshot { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn gap(&mut self, gap: Gap) -> ControlFlow<()> {
+        self.subtree = self.subtree.blank();
+        self.oldest_snapshot = Zxid(gap.after.0.saturating_add(1));
+        self.last_change = gap.before.map_or(gap.after, |before| Zxid(before.0.saturating_sub(1)));
+        if self.query.overlaps(&gap) {
+            self.report_notes(gap.after, gap.after_ms.unwrap_or(i64::MIN));
+            if self.flow.is_continue() {
+                self.flow = (self.visit)(Entry::Gap(gap));
+            }
+        }
+        self.flow
+    }
+
+    /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
+    fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
+        while self.notes.front().is_some_and(|note| note.time_ms <= until_ms) {
+            let note = self.notes.pop_front().expect("it has a front");
+            if self.flow.is_continue() && self.query.covers(Moment { zxid, time_ms: note.time_ms })
+            {
+                self.flow = (self.visit)(Entry::Note(note));
+            }
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Reads the znodes of a scope from a snapshot, and passes over all others.
+
+use crate::entry::{Data, Kind, Value};
+use crate::error::Error;
+use crate::files::{History, Snapshot};
+use crate::query::Scope;
+use crate::subtree::{Keep, Node, Subtree};
+use oxkeeper_proto::records::StatPersisted;
+use oxkeeper_proto::{AclEntry, Reader, Record as _, SessionId, Zxid, acl, java_string, path};
+use oxkeeper_store::snapshot::SnapshotReader;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufRead as _, Read as _};
+
+/// A longer path or name in an ACL is taken for damage, before it costs memory.
+const LONGEST_TEXT_BYTES: usize = 16 << 20;
+/// The id of the ACL that allows everything, which is not in the table.
+const OPEN_ACL: i64 = -1;
+/// `ephemeralOwner` of a container, and the bits in which that of a TTL znode has its time to live.
+const CONTAINER: i64 = i64::MIN;
+const TTL_MASK: i64 = (1 << 40) - 1;
+
+/// Which transactions a snapshot contains.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reach {
+    /// It has no effect of a transaction behind this one. Java writes a snapshot while transactions
+    /// go on, so the state is exact only once the log is replayed up to here.
+    pub exact_from: Zxid,
+    /// The last transaction up to the zxid in its name of which it has a trace.
+    pub last_change: Zxid,
+}
+
+/// What ends the reading of a snapshot.
+enum Failure {
+    /// This snapshot is of no use, but another one may be.
+    File(io::Error),
+    Budget(Error),
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::File(error)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Budget(error)
+    }
+}
+
+impl History<'_> {
+    /// Fills a blank subtree from a snapshot. The inner error says why the file cannot be used.
+    pub(crate) fn read_snapshot(
+        &self,
+        file: &Snapshot,
+        subtree: &mut Subtree<'_>,
+    ) -> Result<Result<Reach, String>, Error> {
+        let found = match self.read_nodes(file, subtree) {
+            Ok(reach) => Ok(reach),
+            Err(Failure::Budget(error)) => return Err(error),
+            Err(Failure::File(error)) => Err(match error.kind() {
+                io::ErrorKind::NotFound => format!("{} was purged meanwhile", file.name),
+                io::ErrorKind::UnexpectedEof => format!("{} is unfinished or damaged", file.name),
+                _ => format!("{} cannot be read: {error}", file.name),
+            }),
+        };
+        file.reach.get_or_init(|| found.clone());
+        Ok(found)
+    }
+
+    /// Returns what a snapshot contains; `None` if it cannot be read.
+    pub(crate) fn reach_of(&self, file: &Snapshot) -> Result<Option<Reach>, Error> {
+        if let Some(known) = file.reach.get() {
+            return Ok(known.clone().ok());
+        }
+        let nowhere = Scope::node("\0");
+        Ok(self.read_snapshot(file, &mut Subtree::new(&nowhere, Keep::All, usize::MAX))?.ok())
+    }
+
+    /// Returns the newest snapshot in which a session is open.
+    ///
+    /// # Errors
+    /// The budget is spent.
+    pub fn last_snapshot_with(&self, session: SessionId) -> Result<Option<Zxid>, Error> {
+        for file in self.snapshots.iter().rev() {
+            let mut is_there = false;
+            let read = |mut body: Body<'_>| body.sessions(|id| is_there |= id == session.0);
+            match self.body(file).and_then(read) {
+                Err(Failure::Budget(error)) => return Err(error),
+                Ok(()) if is_there => return Ok(Some(file.zxid)),
+                Ok(()) | Err(Failure::File(_)) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn body(&self, file: &Snapshot) -> Result<Body<'_>, Failure> {
+        self.spend_file()?;
+        let reader = SnapshotReader::open(&self.disk, &self.source.snapshots.join(&file.name))?;
+        Ok(Body { history: self, reader })
+    }
+
+    fn read_nodes(&self, file: &Snapshot, subtree: &mut Subtree<'_>) -> Result<Reach, Failure> {
+        let mut body = self.body(file)?;
+        let mut like_ttl = BTreeSet::new();
+        body.sessions(|id| like_ttl.extend(is_like_ttl(id).then_some(id)))?;
+        // The table of ACLs may be as large as the tree. It is read when the wanted ids are known.
+        body.acls(|_| false, |_, _| Ok(()))?;
+        let mut paths_by_acl: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+        let mut reach = Reach { exact_from: file.zxid, last_change: Zxid::ZERO };
+        let mut note = |zxid: Zxid| {
+            reach.exact_from = reach.exact_from.max(zxid);
+            if zxid <= file.zxid && zxid.counter() != 0 {
+                reach.last_change = reach.last_change.max(zxid);
+            }
+        };
+        let (mut name, mut data) = (Vec::new(), Vec::new());
+        // The root has the empty path, and "/" ends the znodes.
+        while body.text(&mut name)? != b"/" {
+            let path: &[u8] = if name.is_empty() { b"/" } else { &name };
+            let is_wanted = subtree.scope.contains(path);
+            let has_value = is_wanted && subtree.keep == Keep::All;
+            let length = body.length()?;
+            if has_value {
+                subtree.has_room(length.unwrap_or(0))?;
+            }
+            body.bytes(length.unwrap_or(0), has_value.then_some(&mut data))?;
+            let acl = i64::from_be_bytes(body.array()?);
+            let stat = StatPersisted::read(&mut Reader::new(&body.array::<60>()?))
+                .expect("a Stat has this length");
+            // Members write their configuration there without a transaction, under its version.
+            if path != path::CONFIG.as_bytes() {
+                [stat.czxid, stat.mzxid, stat.pzxid].into_iter().for_each(|zxid| note(Zxid(zxid)));
+            }
+            let kind = match stat.ephemeral_owner {
+                0 => Kind::Persistent,
+                CONTAINER => Kind::Container,
+                id if is_like_ttl(id) && !like_ttl.contains(&id) => Kind::Ttl(id & TTL_MASK),
+                id => Kind::Ephemeral(SessionId(id)),
+            };
+            if !is_wanted || !subtree.keeps(kind) {
+                continue;
+            }
+            let path = java_string::decode(path);
+            let mut value = Value::default();
+            if has_value {
+                value.data = Data::of(length.map(|_| &data[..]));
+                match acl {
+                    OPEN_ACL => value.acl = Some(acl::open()),
+                    id => paths_by_acl.entry(id).or_default().push(path.to_string()),
+                }
+            }
+            subtree.insert(&path, Node { value, kind, next_sequence: stat.cversion });
+            subtree.has_room(0)?;
+        }
+        let end = body.reader.finish()?;
+        end.last_zxid.into_iter().chain(end.digest.map(|digest| digest.zxid)).for_each(note);
+        if !paths_by_acl.is_empty() {
+            self.read_acls(file, &paths_by_acl, subtree)?;
+        }
+        subtree.is_complete = true;
+        Ok(reach)
+    }
+
+    /// Gives znodes their ACLs. A fuzzy snapshot may lack one that the log sets later.
+    fn read_acls(
+        &self,
+        file: &Snapshot,
+        paths_by_acl: &BTreeMap<i64, Vec<String>>,
+        subtree: &mut Subtree<'_>,
+    ) -> Result<(), Failure> {
+        let mut body = self.body(file)?;
+        body.sessions(|_| {})?;
+        let assign = |id, entries: Vec<AclEntry>| {
+            let list: oxkeeper_proto::AclList = entries.into();
+            for path in &paths_by_acl[&id] {
+                subtree.change(path, |value| value.acl = Some(list.clone()));
+            }
+            subtree.has_room(0)
+        };
+        body.acls(|id| paths_by_acl.contains_key(&id), assign)
+    }
+}
+
+/// Returns whether an owner has the form of a time to live: that of today, or of release 3.5.3. The
+/// sessions of the servers 255 and 128 can have it, too.
+fn is_like_ttl(owner: i64) -> bool {
+    matches!(owner as u64 >> 40, 0xff_0000 | 0x80_0000)
+}
+
+/// The fields of a snapshot, read against the budget.
+struct Body<'a> {
+    history: &'a History<'a>,
+    reader: SnapshotReader,
+}
+
+impl Body<'_> {
+    fn sessions(&mut self, mut visit: impl FnMut(i64)) -> Result<(), Failure> {
+        for _ in 0..self.length()?.unwrap_or(0) {
+            visit(i64::from_be_bytes(self.array()?));
+            self.array::<4>()?;
+        }
+        Ok(())
+    }
+
+    fn acls(
+        &mut self,
+        is_wanted: impl Fn(i64) -> bool,
+        mut visit: impl FnMut(i64, Vec<AclEntry>) -> Result<(), Error>,
+    ) -> Result<(), Failure> {
+        let (mut scheme, mut name) = (Vec::new(), Vec::new());
+        for _ in 0..self.length()?.unwrap_or(0) {
+            let id = i64::from_be_bytes(self.array()?);
+            let mut entries = is_wanted(id).then(Vec::new);
+            for _ in 0..self.length()?.unwrap_or(0) {
+                let perms = i32::from_be_bytes(self.array()?);
+                let (scheme, name) = (self.text(&mut scheme)?, self.text(&mut name)?);
+                if let Some(entries) = &mut entries {
+                    let [scheme, id] = [scheme, name].map(|text| java_string::decode(text).into());
+                    entries.push(AclEntry { perms, scheme, id });
+                }
+            }
+            entries.map_or(Ok(()), |entries| visit(id, entries))?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Failure> {
+        self.history.spend(N)?;
+        if let Some(&array) = self.reader.fill_buf()?.first_chunk() {
+            self.reader.consume(N);
+            return Ok(array);
+        }
+        let mut array = [0; N];
+        self.reader.read_exact(&mut array)?;
+        Ok(array)
+    }
+
+    /// Reads a length or a count; `None` for null.
+    fn length(&mut self) -> Result<Option<usize>, Failure> {
+        match i32::from_be_bytes(self.array()?) {
+            -1 => Ok(None),
+            length => usize::try_from(length).map(Some).map_err(|_| damaged_length()),
+        }
+    }
+
+    fn text<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Failure> {
+        match self.length()?.unwrap_or(0) {
+            length @ ..=LONGEST_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,
+            _ => return Err(damaged_length()),
+        }
+        Ok(buffer)
+    }
+
+    /// Reads bytes into a buffer, or passes over them.
+    fn bytes(&mut self, mut left: usize, mut buffer: Option<&mut Vec<u8>>) -> Result<(), Failure> {
+        buffer.iter_mut().for_each(|buffer| buffer.clear());
+        while left > 0 {
+            let ready = self.reader.fill_buf()?;
+            let count = ready.len().min(left);
+            if count == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+            buffer.iter_mut().for_each(|buffer| buffer.extend_from_slice(&ready[..count]));
+            self.reader.consume(count);
+            self.history.spend(count)?;
+            left -= count;
+        }
+        Ok(())
+    }
+}
+
+fn damaged_length() -> Failure {
+    io::Error::new(io::ErrorKind::InvalidData, "a length in it is damaged").into()
+}

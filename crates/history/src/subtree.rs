@@ -1,0 +1,397 @@
+//! The znodes of a scope, and what transactions do to them.
+//!
+//! Unlike a server's tree, this one may be incomplete: it then has only what the transactions so far
+//! have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is at
+//! its path, and all later changes of that znode follow in the log.
+
+use crate::entry::{Action, Data, Ending, Kind, Value};
+use crate::error::Error;
+use crate::query::Scope;
+use oxkeeper_proto::records::{Acl, TxnHeader};
+use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
+use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid, acl, path};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The memory of a znode beside its path and value, roughly.
+const NODE_BYTES: usize = 200;
+
+/// A znode of the past.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Its data and ACL.
+    pub value: Value,
+    /// Its kind.
+    pub kind: Kind,
+    /// The number of children that it has ever had, which its next sequential child gets.
+    pub next_sequence: i32,
+}
+
+/// Which znodes of the scope are held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Keep {
+    /// All, with their values.
+    All,
+    /// The ephemeral ones, or those of one session, without values. Releases before 3.6 do not list
+    /// them in the transaction that ends a session.
+    Ephemerals(Option<SessionId>),
+}
+
+/// What a transaction has done to one znode.
+pub(crate) struct Change<'a> {
+    pub action: Action,
+    pub path: &'a str,
+    pub size: Option<usize>,
+    pub before: Option<Value>,
+    pub after: Option<Value>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subtree<'a> {
+    pub scope: &'a Scope,
+    pub keep: Keep,
+    /// Whether it comes from a snapshot, so that a znode that it lacks did not exist.
+    pub is_complete: bool,
+    /// Whether changes have the data of their transactions even if no values are held.
+    pub reports_values: bool,
+    /// The last transaction that has created a znode that existed, or changed one that did not.
+    pub misfit: Option<Zxid>,
+    pub nodes: BTreeMap<String, Node>,
+    ephemerals: BTreeSet<(SessionId, String)>,
+    bytes: usize,
+    most_bytes: usize,
+}
+
+/// The arguments of all kinds of create.
+struct Creation<'a> {
+    path: &'a str,
+    data: Option<&'a [u8]>,
+    acl: &'a [Acl<'a>],
+    kind: Kind,
+    parent_sequence: i32,
+}
+
+impl<'a> Subtree<'a> {
+    /// Returns a subtree of which nothing is known.
+    pub fn new(scope: &'a Scope, keep: Keep, most_bytes: usize) -> Self {
+        Self {
+            scope,
+            keep,
+            is_complete: false,
+            reports_values: keep == Keep::All,
+            misfit: None,
+            nodes: BTreeMap::new(),
+            ephemerals: BTreeSet::new(),
+            bytes: 0,
+            most_bytes,
+        }
+    }
+
+    /// Returns a subtree like this one of which nothing is known.
+    pub fn blank(&self) -> Self {
+        let blank = Self::new(self.scope, self.keep, self.most_bytes);
+        Self { reports_values: self.reports_values, ..blank }
+    }
+
+    pub fn keeps(&self, kind: Kind) -> bool {
+        match (self.keep, kind) {
+            (Keep::All, _) => true,
+            (Keep::Ephemerals(only), Kind::Ephemeral(owner)) => only.is_none_or(|id| id == owner),
+            (Keep::Ephemerals(_), _) => false,
+        }
+    }
+
+    /// Checks that this many further bytes would fit into the budget.
+    pub fn has_room(&self, bytes: usize) -> Result<(), Error> {
+        if self.bytes.saturating_add(bytes) > self.most_bytes {
+            Err(Error::TooLarge)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Adds a znode that is not there.
+    pub fn insert(&mut self, path: &str, node: Node) {
+        if let Kind::Ephemeral(owner) = node.kind {
+            self.ephemerals.insert((owner, path.to_owned()));
+        }
+        self.bytes += NODE_BYTES + path.len() + node.value.memory_bytes();
+        self.nodes.insert(path.to_owned(), node);
+    }
+
+    /// Changes the value of a znode, and returns the old and the new one.
+    pub fn change(&mut self, path: &str, change: impl FnOnce(&mut Value)) -> Option<[Value; 2]> {
+        let value = &mut self.nodes.get_mut(path)?.value;
+        let before = value.clone();
+        change(value);
+        self.bytes = self.bytes + value.memory_bytes() - before.memory_bytes();
+        Some([before, value.clone()])
+    }
+
+    fn remove(&mut self, path: &str) -> Option<Node> {
+        let (path, node) = self.nodes.remove_entry(path)?;
+        self.bytes -= NODE_BYTES + path.len() + node.value.memory_bytes();
+        if let Kind::Ephemeral(owner) = node.kind {
+            self.ephemerals.remove(&(owner, path));
+        }
+        Some(node)
+    }
+
+    /// Decodes a transaction if it may change the scope, or belongs to `session`. Most do neither,
+    /// and for them only the paths are read.
+    #[inline]
+    pub fn decode<'t>(
+        &self,
+        zxid: Zxid,
+        payload: &'t [u8],
+        session: Option<SessionId>,
+    ) -> Result<Option<LoggedTxn<'t>>, Error> {
+        let undecodable = |reason: String| Error::Undecodable(zxid, reason);
+        let (header, parts) = txn::outline(payload).map_err(|e| undecodable(e.to_string()))?;
+        let op = OpCode(header.kind);
+        let mut is_wanted = session == Some(SessionId(header.client_id))
+            || op == OpCode::CLOSE_SESSION
+            || op.kind().is_none();
+        for part in parts {
+            // The full decoder has the last word on a part that cannot be outlined.
+            is_wanted = is_wanted || part.map_or(true, |part| self.scope.contains(part.path));
+            if is_wanted {
+                break;
+            }
+        }
+        if !is_wanted {
+            return Ok(None);
+        }
+        LoggedTxn::read(payload).map(Some).map_err(|error| undecodable(error.to_string()))
+    }
+
+    /// Returns whether a complete subtree would tell more of a transaction than this one.
+    pub fn lacks(&self, txn: &Txn<'_>) -> bool {
+        let is_unknown = |path: &Option<Cow<'_, str>>| {
+            let is_whole =
+                |node: &Node| node.value.acl.is_some() && node.value.data != Data::Unknown;
+            self.keep == Keep::All
+                && self.scope.contains(text(path).as_bytes())
+                && !self.nodes.get(text(path)).is_some_and(is_whole)
+        };
+        !self.is_complete
+            && match txn {
+                Txn::CloseSession(None) => true,
+                Txn::CloseSession(Some(t)) => t.paths2_delete.iter().flatten().any(is_unknown),
+                Txn::Delete(t) | Txn::DeleteContainer(t) => is_unknown(&t.path),
+                Txn::SetData(t) | Txn::Reconfig(t) => is_unknown(&t.path),
+                Txn::SetAcl(t) => is_unknown(&t.path),
+                Txn::Multi(parts) => parts.iter().any(|part| self.lacks(part)),
+                Txn::CreateSession(_)
+                | Txn::Create(_)
+                | Txn::Create2(_)
+                | Txn::CreateTtl(_)
+                | Txn::CreateContainer(_)
+                | Txn::Check(_)
+                | Txn::Error(_) => false,
+            }
+    }
+
+    /// Applies a transaction, and reports its changes within the scope.
+    pub fn apply(
+        &mut self,
+        logged: &LoggedTxn<'_>,
+        report: &mut impl FnMut(Change<'_>),
+    ) -> Result<(), Error> {
+        if refusal(&logged.txn).is_none() {
+            self.apply_part(&logged.header, &logged.txn, report);
+        }
+        self.has_room(0)
+    }
+
+    fn apply_part(
+        &mut self,
+        header: &TxnHeader,
+        txn: &Txn<'_>,
+        report: &mut impl FnMut(Change<'_>),
+    ) {
+        let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
+        let creation = |path, data, acl: Option<_>, kind, parent_sequence| Creation {
+            path: text(path),
+            data,
+            acl: acl.unwrap_or_default(),
+            kind,
+            parent_sequence,
+        };
+        match txn {
+            Txn::Create(t) | Txn::Create2(t) => {
+                let kind = if t.ephemeral { Kind::Ephemeral(session) } else { Kind::Persistent };
+                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
+                self.create(zxid, &new, report);
+            }
+            Txn::CreateTtl(t) => {
+                let kind = Kind::Ttl(t.ttl);
+                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
+                self.create(zxid, &new, report);
+            }
+            Txn::CreateContainer(t) => {
+                let kind = Kind::Container;
+                let new = creation(&t.path, t.data, t.acl.as_deref(), kind, t.parent_c_version);
+                self.create(zxid, &new, report);
+            }
+            Txn::Delete(t) => self.delete(zxid, text(&t.path), Action::Delete, report),
+            Txn::DeleteContainer(t) => self.delete(zxid, text(&t.path), Action::Reap, report),
+            Txn::SetData(t) | Txn::Reconfig(t) => {
+                let action = match txn {
+                    Txn::Reconfig(_) => Action::Reconfig,
+                    _ => Action::SetData { version: t.version },
+                };
+                let (size, reports_values) = (t.data.map_or(0, <[u8]>::len), self.reports_values);
+                let set = |value: &mut Value| {
+                    value.data = if reports_values { Data::of(t.data) } else { Data::Unknown };
+                };
+                self.set(zxid, text(&t.path), (action, Some(size)), set, report);
+            }
+            Txn::SetAcl(t) => {
+                let action = Action::SetAcl { version: t.version };
+                let records = t.acl.as_deref().unwrap_or_default();
+                let set = |value: &mut Value| value.acl = Some(acl_of(records));
+                self.set(zxid, text(&t.path), (action, None), set, report);
+            }
+            Txn::CloseSession(listed) => {
+                let action = Action::DeleteWithSession(ending(header));
+                for path in listed.iter().flat_map(|t| t.paths2_delete.iter().flatten()) {
+                    self.delete(zxid, text(path), action.clone(), report);
+                }
+                let owned = self.ephemerals.range((session, String::new())..);
+                let owned = owned.take_while(|(owner, _)| *owner == session);
+                for path in owned.map(|(_, path)| path.clone()).collect::<Vec<_>>() {
+                    self.delete(zxid, &path, action.clone(), report);
+                }
+            }
+            Txn::Multi(parts) => {
+                parts.iter().for_each(|part| self.apply_part(header, part, report))
+            }
+            Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
+        }
+    }
+
+    fn create(&mut self, zxid: Zxid, new: &Creation<'_>, report: &mut impl FnMut(Change<'_>)) {
+        let Creation { path, data, kind, parent_sequence, .. } = *new;
+        if !self.scope.contains(path.as_bytes()) {
+            return;
+        }
+        let parent = path::split(path).map_or("/", |(parent, _)| parent);
+        let parent = if parent.is_empty() { "/" } else { parent };
+        match self.nodes.get_mut(parent) {
+            // Releases before 3.4 do not log the counter.
+            Some(parent) if parent_sequence == -1 => {
+                parent.next_sequence = parent.next_sequence.wrapping_add(1);
+            }
+            Some(parent) => parent.next_sequence = parent.next_sequence.max(parent_sequence),
+            None if self.scope.contains(parent.as_bytes()) => self.misfit = Some(zxid),
+            None => {}
+        }
+        if self.remove_with_descendants(path).is_some() {
+            self.misfit = Some(zxid);
+        }
+        let value = match self.reports_values {
+            true => Value { data: Data::of(data), acl: Some(acl_of(new.acl)) },
+            false => Value::default(),
+        };
+        if self.keeps(kind) {
+            let value = if self.keep == Keep::All { value.clone() } else { Value::default() };
+            self.insert(path, Node { value, kind, next_sequence: 0 });
+        }
+        let size = Some(data.map_or(0, <[u8]>::len));
+        report(Change {
+            action: Action::Create(kind),
+            path,
+            size,
+            before: None,
+            after: Some(value),
+        });
+    }
+
+    fn set(
+        &mut self,
+        zxid: Zxid,
+        path: &str,
+        (action, size): (Action, Option<usize>),
+        set: impl Fn(&mut Value),
+        report: &mut impl FnMut(Change<'_>),
+    ) {
+        if !self.scope.contains(path.as_bytes()) {
+            return;
+        }
+        if self.keep == Keep::All
+            && let Some([before, after]) = self.change(path, &set)
+        {
+            return report(Change { action, path, size, before: Some(before), after: Some(after) });
+        }
+        let mut value = Value::default();
+        set(&mut value);
+        if self.is_complete {
+            self.misfit = Some(zxid);
+        } else if self.keep == Keep::All {
+            let node = Node { value: value.clone(), kind: Kind::Persistent, next_sequence: 0 };
+            self.insert(path, node);
+        }
+        report(Change { action, path, size, before: None, after: Some(value) });
+    }
+
+    fn delete(
+        &mut self,
+        zxid: Zxid,
+        path: &str,
+        action: Action,
+        report: &mut impl FnMut(Change<'_>),
+    ) {
+        if !self.scope.contains(path.as_bytes()) {
+            return;
+        }
+        let removed = self.remove_with_descendants(path);
+        // Java may list an ephemeral znode of a session that a client has just deleted.
+        if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {
+            self.misfit = Some(zxid);
+        }
+        let before = removed.filter(|_| self.keep == Keep::All).map(|node| node.value);
+        report(Change { action, path, size: None, before, after: None });
+    }
+
+    /// Only in a fuzzy snapshot has a znode that is deleted or created any descendants. They belong
+    /// to a later znode at that path, and are created again.
+    fn remove_with_descendants(&mut self, path: &str) -> Option<Node> {
+        let node = self.remove(path)?;
+        // `0` is the character after the slash.
+        let below = self.nodes.range(format!("{path}/")..format!("{path}0"));
+        for path in below.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
+            self.remove(&path);
+        }
+        Some(node)
+    }
+}
+
+/// Returns the error of a refused write or multi. Java logs the parts of a multi before the failed
+/// one as they were, although none of them is applied.
+pub(crate) fn refusal(txn: &Txn<'_>) -> Option<ErrorCode> {
+    let code = |part: &Txn<'_>| match part {
+        Txn::Error(error) => Some(ErrorCode(error.err)),
+        _ => None,
+    };
+    let Txn::Multi(parts) = txn else { return code(txn) };
+    // Parts that have not failed themselves may be logged as errors with the code OK.
+    let codes = || parts.iter().filter_map(code);
+    codes().find(|code| *code != ErrorCode::OK).or_else(|| codes().next())
+}
+
+/// Returns why a session has ended, as far as its last transaction tells. A request of a client has
+/// a cxid, and an expiry is no request.
+pub(crate) fn ending(header: &TxnHeader) -> Ending {
+    if header.cxid == 0 { Ending::Expired } else { Ending::Closed }
+}
+
+fn acl_of(records: &[Acl<'_>]) -> oxkeeper_proto::AclList {
+    let open = acl::open();
+    if acl::is_same(&open, records) { open } else { acl::from_records(records) }
+}
+
+/// Leaders write no null paths, and an empty one is in no scope.
+fn text<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
+    path.as_deref().unwrap_or_default()
+}

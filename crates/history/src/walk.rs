@@ -1,0 +1,192 @@
+//! Reads the logs in order, each zxid once, and reports where transactions are missing.
+//!
+//! A start refuses such logs. Here they are normal: a member that got a snapshot from its leader has
+//! a hole, and a running server purges, appends and truncates while its logs are read.
+
+use crate::entry::{Cause, Gap, Moment};
+use crate::error::Error;
+use crate::files::{History, Log};
+use oxkeeper_proto::lineage::EpochBegin;
+use oxkeeper_proto::{Mark, Zxid};
+use oxkeeper_store::log_bytes::{LogBytes, LogFile};
+use oxkeeper_store::log_format::{self, ERROR_TYPE, LogEnd, Record, Scan, scan_while};
+use oxkeeper_store::recovery::follows;
+use std::io;
+use std::ops::ControlFlow;
+
+pub(crate) enum Step<'a> {
+    /// A transaction and its bytes.
+    Record(Moment, &'a [u8]),
+    Gap(Gap),
+}
+
+/// Whether a walk goes on.
+pub(crate) type Flow = Result<ControlFlow<()>, Error>;
+
+struct Walk<'a, V> {
+    history: &'a History<'a>,
+    visit: V,
+    last: Zxid,
+    last_ms: Option<i64>,
+    /// The latest time of all records so far.
+    latest_ms: Option<i64>,
+    /// What has gone wrong with the files since the last record.
+    trouble: Option<Cause>,
+    /// The result of the last record.
+    flow: Flow,
+}
+
+impl History<'_> {
+    /// Passes everything behind a zxid to `visit`, until that breaks.
+    pub(crate) fn walk(
+        &self,
+        after: Zxid,
+        visit: impl FnMut(Step<'_>) -> Flow,
+    ) -> Result<(), Error> {
+        let mut walk = Walk {
+            history: self,
+            visit,
+            last: after,
+            last_ms: None,
+            latest_ms: None,
+            trouble: None,
+            flow: Ok(ControlFlow::Continue(())),
+        };
+        let begun = self.logs.partition_point(|log| log.zxid.0 <= after.0.saturating_add(1));
+        for log in &self.logs[begun.saturating_sub(1)..] {
+            self.spend_file()?;
+            match walk.read_log(log) {
+                Ok(true) => {}
+                Ok(false) => return walk.flow.map(drop),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    walk.trouble.get_or_insert(Cause::Purged(log.name.clone()));
+                }
+                Err(error) => {
+                    return Err(Error::Unreadable(self.source.logs.join(&log.name), error));
+                }
+            }
+        }
+        walk.finish()
+    }
+
+    /// Returns whether a snapshot proves a transaction between two zxids. Any epoch may follow any
+    /// other, so the zxids in the logs do not show that the end of an epoch is missing.
+    fn has_snapshot_between(&self, last: Zxid, next: Zxid) -> Result<bool, Error> {
+        for snapshot in self.snapshots.iter().filter(|file| last < file.zxid && file.zxid < next) {
+            // No transaction has the counter 0. A snapshot with that name is the state with which
+            // an epoch began, and only its znodes tell how far the epoch before had come.
+            if snapshot.zxid.counter() != 0
+                || self.reach_of(snapshot)?.is_some_and(|reach| reach.last_change > last)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the server has recorded an epoch between a zxid and the first transaction of
+    /// another epoch. The record counts only if it has that very transaction.
+    fn has_epoch_between(&self, last: Zxid, next: &Record<'_>) -> bool {
+        let Some(record) = &self.record else { return false };
+        let is_of_these_logs = matches!(record.begins.of_epoch(next.zxid.epoch()),
+            EpochBegin::At(begin) if begin.mark.is_same(Mark::of(next.payload)));
+        is_of_these_logs
+            && record.begins.list().iter().any(|begin| last < begin.zxid && begin.zxid < next.zxid)
+    }
+}
+
+impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
+    /// Returns whether the walk goes on.
+    fn read_log(&mut self, log: &Log) -> io::Result<bool> {
+        let history = self.history;
+        let open = || LogFile::open_as(&history.disk, &history.source.logs, &log.name, log.zxid);
+        let Some(mut scan) = self.scan(log, open()?.bytes_ahead())? else { return Ok(false) };
+        // A record that was read while the server wrote it looks damaged, with whole ones behind
+        // it. So damage counts only if a second reading finds it at the same place.
+        while let Some(reason) = damage(&scan) {
+            let offset = scan.has_header.then_some(scan.good_end as u64);
+            let window = open()?.from(offset).bytes();
+            let Some(again) = self.scan(log, window)? else { return Ok(false) };
+            if again.good_end <= scan.good_end && damage(&again).is_some() {
+                self.trouble.get_or_insert(Cause::Damaged { log: log.name.clone(), reason });
+                break;
+            }
+            scan = again;
+        }
+        Ok(true)
+    }
+
+    fn scan(&mut self, log: &Log, mut bytes: impl LogBytes) -> io::Result<Option<Scan>> {
+        scan_while(&mut bytes, |record| {
+            self.flow = self.record(log, record);
+            matches!(self.flow, Ok(ControlFlow::Continue(())))
+        })
+    }
+
+    #[inline]
+    fn record(&mut self, log: &Log, record: &Record<'_>) -> Flow {
+        self.history.spend(record.payload.len())?;
+        let time_ms = log_format::time_of(record.payload).expect("records have a header");
+        let at = Moment { zxid: record.zxid, time_ms };
+        if record.zxid.0 != self.last.0.wrapping_add(1) {
+            let cause = if record.zxid > self.last {
+                self.cause_before(record)?
+            } else if record.kind != ERROR_TYPE && self.latest_ms.is_some_and(|ms| time_ms > ms) {
+                Some(Cause::Fork(log.name.clone()))
+            } else {
+                // Java repeats records after a catch-up, and the last zxid in an error record.
+                return Ok(ControlFlow::Continue(()));
+            };
+            if let Some(cause) = cause
+                && self.gap(Some(at), cause)?.is_break()
+            {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        (self.last, self.last_ms, self.trouble) = (at.zxid, Some(time_ms), None);
+        self.latest_ms = self.latest_ms.max(Some(time_ms));
+        (self.visit)(Step::Record(at, record.payload))
+    }
+
+    /// Returns why something is missing before a record whose zxid has jumped; `None` if it only
+    /// begins an epoch.
+    fn cause_before(&mut self, next: &Record<'_>) -> Result<Option<Cause>, Error> {
+        if self.trouble.is_some() {
+            return Ok(self.trouble.take());
+        }
+        let is_missing = !follows(self.last, next.zxid)
+            || self.history.has_epoch_between(self.last, next)
+            || self.history.has_snapshot_between(self.last, next.zxid)?;
+        Ok(is_missing.then_some(Cause::Missing))
+    }
+
+    fn finish(mut self) -> Result<(), Error> {
+        let cause = match self.trouble.take() {
+            Some(trouble) => trouble,
+            None if self.history.has_snapshot_between(self.last, Zxid(i64::MAX))? => Cause::Missing,
+            None => return Ok(()),
+        };
+        self.gap(None, cause).map(drop)
+    }
+
+    fn gap(&mut self, next: Option<Moment>, cause: Cause) -> Flow {
+        (self.visit)(Step::Gap(Gap {
+            after: self.last,
+            before: next.map(|next| next.zxid),
+            after_ms: self.last_ms,
+            before_ms: next.map(|next| next.time_ms),
+            cause,
+        }))
+    }
+}
+
+/// Returns what hides records at the end of a scan. An interrupted last write hides none.
+fn damage(scan: &Scan) -> Option<String> {
+    match &scan.end {
+        LogEnd::Damaged(reason) => Some(reason.clone()),
+        LogEnd::Torn { records_follow: true } => {
+            Some(format!("a sector is missing at offset {}; valid records follow", scan.good_end))
+        }
+        LogEnd::Clean | LogEnd::MarkMissing { .. } | LogEnd::Torn { records_follow: false } => None,
+    }
+}
