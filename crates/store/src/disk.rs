@@ -177,6 +177,24 @@ pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
     Ok(end)
 }
 
+/// As [`end_of_data`], without a last block of zeros behind a hole. Java pads a log by writing one
+/// zero 64 MiB ahead, and a reader would otherwise search the whole hole for the last record.
+pub(crate) fn end_before_padding(file: &dyn DiskFile) -> io::Result<u64> {
+    let size = file.size()?;
+    let mut end = 0;
+    while let Some(data) = file.next_data(end)?.filter(|data| *data < size) {
+        if data > end && size - data <= DATA_STEP_BYTES {
+            let mut block = vec![0; (size - data) as usize];
+            read_full(file, &mut block, data)?;
+            if block.iter().all(|byte| *byte == 0) {
+                break;
+            }
+        }
+        end = (data + DATA_STEP_BYTES).min(size);
+    }
+    Ok(end)
+}
+
 /// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with
 /// a hole of 64 MiB, which need not be read. For simulated disks: a real log may be longer than the
 /// memory, and is read through [`crate::log_bytes`].

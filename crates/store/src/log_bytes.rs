@@ -1,7 +1,7 @@
 //! The bytes of a log, in memory or read from a file through a window, since a log may be longer
 //! than the memory. [`crate::log_format`] knows what they mean.
 
-use crate::disk::{DiskRef, FileRef, OpenMode, end_of_data, read_full};
+use crate::disk::{DiskRef, FileRef, OpenMode, end_before_padding, end_of_data, read_full};
 use crate::log_ahead::LogAhead;
 use crate::log_format::FILE_HEADER;
 use crate::names;
@@ -98,18 +98,23 @@ impl LogFile {
         Self::new(disk.open(&directory.join(name), OpenMode::Read)?, name)
     }
 
-    /// Opens the log that begins with `zxid` under any name, such as that of one set aside.
+    /// Opens the log that begins with `zxid` under any name, such as that of one set aside. It is for
+    /// readers of many logs, and leaves out Java's padding.
     pub fn open_as(disk: &DiskRef, directory: &Path, name: &str, zxid: Zxid) -> io::Result<Self> {
-        Self::named(disk.open(&directory.join(name), OpenMode::Read)?, name, zxid)
+        let file = disk.open(&directory.join(name), OpenMode::Read)?;
+        let length = end_before_padding(&*file)? as usize;
+        Ok(Self { name: name.to_owned(), zxid, file, length, begin: FILE_HEADER.len() })
     }
 
     pub(crate) fn new(file: FileRef, name: &str) -> io::Result<Self> {
-        Self::named(file, name, names::log_zxid(name).expect("the name of a log"))
-    }
-
-    fn named(file: FileRef, name: &str, zxid: Zxid) -> io::Result<Self> {
         let length = end_of_data(&*file)? as usize;
-        Ok(Self { name: name.to_owned(), zxid, file, length, begin: FILE_HEADER.len() })
+        Ok(Self {
+            name: name.to_owned(),
+            zxid: names::log_zxid(name).expect("the name of a log"),
+            file,
+            length,
+            begin: FILE_HEADER.len(),
+        })
     }
 
     /// Starts at this offset, at which a record is known to begin.

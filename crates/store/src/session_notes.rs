@@ -26,9 +26,8 @@ use oxkeeper_proto::SessionId;
 use std::io::Write as _;
 use std::net::SocketAddr;
 
-/// Words are cut to this length, and a note has at most so many identities. Clients choose both.
+/// Words are cut to this length, since clients choose them.
 const LONGEST_WORD_BYTES: usize = 256;
-const MOST_IDENTITIES: usize = 8;
 /// The length of the checksum with its blank, and of the session behind it.
 const SUM_BYTES: usize = 9;
 const SESSION_BYTES: usize = 16;
@@ -71,6 +70,11 @@ pub struct Client {
     pub identities: Vec<String>,
 }
 
+impl Client {
+    /// A note has no more identities than this.
+    pub const MOST_IDENTITIES: usize = 8;
+}
+
 impl Note {
     /// Appends the note as a line.
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -87,7 +91,11 @@ impl Note {
         };
         match fact {
             Fact::Connected(client) | Fact::Identified(client) => {
-                client.identities.iter().take(MOST_IDENTITIES).for_each(|id| push_word(out, id));
+                client
+                    .identities
+                    .iter()
+                    .take(Client::MOST_IDENTITIES)
+                    .for_each(|id| push_word(out, id));
             }
             Fact::Ended { by } => push_word(out, by),
             Fact::Closed | Fact::Disconnected(_) => {}
@@ -108,7 +116,8 @@ impl Note {
         let fact = match words.next()? {
             name @ ("connected" | "identified") => {
                 let address = words.next()?.parse().ok()?;
-                let identities = words.take(MOST_IDENTITIES).map(word).collect::<Option<_>>()?;
+                let identities =
+                    words.take(Client::MOST_IDENTITIES).map(word).collect::<Option<_>>()?;
                 let client = Client { address, identities };
                 if name == "connected" { Fact::Connected(client) } else { Fact::Identified(client) }
             }
@@ -202,7 +211,7 @@ mod tests {
     fn long_and_many_identities_are_cut() {
         let long = format!("a{}", "ü".repeat(5000));
         let (_, line) = line(Fact::Identified(client(&[long.as_str(); 100])));
-        let expected = Fact::Identified(client(&[&long[..255]; MOST_IDENTITIES]));
+        let expected = Fact::Identified(client(&[&long[..255]; Client::MOST_IDENTITIES]));
         assert_eq!(Note::decode(&line).map(|note| note.fact), Some(expected));
     }
 

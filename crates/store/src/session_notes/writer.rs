@@ -230,7 +230,7 @@ mod tests {
     fn the_files_are_bounded_and_keep_a_long_session_until_after_its_end() {
         let (disk, scratch) = (RealDisk::shared(), tempfile::tempdir().unwrap());
         let (directory, backup) = (scratch.path().join("logs"), scratch.path().join("backup"));
-        [&directory, &backup].map(|path| std::fs::create_dir(path).unwrap());
+        [&directory, &backup].iter().for_each(|path| std::fs::create_dir(path).unwrap());
         let mut writer = Writer::new(&disk, &directory, SMALL_FILE_BYTES);
         append(&mut writer, &connected(1), &[1]);
         for session in 2..400 {
