@@ -9,6 +9,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// Transactions get their time from a clock that is read less often than that of the notes. A
+/// connection that is noted this much after a transaction may still have made it.
+pub(crate) const ROUNDING_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
 const MOST_CACHED: usize = 20_000;
 
@@ -104,7 +107,9 @@ impl Known {
     /// Returns the last connection up to a time. The first one also stands for the time before it:
     /// it is noted after the session was opened, and by another clock than the leader's.
     pub fn client_at(&self, time_ms: i64) -> Option<Arc<Client>> {
-        let begun = self.connections.partition_point(|(begin_ms, _)| *begin_ms <= time_ms);
+        let begun = self
+            .connections
+            .partition_point(|(begin_ms, _)| *begin_ms <= time_ms.saturating_add(ROUNDING_MS));
         self.connections.get(begun.saturating_sub(1)).map(|(_, client)| client.clone())
     }
 }

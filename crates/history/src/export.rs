@@ -61,7 +61,8 @@ impl History<'_> {
             Point::End => None,
             Point::Before(wanted) => (next != Some(wanted)).then_some(wanted),
             Point::Zxid(_) | Point::Time(_) => {
-                let begins_epoch = target.counter() == 0 && next == Some(target.next());
+                let begins_epoch =
+                    target.counter() == 0 && next.is_some_and(|next| next.0 - 1 == target.0);
                 (zxid != target && !begins_epoch).then_some(target)
             }
         };

@@ -147,6 +147,11 @@ impl<'a> History<'a> {
         Ok(first)
     }
 
+    /// Returns whether there is any log.
+    pub fn has_logs(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
     /// Returns the highest zxid in the name of a file.
     pub fn newest_name(&self) -> Zxid {
         let of_logs = self.logs.last().map(|log| log.zxid);

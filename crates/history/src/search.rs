@@ -3,6 +3,7 @@
 //! A transaction has the new value only. The search remembers what it has seen, and reads a snapshot
 //! only when it must show a znode that is older than that.
 
+use crate::clients::ROUNDING_MS;
 use crate::entry::{Action, Ending, Entry, Event, Gap, Moment};
 use crate::error::Error;
 use crate::files::History;
@@ -189,7 +190,13 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
 
     /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
     fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
-        while self.notes.front().is_some_and(|note| note.time_ms <= until_ms) {
+        let is_due = |note: &Note| match note.fact {
+            Fact::Connected(_) | Fact::Identified(_) => {
+                note.time_ms <= until_ms.saturating_add(ROUNDING_MS)
+            }
+            Fact::Closed | Fact::Disconnected(_) | Fact::Ended { .. } => note.time_ms < until_ms,
+        };
+        while self.notes.front().is_some_and(is_due) {
             let note = self.notes.pop_front().expect("it has a front");
             if self.flow.is_continue() && self.query.covers(Moment { zxid, time_ms: note.time_ms })
             {

@@ -1,0 +1,252 @@
+//! What the random runs do not reach: damage, clocks, budgets, notes, and files that go while they
+//! are read.
+
+use crate::server::{Server, Write};
+use crate::{events, query, search};
+use oxkeeper_history::{
+    Action, Bound, Budget, Cause, Client, Detail, Ending, Entry, Error, Fact, Gap, History, Kind,
+    Note, Point, Query, Scope, Source,
+};
+use oxkeeper_proto::lineage::{Begins, Milestone};
+use oxkeeper_proto::{ErrorCode, SessionId, Zxid};
+use oxkeeper_store::log_format::decode_log;
+use oxkeeper_store::names;
+use oxkeeper_store::standing::Record;
+use oxkeeper_testkit::Rng;
+use std::cell::Cell;
+use std::fs;
+
+fn set(server: &mut Server, data: &[u8]) -> Zxid {
+    server.commit(1, &[Write::Set("/".to_owned(), Some(data.to_vec()))], false)
+}
+
+/// Returns a server with the logs 1, 4 and 7, which set `/` three times each, at 1000 ms times the
+/// zxid. A snapshot follows the first two.
+fn three_logs(bytes: usize) -> Server {
+    let mut server = Server::new();
+    for number in 1..=9 {
+        set(&mut server, &vec![number; bytes]);
+        if matches!(number, 3 | 6) {
+            server.snapshot(&mut Rng::with_seed(0), 0);
+        }
+    }
+    server
+}
+
+fn open(server: &Server) -> History<'static> {
+    History::open(&server.source(), Budget::UNLIMITED).unwrap()
+}
+
+fn root() -> Query {
+    query(Scope::node("/"), Detail::Differences)
+}
+
+/// Returns the zxids of the events, and the gaps.
+fn outline(entries: &[Entry]) -> (Vec<i64>, Vec<&Gap>) {
+    let gaps =
+        entries.iter().filter_map(|e| if let Entry::Gap(gap) = e { Some(gap) } else { None });
+    (events(entries).map(|event| event.zxid.0).collect(), gaps.collect())
+}
+
+fn exported(server: &Server, point: Point) -> Result<i64, String> {
+    open(server).export("/", point).map(|export| export.zxid.0).map_err(|error| error.to_string())
+}
+
+fn damage(server: &Server, prefix: &str, from_end: usize) {
+    let entries = fs::read_dir(server.path("")).unwrap().map(|entry| entry.unwrap());
+    let mut entries =
+        entries.filter(|entry| entry.file_name().to_str().unwrap().starts_with(prefix));
+    let path = entries.next().unwrap().path();
+    let mut bytes = fs::read(&path).unwrap();
+    let at = bytes.len() - from_end;
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_damaged_log_is_a_gap_and_an_interrupted_write_is_none() {
+    let server = three_logs(10);
+    damage(&server, "log.4", 80);
+    let last = fs::read(server.path("log.7")).unwrap();
+    fs::write(server.path("log.7"), &last[..last.len() - 20]).unwrap();
+    let entries = search(&open(&server), &root());
+    let (zxids, gaps) = outline(&entries);
+    assert_eq!(zxids, [1, 2, 3, 4, 7, 8]);
+    let [Gap { after: Zxid(4), before: Some(Zxid(7)), cause: Cause::Damaged { log, .. }, .. }] =
+        gaps[..]
+    else {
+        panic!("{gaps:?}");
+    };
+    assert_eq!(log, "log.4");
+    for point in [Point::Zxid(Zxid(5)), Point::Time(4500)] {
+        assert!(exported(&server, point).unwrap_err().contains("log.4 is damaged"));
+    }
+    let points = [Point::Zxid(Zxid(4)), Point::Before(Zxid(7)), Point::End];
+    assert_eq!(points.map(|point| exported(&server, point)), [Ok(4), Ok(6), Ok(8)]);
+    let range = Query { since: Some(Bound::Time(7001)), ..root() };
+    assert_eq!(outline(&search(&open(&server), &range)), (vec![8], vec![]));
+}
+
+#[test]
+fn an_older_snapshot_stands_in_for_a_damaged_one() {
+    let server = three_logs(10);
+    damage(&server, "snapshot.6", 30);
+    assert_eq!(exported(&server, Point::Zxid(Zxid(8))), Ok(8));
+    damage(&server, "snapshot.3", 30);
+    damage(&server, "snapshot.0", 30);
+    assert!(exported(&server, Point::End).unwrap_err().contains("snapshot.3"));
+    assert_eq!(outline(&search(&open(&server), &root())).0.len(), 9);
+}
+
+#[test]
+fn a_log_that_is_purged_during_a_search_is_a_gap() {
+    let server = three_logs(10);
+    let history = open(&server);
+    fs::remove_file(server.path("log.4")).unwrap();
+    let entries = search(&history, &root());
+    let (zxids, gaps) = outline(&entries);
+    assert_eq!((zxids, &gaps[0].cause), (vec![1, 2, 3, 7, 8, 9], &Cause::Purged("log.4".into())));
+}
+
+#[test]
+fn logs_of_two_histories_do_not_pass_for_one() {
+    let (server, mut other) = (three_logs(10), Server::new());
+    other.clock_ms = 100_000;
+    (0..7).for_each(|_| _ = set(&mut other, b"other"));
+    other.snapshot(&mut Rng::with_seed(0), 0);
+    set(&mut other, b"other");
+    fs::copy(other.path("log.8"), server.path("log.8")).unwrap();
+    let entries = search(&open(&server), &root());
+    let (zxids, gaps) = outline(&entries);
+    assert_eq!((&zxids[7..], &gaps[0].cause), (&[8, 9, 8][..], &Cause::Fork("log.8".into())));
+}
+
+/// No snapshot and no zxid shows that the log of a whole epoch is gone.
+#[test]
+fn the_record_of_a_member_shows_a_missing_epoch_and_what_is_committed() {
+    let (mut server, mut begins) = (Server::new(), Vec::new());
+    for _ in 0..3 {
+        server.elect(&mut Rng::with_seed(0));
+        server.roll();
+        let zxid = set(&mut server, b"first");
+        let log = fs::read(server.path(&names::log_name(zxid))).unwrap();
+        begins.push(Milestone::of(zxid, decode_log(&log).0[0].payload));
+    }
+    let tail = set(&mut server, b"proposed");
+    fs::remove_file(server.path(&names::log_name(begins[1].zxid))).unwrap();
+    let (last_committed, committed) = (Some(begins[2]), begins[2].zxid);
+    let record = Record { last_committed, begins: Begins::new(begins), ..Record::default() };
+    fs::write(server.path(names::EPOCHS), record.to_text()).unwrap();
+    let history = open(&server);
+    assert_eq!(outline(&search(&history, &root())).1[0].before, Some(committed));
+    assert_eq!([committed, tail].map(|zxid| history.is_committed(zxid)), [true, false]);
+}
+
+#[test]
+fn a_moment_is_one_state_or_an_error() {
+    let mut server = three_logs(10);
+    server.clock_ms = 6500;
+    set(&mut server, b"at 7500");
+    server.elect(&mut Rng::with_seed(0));
+    server.clock_ms = 20_000;
+    let first = set(&mut server, b"at 21000");
+    server.clock_ms -= 1010;
+    set(&mut server, b"at 20990");
+    for (point, expected) in [
+        (Point::Time(999), Err("before the history")),
+        (Point::Time(1000), Ok(1)),
+        (Point::Time(6999), Ok(6)),
+        (Point::Time(8000), Err("both after zxid 0x8 and after zxid 0xa")),
+        (Point::Time(15_000), Ok(10)),
+        (Point::Time(20_995), Ok(first.0 + 1)),
+        (Point::Before(first), Ok(10)),
+        (Point::Zxid(Zxid(first.0 - 1)), Ok(10)),
+        (Point::Before(Zxid(1)), Ok(0)),
+        (Point::Before(Zxid(0)), Err("before the history")),
+        (Point::Before(Zxid(11)), Err("no transaction 0xb: zxid 0xa is followed by")),
+        (Point::Zxid(Zxid(11)), Err("no transaction 0xb")),
+        (Point::Zxid(Zxid::new(9, 0)), Err("the history ends with")),
+        (Point::Zxid(Zxid(i64::MAX)), Err("the history ends with")),
+    ] {
+        match (exported(&server, point), expected) {
+            (Ok(zxid), Ok(expected)) => assert_eq!(zxid, expected, "{point:?}"),
+            (Err(error), Err(cause)) => assert!(error.contains(cause), "{point:?}: {error}"),
+            (found, _) => panic!("{point:?}: {found:?}"),
+        }
+    }
+    let range = Query { since: Some(Bound::Time(7000)), until: Some(Bound::Time(8000)), ..root() };
+    assert_eq!(outline(&search(&open(&server), &range)).0, [7, 8, 10]);
+}
+
+#[test]
+fn a_budget_ends_a_page_where_the_next_one_can_go_on() {
+    let server = three_logs(500_000);
+    let left = Cell::new(0);
+    let proceed = || left.replace(left.get() - 1) > 0;
+    let within = |memory_bytes, calls, until: i64| {
+        left.set(calls);
+        let history = History::open(&server.source(), Budget { memory_bytes, proceed: &proceed });
+        let query = Query { until: Some(Bound::Zxid(Zxid(until))), ..root() };
+        let page = history.unwrap().latest(&query, 100)?;
+        Ok::<_, Error>((outline(&page.entries).0, page.older.map(|zxid| zxid.0)))
+    };
+    assert_eq!(within(1 << 30, 100, 8).unwrap(), (vec![8, 7, 6, 5, 4, 3, 2, 1], None));
+    assert!(matches!(within(1 << 30, 0, 9), Err(Error::Stopped)));
+    assert_eq!(within(1 << 30, 3, 9).unwrap(), (vec![9, 8, 7], Some(6)));
+    assert_eq!(within(5 << 20, 100, 9).unwrap(), (vec![9, 8], Some(7)));
+    assert!(matches!(within(1 << 20, 100, 9), Err(Error::TooLarge)));
+}
+
+#[test]
+fn a_history_that_a_restore_has_set_aside_can_be_read() {
+    let mut server = three_logs(10);
+    server.restore(&mut Rng::with_seed(1));
+    let aside = open(&server).set_aside().next().map(str::to_owned);
+    let history = History::open(&Source { aside, ..server.source() }, Budget::UNLIMITED).unwrap();
+    assert_eq!(outline(&search(&history, &root())), ((1..=9).collect(), vec![]));
+    assert_eq!(history.export("/", Point::End).unwrap().zxid, Zxid(9));
+}
+
+#[test]
+fn a_session_has_its_clients_refusals_and_end() {
+    let (mut server, session) = (Server::new(), SessionId(1));
+    let ephemeral = Write::Create("/e".to_owned(), None, 0, Kind::Ephemeral(session));
+    server.commit(1, &[ephemeral], false);
+    server.commit(1, &[Write::Delete("/e".to_owned())], true);
+    server.replace_session(0, false);
+    server.replace_session(7, true);
+    let story = |server: &Server, session, with_clients| -> Vec<_> {
+        let all = query(Scope::subtree("/"), Detail::Changes);
+        let query = Query { session: Some(SessionId(session)), with_clients, ..all };
+        let line = |entry| match entry {
+            Entry::Event(event) => Ok((event.action, event.client.map(|c| c.address.port()))),
+            other => Err(Box::new(other)),
+        };
+        search(&open(server), &query).into_iter().map(line).collect()
+    };
+    let actions = |ending: Ending| {
+        let (create, refused) = (Kind::Ephemeral(session), ErrorCode::NO_NODE);
+        let gone = Action::DeleteWithSession(ending.clone());
+        [Action::Create(create), Action::Refused(refused), gone, Action::End(ending)]
+    };
+    let without_notes = actions(Ending::Expired).map(|action| Ok((action, None)));
+    assert_eq!(story(&server, 1, true), without_notes);
+    assert_eq!(story(&server, 2, true), [Ok((Action::End(Ending::Closed), None))]);
+
+    let client = |port| Client { address: ([10, 0, 0, 7], port).into(), identities: Vec::new() };
+    let notes = [
+        (900, Fact::Connected(client(1))),
+        (1500, Fact::Connected(client(2))),
+        (2900, Fact::Ended { by: "digest:root".to_owned() }),
+    ]
+    .map(|(time_ms, fact)| Note { session, time_ms, fact });
+    let mut file = Vec::new();
+    notes.iter().for_each(|note| note.encode(&mut file));
+    fs::write(server.path(names::SESSIONS), file).unwrap();
+    let [create, refused, gone, end] = actions(Ending::Operator("digest:root".to_owned()));
+    let [first, second, _] = notes.map(|note| Err(Box::new(Entry::Note(note))));
+    let later = [refused, gone, end].map(|action| Ok((action, Some(2))));
+    let expected = [first, Ok((create, Some(1))), second].into_iter().chain(later);
+    assert_eq!(story(&server, 1, true), Vec::from_iter(expected));
+    assert_eq!(story(&server, 1, false), without_notes);
+}
