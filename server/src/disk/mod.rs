@@ -5,5 +5,6 @@ pub mod last_committed;
 pub mod milestones;
 pub mod recovery;
 pub mod restore;
+pub mod session_notes;
 pub mod snapshots;
 pub mod transaction_writer;

@@ -41,6 +41,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Heartbeats", "sends and answers signs of life, and carries votes"),
     ("LearnerHandler", "brings a learner up to date"),
     ("Resolver", "looks up the address of a member"),
+    ("SessionNotes", "notes the addresses and identities of sessions"),
     ("HugePages", "moves the tree into huge pages"),
     ("Watchdog", "tells systemd that the server is alive"),
     ("admin", "serves the AdminServer's pages"),

@@ -6,6 +6,7 @@ use crate::clients::logins;
 use crate::clients::reactor::{Helpers, Ports, Reactor, SharedReactor};
 use crate::clients::tasks::Tasks;
 use crate::disk::milestones;
+use crate::disk::session_notes::{self, NoteTaker};
 use crate::disk::snapshots::{SnapshotRequests, Snapshots};
 use crate::dispatch::dispatcher::{Dispatcher, MOST_REACTORS};
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -62,7 +63,8 @@ pub fn open_reactors(
     Ok((reactors, polls))
 }
 
-/// Starts the threads that write snapshots, record milestones and move memory into huge pages.
+/// Starts the threads that write snapshots, record milestones, note sessions and move memory into
+/// huge pages.
 pub fn start_helpers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
@@ -87,6 +89,7 @@ pub fn start_helpers(
     threads.spawn_until(Place::Milestones, "Milestones", close_channel, move || {
         milestones::run(&for_milestones, &snapshots, &recorded)
     })?;
+    start_session_notes(threads, dispatcher)?;
     let (end, ended) = mpsc::channel();
     threads.spawn_until(
         Place::HugePages,
@@ -95,6 +98,20 @@ pub fn start_helpers(
         move || huge_pages::run(&ended),
     )?;
     Ok(requests)
+}
+
+fn start_session_notes(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<(), Failure> {
+    let queue = dispatcher.services.session_notes.clone();
+    let taker = Arc::new(NoteTaker(queue.clone()));
+    for reactor in &dispatcher.reactors {
+        unpoisoned(reactor.front.lock()).witness = Some(taker.clone());
+    }
+    let dispatcher = dispatcher.clone();
+    let run = move || session_notes::run(&dispatcher);
+    threads.spawn_until(Place::Milestones, "SessionNotes", move || queue.close(), run).map(drop)
 }
 
 /// Starts the threads that serve clients.

@@ -1,0 +1,66 @@
+//! Notes the addresses and identities of sessions for `oxkeeper history`. Reactors only add to a
+//! bounded queue, and a thread of its own writes the file.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock;
+use log::warn;
+use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::witness::{Sighting, Witness};
+use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
+use oxkeeper_store::{RealDisk, names};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause after a write. In a storm of connections the notes of this time share one write, and
+/// the reactors need not wake the thread.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// Turns what the fronts see into notes.
+pub struct NoteTaker(pub Arc<Queue>);
+
+impl Witness for NoteTaker {
+    fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]) {
+        // The server ends a session for an operator over a connection of its own, which is not the
+        // session's client.
+        if identities.iter().any(|identity| &*identity.scheme == "operator") {
+            return;
+        }
+        let address = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let client = || {
+            let proved = identities.iter().filter(|identity| &*identity.scheme != "ip");
+            let names = proved.map(|id| format!("{}:{}", id.scheme, user_name(id)));
+            Client { address, identities: names.take(Client::MOST_IDENTITIES).collect() }
+        };
+        let fact = match what {
+            Sighting::Connected => Fact::Connected(client()),
+            Sighting::Identified => Fact::Identified(client()),
+            Sighting::Closed => Fact::Closed,
+            Sighting::Disconnected => Fact::Disconnected(address),
+        };
+        self.0.push(&Note { session, time_ms: clock::now().wall_ms, fact });
+    }
+}
+
+/// Writes notes until the queue is closed.
+pub fn run(dispatcher: &Dispatcher) {
+    let services = &dispatcher.services;
+    // Beside the logs, so that the same permissions guard both.
+    let directory = services.config.log_dir();
+    let mut writer = Writer::new(&RealDisk::shared(), &directory, FILE_BYTES);
+    let is_open = |session| dispatcher.tree().session_timeout_ms(session).is_some();
+    let mut has_warned = false;
+    while let Some(lines) = services.session_notes.take() {
+        if let Err(error) = writer.append(&lines, is_open)
+            && !std::mem::replace(&mut has_warned, true)
+        {
+            warn!(
+                "{} cannot be written: {error}. Until it can, `oxkeeper history` lacks the \
+                 addresses of new sessions",
+                directory.join(names::SESSIONS).display()
+            );
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
