@@ -19,7 +19,7 @@ use oxkeeper_store::log_format::{
     FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, scan, scan_bytes, write_record,
 };
 use oxkeeper_store::recovery::follows;
-use oxkeeper_store::{Directories, DiskRef, RealDisk, names, snapshot};
+use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_notes, snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -49,6 +49,8 @@ pub struct Backup {
     bad: BTreeMap<String, (u64, SystemTime)>,
     /// Whether the operator was told that the source has no log.
     has_warned_of_logs: bool,
+    /// Whether the operator was told that the notes on sessions cannot be copied.
+    has_warned_of_notes: bool,
     lock: oxkeeper_store::disk::Lock,
 }
 
@@ -158,6 +160,7 @@ impl Backup {
             snapshots: BTreeMap::new(),
             bad: BTreeMap::new(),
             has_warned_of_logs: false,
+            has_warned_of_notes: false,
             lock,
         })
     }
@@ -182,6 +185,7 @@ impl Backup {
                 break;
             }
         }
+        self.ship_notes(&mut pass);
         let of_snapshots =
             self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
         let of_logs = self.logs.values().filter_map(|shipped| shipped.last_zxid).max();
@@ -224,6 +228,19 @@ impl Backup {
             ));
         }
         Ok(())
+    }
+
+    /// Copies the notes on sessions. No restore needs them, so a failure does not end the backup.
+    fn ship_notes(&mut self, pass: &mut Pass) {
+        if let Err(error) = session_notes::mirror(&self.disk, &self.source.logs(), &self.target)
+            && !std::mem::replace(&mut self.has_warned_of_notes, true)
+        {
+            pass.notes.push(format!(
+                "{} was not shipped: {error}. `oxkeeper history` will lack the addresses of \
+                 sessions in this backup",
+                self.source.logs().join(names::SESSIONS).display()
+            ));
+        }
     }
 
     fn failed(&self, name: &str, error: &io::Error) -> Failure {
@@ -459,6 +476,8 @@ impl Backup {
             let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
             copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
         }
+        let notes = [names::OLDER_SESSIONS, names::SESSIONS].into_iter();
+        copied.extend(notes.filter(|name| self.target.join(name).exists()).map(str::to_owned));
         let mut moved: Vec<String> = snapshots
             .iter()
             .filter(|(zxid, _)| !is_common(*zxid))
