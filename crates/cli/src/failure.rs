@@ -4,6 +4,9 @@ use crate::path::PathError;
 use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
 
+/// Data from this length on are near the default limit of a request.
+pub const LARGE_BYTES: usize = 1_000_000;
+
 /// An error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -45,6 +48,20 @@ impl Failure {
     /// Creates the failure for an uncaught exception of the package `java.lang`.
     pub fn uncaught(exception: &str, message: &str) -> Self {
         Self::Uncaught(format!("java.lang.{exception}: {message}"))
+    }
+
+    /// Adds the likely cause to a connection that was lost while data of this length were sent.
+    pub fn explained_by_length(mut self, bytes: usize) -> Self {
+        if let Self::Refused { message, error: Some((ErrorCode::CONNECTION_LOSS, _)), .. } =
+            &mut self
+            && bytes >= LARGE_BYTES
+        {
+            *message += &format!(
+                ". This znode has {bytes} bytes, and a server closes the connection at a request \
+                 that is longer than its jute.maxbuffer, by default 1048575"
+            );
+        }
+        self
     }
 
     /// Returns the message for standard error.

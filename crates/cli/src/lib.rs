@@ -9,6 +9,7 @@
 mod ask;
 mod commands;
 mod console;
+pub mod export;
 mod failure;
 mod first_round;
 pub mod health;
@@ -22,7 +23,7 @@ mod text;
 mod tokens;
 mod top;
 
-pub use text::harmless;
+pub use text::{harmless, permissions};
 
 use console::Console;
 use invocation::Invocation;

@@ -97,11 +97,12 @@ impl Shell {
     }
 
     fn read_lines(&mut self) {
-        let mut input = std::io::stdin().lock();
         let mut line = Vec::new();
         loop {
             line.clear();
-            match input.read_until(b'\n', &mut line) {
+            // The lock is not kept: `import -` and `set --file -` read the rest of the input.
+            let read = std::io::stdin().lock().read_until(b'\n', &mut line);
+            match read {
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }

@@ -1,10 +1,11 @@
 //! Commands for ACLs and identities: `getAcl`, `setAcl`, `addauth` and `whoami`.
 
 use super::{Arguments, Context, walk};
+use crate::export::acl_value;
 use crate::failure::{CallError, Failure};
 use crate::text;
 use oxkeeper_driver::{Acl, ZooKeeper};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Parses an ACL. Invalid parts are left out, and reported on standard error.
 pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
@@ -12,11 +13,6 @@ pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
     let acl = text::parse_acl(acl, &mut complaints);
     complaints.iter().for_each(|complaint| context.console.error(complaint));
     acl
-}
-
-/// Formats an ACL as JSON.
-pub(super) fn value(acl: &[Acl]) -> Value {
-    acl.iter().map(|entry| json!({"scheme": entry.scheme, "id": entry.id, "perms": text::permissions(entry.perms)})).collect()
 }
 
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
@@ -28,7 +24,7 @@ pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
         lines.extend(stat.map(|stat| context.stat_text(stat)));
         lines.join("\n")
     };
-    context.say(text, || context.object(json!({"path": path, "acl": value(&acl)}), stat));
+    context.say(text, || context.object(json!({"path": path, "acl": acl_value(&acl)}), stat));
     Ok(())
 }
 

@@ -1,13 +1,8 @@
-//! The format of exports: a line of JSON for each znode, parents before children.
-//!
-//! The first line identifies the format, and the last one has the number of znodes, so that an
-//! incomplete file is not imported. Paths are relative to the exported znode, whose path is empty.
-//! Editors and formatters may change the file: a byte order mark, UTF-16 and other line breaks are
-//! accepted.
+//! Reads the exports that [`crate::export`] writes. Editors and formatters may change the file: a
+//! byte order mark, UTF-16 and other line breaks are accepted.
 
-use super::acl;
 use super::json_objects::{LONGEST_OBJECT_BYTES, Objects, ReadError};
-use super::read::data_member;
+use crate::export::{FORMAT, FORMAT_VERSION, Kind, Node, TTL_MASK};
 use crate::failure::Failure;
 use crate::path::{self, PathError};
 use crate::text;
@@ -15,18 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
 use oxkeeper_java_text::system_text;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::fmt;
 use std::io::Read;
 
-/// Name and version of the format in the first line.
-const FORMAT: &str = "oxkeeper-export";
-const FORMAT_VERSION: u64 = 1;
-/// `ephemeralOwner` of a container.
-const CONTAINER_OWNER: i64 = i64::MIN;
-/// Highest byte in the `ephemeralOwner` of a TTL znode. The lowest five bytes are its time to live.
-const TTL_MARK: u64 = 0xff;
-const TTL_MASK: i64 = 0xff_ffff_ffff;
 /// Length of the longest first line. It is far less than a znode may take, so that a large JSON
 /// file of another kind is refused early.
 const LONGEST_HEADER_BYTES: usize = 2 << 20;
@@ -62,70 +49,16 @@ impl fmt::Display for NodeError {
 
 impl std::error::Error for NodeError {}
 
-/// The kind of a znode, which its `ephemeralOwner` encodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Persistent,
-    Container,
-    Ttl(i64),
-    Ephemeral(i64),
-}
-
-impl Kind {
-    pub fn of(owner: i64) -> Self {
-        match owner {
-            0 => Self::Persistent,
-            CONTAINER_OWNER => Self::Container,
-            _ if owner as u64 >> 56 == TTL_MARK => Self::Ttl(owner & TTL_MASK),
-            _ => Self::Ephemeral(owner),
-        }
-    }
-}
-
-/// An exported znode.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
-    /// Path relative to the exported root.
-    pub path: String,
-    pub data: Option<Vec<u8>>,
-    pub acl: Vec<Acl>,
-    pub kind: Kind,
-    /// Number for the next sequential child; 0 if it is unknown.
-    pub next_sequence: u32,
-}
-
 impl Node {
-    /// Formats the line, without a newline.
-    pub fn line(&self) -> String {
-        let (key, data) = data_member(self.data.as_deref(), false);
-        let mut object = Map::from_iter([
-            ("path".to_owned(), self.path.as_str().into()),
-            (key.to_owned(), data),
-        ]);
-        object.insert("acl".to_owned(), acl::value(&self.acl));
-        match self.kind {
-            Kind::Persistent => {}
-            Kind::Container => drop(object.insert("container".to_owned(), true.into())),
-            Kind::Ttl(ttl_ms) => drop(object.insert("ttlMs".to_owned(), ttl_ms.into())),
-            Kind::Ephemeral(session) => {
-                drop(object.insert("ephemeral".to_owned(), format!("{session:#x}").into()))
-            }
-        }
-        if self.next_sequence > 0 {
-            object.insert("nextSequence".to_owned(), self.next_sequence.into());
-        }
-        text::harmless(&Value::Object(object).to_string())
-    }
-
     /// Returns an id of the ACL whose hash the server has masked. It does so for a client that may
     /// read a znode, but lacks the permission ADMIN.
-    pub fn masked_id(&self) -> Option<&str> {
+    pub(super) fn masked_id(&self) -> Option<&str> {
         let is_masked = |entry: &&Acl| entry.scheme == "digest" && entry.id.ends_with(":x");
         self.acl.iter().find(is_masked).map(|entry| entry.id.as_str())
     }
 
     /// Parses a line.
-    pub fn parse(value: &Value) -> Result<Self, NodeError> {
+    pub(super) fn parse(value: &Value) -> Result<Self, NodeError> {
         let path = value["path"].as_str().ok_or(NodeError::Missing("path"))?.to_owned();
         if !path.is_empty() {
             path::validate(&path, false).map_err(NodeError::Path)?;
@@ -178,16 +111,6 @@ fn acl_entry(value: &Value) -> Option<Acl> {
     let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut complaints);
     let perms = parsed.first().filter(|_| complaints.is_empty())?.perms;
     Some(Acl { perms, scheme: scheme.to_owned(), id: id.to_owned() })
-}
-
-/// Returns the first line.
-pub fn header(root: &str) -> String {
-    json!({"format": FORMAT, "version": FORMAT_VERSION, "root": root}).to_string()
-}
-
-/// Returns the last line.
-pub fn end(count: u64) -> String {
-    json!({"end": count}).to_string()
 }
 
 /// Reads an export, and passes on its znodes in order. Messages contain `name`.
@@ -251,6 +174,7 @@ fn no_export() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::export::{end, header};
     use fastrand::Rng;
     use std::io;
 

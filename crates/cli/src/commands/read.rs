@@ -2,13 +2,14 @@
 //! `version`.
 
 use super::{Arguments, Context, walk};
+use crate::export::data_member;
 use crate::failure::{CallError, Failure};
 use crate::session::sort;
 use crate::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_proto::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {
     if arguments.given.has("?") {
@@ -79,15 +80,6 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
     let (key, value) = data_member(data.as_deref(), arguments.given.has("b"));
     context.say(text, || context.object(json!({"path": path, key: value}), stat));
     Ok(())
-}
-
-/// Returns data as a member of a JSON object: as text if it is UTF-8, otherwise in base64.
-pub(super) fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
-    match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => ("data", Value::Null),
-        Some((_, Ok(text))) if !is_base64 => ("data", text.into()),
-        Some((bytes, _)) => ("dataBase64", STANDARD.encode(bytes).into()),
-    }
 }
 
 pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {

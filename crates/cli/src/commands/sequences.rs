@@ -60,6 +60,11 @@ impl Sequences {
         }
     }
 
+    /// Returns each parent with the number for its next child.
+    pub fn wanted(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.wanted.iter().map(|(path, next)| (path.as_str(), *next))
+    }
+
     /// Raises the counters of all parents, beginning with those that need the fewest children.
     /// Returns the parents that were left out.
     ///

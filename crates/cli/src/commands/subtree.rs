@@ -1,18 +1,21 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
-//! An export is no snapshot: it may contain changes that clients make meanwhile. [`export_file`]
-//! describes the file, and [`sequences`] restores the counters of sequential znodes.
+//! An export is no snapshot: it may contain changes that clients make meanwhile. [`mod@export`]
+//! describes the file, [`sequences`] restores the counters of sequential znodes, and [`dry_run`]
+//! tells what an import would do.
 
-use super::export_file::{self, Kind, Node};
+mod dry_run;
+
+use super::export_file;
 use super::sequences::{self, Behind, Sequences, children_ever};
 use super::{Arguments, Context, walk};
-use crate::failure::{CallError, Failure};
+use crate::export::{self, Kind, Node};
+use crate::failure::{CallError, Failure, LARGE_BYTES};
 use crate::{path, text};
 use oxkeeper_driver::client::{CreateMode, Operation, reply, wire_text};
 use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_java_text::system_text;
 use oxkeeper_proto::ErrorCode;
-use oxkeeper_proto::path::SYSTEM;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
 use std::collections::VecDeque;
@@ -22,8 +25,6 @@ use std::path::{Path, PathBuf};
 
 /// Number of znodes with requests in flight.
 const WINDOW: usize = 256;
-/// Data from this length on are near the default limit of a request.
-const LARGE_BYTES: usize = 1_000_000;
 /// Exit code of an import that could not restore all counters of sequential znodes.
 const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
 /// Number of parents to name in the message about them.
@@ -105,16 +106,15 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         out: &mut *out,
         name,
     };
-    exporter.line(export_file::header(root))?;
+    exporter.line(export::header(root))?;
     walk::visit(context.session, root, false, &mut |path| {
-        // The server's own znodes do not belong into another ensemble.
-        if is_system(root, path) { Ok(()) } else { exporter.ask(path) }
+        if export::is_left_out(root, path) { Ok(()) } else { exporter.ask(path) }
     })?;
     while !exporter.in_flight.is_empty() {
         exporter.take()?;
     }
     let count = exporter.count;
-    exporter.line(export_file::end(count))?;
+    exporter.line(export::end(count))?;
     out.flush()
         .and_then(|()| target.map_or(Ok(()), Target::keep))
         .map_err(|error| cannot("write", name, &error))?;
@@ -125,12 +125,6 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         );
     }
     Ok(())
-}
-
-fn is_system(root: &str, path: &str) -> bool {
-    let below =
-        path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    below && !root.starts_with(SYSTEM)
 }
 
 /// The file of an export. An existing file is replaced only when the new one is complete.
@@ -239,11 +233,9 @@ impl Exporter<'_> {
                 id: text::data(entry.id).into_owned(),
             })
             .collect();
-        let relative =
-            if self.root == "/" { path.trim_end_matches('/') } else { &path[self.root.len()..] };
         let next_sequence = u32::try_from(children_ever(&stat)).unwrap_or(0);
         let node = Node {
-            path: relative.to_owned(),
+            path: export::relative(self.root, &path).to_owned(),
             data: data.map(<[u8]>::to_vec),
             acl: entries,
             kind,
@@ -280,11 +272,18 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         // Read the whole file first, so that nothing is imported from a damaged one.
         read_nodes(name, |node| check(&node))?;
     }
+    let most = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
+    let (replaces, keeps_acl) = (arguments.given.has("f"), !arguments.given.has("n"));
+    if arguments.has_switch("dry-run") {
+        let mut plan = dry_run::Plan::new(context, root, replaces, keeps_acl)?;
+        read_nodes(name, |node| check(&node).and_then(|()| plan.add(node)))?;
+        return plan.finish(most);
+    }
     let mut importer = Importer {
         context,
         root,
-        replaces: arguments.given.has("f"),
-        keeps_acl: !arguments.given.has("n"),
+        replaces,
+        keeps_acl,
         in_flight: VecDeque::new(),
         outcome: Outcome::default(),
         sequences: Sequences::default(),
@@ -292,7 +291,6 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     read_nodes(name, |node| check(&node).and_then(|()| importer.add(node)))?;
     importer.take_all()?;
     let Outcome { created, replaced, skipped } = importer.outcome;
-    let most = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
     let behind = importer.sequences.restore(context, most)?;
     let paths: Vec<&str> = behind.iter().map(|behind| behind.path.as_str()).collect();
     context.say(
@@ -300,6 +298,15 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         || json!({"path": root, "created": created, "replaced": replaced, "skipped": skipped, "sequencesBehind": paths}),
     );
     if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
+}
+
+/// Returns the path that an exported znode gets.
+fn target(root: &str, node: &Node) -> String {
+    match (root, node.path.as_str()) {
+        (root, "") => root.to_owned(),
+        ("/", below) => below.to_owned(),
+        (root, below) => format!("{root}{below}"),
+    }
 }
 
 /// Refuses an ACL that would lock out a user. Exports of earlier releases may have them.
@@ -375,16 +382,8 @@ impl Importer<'_> {
             return self.node(node);
         }
         self.take_all()?;
-        let mut done = self.node(node).and_then(|()| self.take_all());
-        if let Err(Failure::Refused { message, error: Some((code, _)), .. }) = &mut done
-            && *code == ErrorCode::CONNECTION_LOSS
-        {
-            *message += &format!(
-                ". This znode has {bytes} bytes, and a server closes the connection at a request \
-                 that is longer than its jute.maxbuffer, by default 1048575"
-            );
-        }
-        done
+        let done = self.node(node).and_then(|()| self.take_all());
+        done.map_err(|failure| failure.explained_by_length(bytes))
     }
 
     fn take_all(&mut self) -> Result<(), Failure> {
@@ -409,11 +408,7 @@ impl Importer<'_> {
                 return Ok(());
             }
         };
-        let path = match (self.root, node.path.as_str()) {
-            (root, "") => root.to_owned(),
-            ("/", below) => below.to_owned(),
-            (root, below) => format!("{root}{below}"),
-        };
+        let path = target(self.root, &node);
         self.sequences.note(&path, node.next_sequence);
         // The root always exists.
         if path == "/" {

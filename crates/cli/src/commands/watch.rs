@@ -1,9 +1,9 @@
 //! Commands for watches: `addWatch`, `removewatches`, and `watch`, which prints changes until it is
 //! stopped.
 
-use super::read::data_member;
 use super::{Arguments, Context};
 use crate::console::event_value;
+use crate::export::data_member;
 use crate::failure::Failure;
 use crate::text;
 use oxkeeper_driver::Event;

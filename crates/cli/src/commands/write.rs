@@ -6,12 +6,17 @@ use crate::{path, text};
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{CreateMode, MultiOp, Operation, wire_text};
 use oxkeeper_driver::{Acl, Pending};
+use oxkeeper_java_text::system_text;
 use oxkeeper_proto::ErrorCode;
 use serde_json::json;
 use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Read};
 
 /// The longest time to live, milliseconds (40 bits).
 const LONGEST_TTL_MS: i64 = 0xff_ffff_ffff;
+/// The most that `set` reads from a file, which may be endless.
+const LONGEST_FILE_BYTES: u64 = 128 << 20;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let given = &arguments.given;
@@ -71,17 +76,51 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 }
 
 pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (path, data) = (arguments.operand(1), arguments.operand(2));
-    let data =
-        if arguments.given.has("b") { decode_base64(data)? } else { data.as_bytes().to_vec() };
+    let (path, is_base64) = (arguments.operand(1), arguments.given.has("b"));
+    let file = arguments.switch_value("file");
+    let data = match file {
+        Some(_) if arguments.given.operands.len() > 2 => {
+            return Err(Failure::refused("set takes data or --file, not both"));
+        }
+        // Programs break base64 into lines.
+        Some(file) if is_base64 => {
+            decode_base64(&text::data(&read_data(file)?).split_whitespace().collect::<String>())?
+        }
+        Some(file) => read_data(file)?,
+        None if is_base64 => decode_base64(arguments.operand(2))?,
+        None => arguments.operand(2).as_bytes().to_vec(),
+    };
     let version = text::version(arguments.given.value("v"))?;
-    let stat = context.session.call(path, |zk| zk.set(path, Some(&data), version))?;
+    // Without --file the message stays zkCli's.
+    let explained =
+        |error| Failure::from(error).explained_by_length(file.map_or(0, |_| data.len()));
+    let stat =
+        context.session.call(path, |zk| zk.set(path, Some(&data), version)).map_err(explained)?;
     if context.console.is_json {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
     } else if arguments.given.has("s") {
         context.console.line(&context.stat_text(&stat));
     }
     Ok(())
+}
+
+/// Reads a file, or standard input for `-`, unchanged.
+fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
+    let mut data = Vec::new();
+    let mut read =
+        |source: &mut dyn Read| source.take(LONGEST_FILE_BYTES + 1).read_to_end(&mut data);
+    let done = match name {
+        "-" => read(&mut io::stdin()),
+        _ => File::open(name).and_then(|mut file| read(&mut file)),
+    };
+    match done {
+        Err(error) => Err(Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))),
+        Ok(length) if length as u64 > LONGEST_FILE_BYTES => Err(Failure::refused(format!(
+            "{name} has more than {} MiB, which is too much for a znode",
+            LONGEST_FILE_BYTES >> 20
+        ))),
+        Ok(_) => Ok(data),
+    }
 }
 
 /// Decodes base64 as Java's basic decoder does, without requiring padding, and with its messages.

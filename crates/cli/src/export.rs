@@ -1,0 +1,121 @@
+//! Writes exports, for `cli export` and `oxkeeper history`: a line of JSON for each znode, parents
+//! before children.
+//!
+//! The first line identifies the format, and the last one has the number of znodes, so that an
+//! incomplete file is not imported. Paths are relative to the exported znode, whose path is empty.
+
+use crate::text;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use oxkeeper_driver::Acl;
+use oxkeeper_proto::path::SYSTEM;
+use serde_json::{Map, Value, json};
+
+/// Name and version of the format in the first line.
+pub(crate) const FORMAT: &str = "oxkeeper-export";
+pub(crate) const FORMAT_VERSION: u64 = 1;
+/// `ephemeralOwner` of a container.
+const CONTAINER_OWNER: i64 = i64::MIN;
+/// Highest byte in the `ephemeralOwner` of a TTL znode. The lowest five bytes are its time to live.
+const TTL_MARK: u64 = 0xff;
+pub(crate) const TTL_MASK: i64 = 0xff_ffff_ffff;
+
+/// The kind of a znode, which its `ephemeralOwner` encodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It stays until a client deletes it.
+    Persistent,
+    /// It goes after its last child.
+    Container,
+    /// It has this time to live, in milliseconds.
+    Ttl(i64),
+    /// It goes with this session.
+    Ephemeral(i64),
+}
+
+impl Kind {
+    pub(crate) fn of(owner: i64) -> Self {
+        match owner {
+            0 => Self::Persistent,
+            CONTAINER_OWNER => Self::Container,
+            _ if owner as u64 >> 56 == TTL_MARK => Self::Ttl(owner & TTL_MASK),
+            _ => Self::Ephemeral(owner),
+        }
+    }
+}
+
+/// An exported znode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Path relative to the exported root.
+    pub path: String,
+    /// Its data; `None` for null.
+    pub data: Option<Vec<u8>>,
+    /// Its ACL.
+    pub acl: Vec<Acl>,
+    /// Its kind.
+    pub kind: Kind,
+    /// Number for the next sequential child; 0 if it is unknown.
+    pub next_sequence: u32,
+}
+
+impl Node {
+    /// Formats the line, without a newline.
+    pub fn line(&self) -> String {
+        let (key, data) = data_member(self.data.as_deref(), false);
+        let mut object = Map::from_iter([
+            ("path".to_owned(), self.path.as_str().into()),
+            (key.to_owned(), data),
+        ]);
+        object.insert("acl".to_owned(), acl_value(&self.acl));
+        match self.kind {
+            Kind::Persistent => {}
+            Kind::Container => drop(object.insert("container".to_owned(), true.into())),
+            Kind::Ttl(ttl_ms) => drop(object.insert("ttlMs".to_owned(), ttl_ms.into())),
+            Kind::Ephemeral(session) => {
+                drop(object.insert("ephemeral".to_owned(), format!("{session:#x}").into()))
+            }
+        }
+        if self.next_sequence > 0 {
+            object.insert("nextSequence".to_owned(), self.next_sequence.into());
+        }
+        text::harmless(&Value::Object(object).to_string())
+    }
+}
+
+/// Returns the first line.
+pub fn header(root: &str) -> String {
+    json!({"format": FORMAT, "version": FORMAT_VERSION, "root": root}).to_string()
+}
+
+/// Returns the last line.
+pub fn end(count: u64) -> String {
+    json!({"end": count}).to_string()
+}
+
+/// Returns the path of a znode relative to the exported one.
+pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
+    if root == "/" { path.trim_end_matches('/') } else { &path[root.len()..] }
+}
+
+/// Returns whether a znode is the server's own, which does not belong into another ensemble.
+pub fn is_left_out(root: &str, path: &str) -> bool {
+    let below =
+        path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    below && !root.starts_with(SYSTEM)
+}
+
+/// Returns data as a member of a JSON object: as text if it is UTF-8, otherwise in base64.
+pub fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
+    match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+        None => ("data", Value::Null),
+        Some((_, Ok(text))) if !is_base64 => ("data", text.into()),
+        Some((bytes, _)) => ("dataBase64", STANDARD.encode(bytes).into()),
+    }
+}
+
+/// Formats an ACL as JSON.
+pub fn acl_value(acl: &[Acl]) -> Value {
+    let entry = |Acl { scheme, id, perms }: &Acl| json!({"scheme": scheme, "id": id, "perms": text::permissions(*perms)});
+    acl.iter().map(entry).collect()
+}
