@@ -14,6 +14,31 @@ impl Local {
         Self(Zone::local())
     }
 
+    #[cfg(test)]
+    pub fn of(zone: Zone) -> Self {
+        Self(zone)
+    }
+
+    pub fn zone(&self) -> &Zone {
+        &self.0
+    }
+
+    /// Formats a time by ISO 8601 with its offset, which [`parse_time_ms`] reads again.
+    pub fn iso(&self, epoch_ms: i64) -> String {
+        let seconds = epoch_ms.div_euclid(1000);
+        let offset_seconds = self.0.offset_seconds(seconds);
+        let Civil { year, month, day, hour, minute, second, .. } =
+            Civil::from_epoch_seconds(seconds + i64::from(offset_seconds));
+        let minutes = offset_seconds.unsigned_abs() / 60;
+        let offset = match offset_seconds {
+            0 => "Z".to_owned(),
+            ..0 => format!("-{:02}:{:02}", minutes / 60, minutes % 60),
+            _ => format!("+{:02}:{:02}", minutes / 60, minutes % 60),
+        };
+        let ms = epoch_ms.rem_euclid(1000);
+        format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}{offset}")
+    }
+
     fn civil(&self, epoch_ms: i64) -> (Civil, String) {
         let seconds = epoch_ms.div_euclid(1000);
         let (offset_seconds, name) = self.0.at(seconds);

@@ -21,6 +21,7 @@ mod certs;
 mod commands;
 mod container;
 mod harness;
+mod history;
 mod java;
 mod load;
 mod locate;

@@ -126,6 +126,81 @@ pub(super) fn word(command: Command) -> Command {
         ))
 }
 
+pub(super) fn history(command: Command) -> Command {
+    const OF_LISTS: [&str; 7] =
+        ["session", "since", "until", "only", "data", "diff", "clients-from"];
+    command
+        .arg(
+            Arg::new("path")
+                .value_name("PATH")
+                .required_unless_present("session")
+                .help("The znode, with all below it"),
+        )
+        .arg(
+            path_option(
+                "config",
+                "ZOO.CFG",
+                "A server's configuration, which names its directories",
+            )
+            .conflicts_with_all(["from", "log-dir"]),
+        )
+        .arg(
+            path_option("from", "DIR", "A dataDir or a backup, in place of --config")
+                .required_unless_present("config"),
+        )
+        .arg(
+            path_option("log-dir", "DIR", "The dataLogDir that belongs to it, if it has one")
+                .alias("from-log-dir"),
+        )
+        .arg(
+            option("session", "ID", "What this session did, and why it ended; 0x... or decimal")
+                .allow_negative_numbers(true),
+        )
+        .arg(option("since", "WHEN", "Nothing before this zxid or time"))
+        .arg(option("until", "WHEN", "Nothing after this zxid or time"))
+        .arg(switch("only", "This znode only, nothing below it").requires("path"))
+        .arg(switch("data", "Print the data that each change has set"))
+        .arg(switch("diff", "Print the difference to the value before"))
+        .arg(
+            switch("export", "Print the subtree as it was, for `oxkeeper cli import`")
+                .requires("path")
+                .conflicts_with_all(OF_LISTS),
+        )
+        .arg(
+            option("at", "WHEN", "With --export: after this zxid or at this time; else the newest")
+                .requires("export")
+                .conflicts_with_all(OF_LISTS),
+        )
+        .arg(
+            option("before", "WHEN", "With --export: just before this zxid or time")
+                .requires("export")
+                .conflicts_with("at")
+                .conflicts_with_all(OF_LISTS),
+        )
+        .arg(
+            switch(
+                "ephemerals",
+                "With --export: with ephemeral znodes, which an import leaves out",
+            )
+            .requires("export")
+            .conflicts_with_all(OF_LISTS),
+        )
+        .arg(option("aside", "LABEL", "Read the history that a restore or a leader has set aside"))
+        .arg(
+            path_option("clients-from", "DIR", "Also name the clients that this member has noted")
+                .action(ArgAction::Append),
+        )
+        .arg(switch("json", "Print a line of JSON for each finding"))
+        .after_help(
+            "WHEN is a zxid (0x100000005), a time (2026-11-23T03:45:32Z, or with +01:00; without, \
+             local time), `10m ago` (s, m, h, d) or `now`. Nothing is changed, the server may be \
+             running, and the files may be ZooKeeper's. The exit code is 1 if the files do not \
+             have the answer or a log is damaged.\n\nTo undo a deleteall:\n  oxkeeper history \
+             --config zoo.cfg --export --before 0x2a /app >app.json\n  oxkeeper cli import \
+             app.json /app",
+        )
+}
+
 pub(super) fn txnlog(command: Command) -> Command {
     command
         .arg(flag("dump", 'd', "Print every transaction (what is done without options)"))

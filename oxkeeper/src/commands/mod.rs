@@ -10,7 +10,7 @@ mod arguments;
 
 pub use actions::directories_of;
 
-use crate::{certs, ended, harness, manual, preflight, security};
+use crate::{certs, ended, harness, history, manual, preflight, security};
 use clap::{ArgMatches, Command};
 use oxkeeper_config::table;
 use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
@@ -60,6 +60,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         about: "Ask a server a four-letter word",
         arguments: arguments::word,
         run: Run::Parsed(actions::word),
+    },
+    Subcommand {
+        name: "history",
+        about: "Show who changed a znode, what a session did, or a subtree as it was",
+        arguments: arguments::history,
+        run: Run::Parsed(history::run),
     },
     Subcommand {
         name: "txnlog",

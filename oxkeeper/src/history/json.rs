@@ -1,0 +1,180 @@
+//! Prints findings as JSON, a line for each. The member `type` tells them apart. As in `cli --json`,
+//! zxids and sessions are hexadecimal text, and times are there both as text and as numbers.
+
+use super::{Printer, masked};
+use crate::calendar::Local;
+use oxkeeper_cli::{export, harmless};
+use oxkeeper_history::{
+    Action, Cause, Client, Data, Ending, Entry, Event, Fact, Gap, Kind, Line, Moment, Note,
+    difference,
+};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+pub struct Lines<'a, W> {
+    pub out: W,
+    pub local: &'a Local,
+    /// Whether changes have `before` and `difference`.
+    pub diff: bool,
+}
+
+/// Returns the line of an error, for standard error.
+pub fn failure(message: &str) -> String {
+    harmless(&json!({"type": "error", "message": message}).to_string())
+}
+
+/// Returns the line of a remark.
+pub fn remark(message: &str) -> String {
+    harmless(&json!({"type": "remark", "message": message}).to_string())
+}
+
+impl<W: Write> Lines<'_, W> {
+    fn print(&mut self, value: &Value) -> io::Result<()> {
+        writeln!(self.out, "{}", harmless(&value.to_string()))
+    }
+
+    /// Begins an object with its type and place. Members that are unknown are null.
+    fn object(&self, kind: &str, at: Option<Moment>) -> Value {
+        json!({
+            "type": kind,
+            "zxid": at.map(|at| at.zxid.to_string()),
+            "time": at.map(|at| self.local.iso(at.time_ms)),
+            "timeMs": at.map(|at| at.time_ms),
+        })
+    }
+
+    fn event(&self, event: &Event) -> Value {
+        let at = Moment { zxid: event.zxid, time_ms: event.time_ms };
+        let mut object = self.object("change", Some(at));
+        object["operation"] = event.action.name().into();
+        object["path"] = json!(Some(&event.path).filter(|path| !path.is_empty()));
+        object["session"] = event.session.to_string().into();
+        add_client(&mut object, event.client.as_deref());
+        object["size"] = event.size.into();
+        object["multi"] = event.is_in_multi.into();
+        match &event.action {
+            Action::Create(Kind::Persistent) | Action::Delete | Action::Reap | Action::Reconfig => {
+            }
+            Action::Create(Kind::Container) => object["container"] = true.into(),
+            Action::Create(Kind::Ttl(ttl_ms)) => object["ttlMs"] = (*ttl_ms).into(),
+            Action::Create(Kind::Ephemeral(_)) => object["ephemeral"] = true.into(),
+            Action::SetData { version } => object["version"] = (*version).into(),
+            Action::SetAcl { version } => object["aclVersion"] = (*version).into(),
+            Action::Open { timeout_ms } => object["timeoutMs"] = (*timeout_ms).into(),
+            Action::End(ending) | Action::DeleteWithSession(ending) => {
+                object["sessionEnd"] = ending.name().into();
+                if let Ending::Operator(name) = ending {
+                    object["operator"] = name.as_str().into();
+                }
+            }
+            Action::Refused(code) => {
+                (object["error"], object["code"]) = (code.name().into(), code.0.into());
+            }
+        }
+        event.after.iter().for_each(|after| add_value(&mut object, after));
+        if self.diff && !event.path.is_empty() {
+            object["before"] = event.before.as_ref().map_or(Value::Null, |before| {
+                let mut value = json!({});
+                add_value(&mut value, before);
+                value
+            });
+            object["difference"] = unified(event).into();
+        }
+        object
+    }
+
+    fn note(&self, Note { session, time_ms, fact }: &Note) -> Value {
+        let mut object = json!({
+            "type": "note",
+            "session": session.to_string(),
+            "time": self.local.iso(*time_ms),
+            "timeMs": time_ms,
+        });
+        match fact {
+            Fact::Connected(client) | Fact::Identified(client) => {
+                add_client(&mut object, Some(client))
+            }
+            Fact::Disconnected(address) => object["client"] = address.to_string().into(),
+            Fact::Closed => {}
+            Fact::Ended { by } => object["operator"] = by.as_str().into(),
+        }
+        object["operation"] = super::text::name_of(fact).into();
+        object
+    }
+}
+
+impl<W: Write> Printer for Lines<'_, W> {
+    fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
+        self.print(&self.object("begin", first))
+    }
+
+    fn entry(&mut self, entry: &Entry) -> io::Result<()> {
+        self.print(&match entry {
+            Entry::Event(event) => self.event(event),
+            Entry::Note(note) => self.note(note),
+            Entry::Gap(gap) => of_gap(gap),
+        })
+    }
+
+    fn remark(&mut self, message: &str) -> io::Result<()> {
+        writeln!(self.out, "{}", remark(message))
+    }
+
+    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
+        let mut object = self.object("end", last);
+        object["changes"] = events.into();
+        self.print(&object)
+    }
+}
+
+fn of_gap(gap: &Gap) -> Value {
+    let cause = match gap.cause {
+        Cause::Missing => "missing",
+        Cause::Purged(_) => "purged",
+        Cause::Damaged { .. } => "damaged",
+        Cause::Fork(_) => "fork",
+    };
+    json!({
+        "type": "gap",
+        "after": gap.after.to_string(),
+        "afterMs": gap.after_ms,
+        "before": gap.before.map(|zxid| zxid.to_string()),
+        "beforeMs": gap.before_ms,
+        "cause": cause,
+        "message": gap.to_string(),
+    })
+}
+
+fn add_client(object: &mut Value, client: Option<&Client>) {
+    object["client"] = client.map(|client| client.address.to_string()).into();
+    object["identities"] = json!(client.map(|client| &client.identities));
+}
+
+/// Adds data and ACL as an export has them, as far as they are known.
+fn add_value(object: &mut Value, value: &oxkeeper_history::Value) {
+    if value.data != Data::Unknown {
+        let bytes = value.data.bytes().filter(|_| value.data != Data::Null);
+        let (key, data) = export::data_member(bytes, false);
+        object[key] = data;
+    }
+    if let Some(acl) = &value.acl {
+        object["acl"] = export::acl_value(&masked(acl));
+    }
+}
+
+/// Returns the difference of the data as lines that begin with `-`, `+`, a blank or `@`. `None` if
+/// one side is unknown or no text.
+fn unified(event: &Event) -> Option<Vec<String>> {
+    let before = match event.action {
+        Action::Create(_) => &[],
+        _ => event.before.as_ref()?.data.bytes()?,
+    };
+    let after = event.after.as_ref().map_or(Some(&[][..]), |after| after.data.bytes())?;
+    let line = |line| match line {
+        Line::Same(text) => format!(" {text}"),
+        Line::Removed(text) => format!("-{text}"),
+        Line::Added(text) => format!("+{text}"),
+        Line::Skipped => "@".to_owned(),
+    };
+    Some(difference(before, after)?.into_iter().map(line).collect())
+}

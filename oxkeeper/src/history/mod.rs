@@ -1,0 +1,320 @@
+//! `oxkeeper history`: turns the options into a question to `oxkeeper-history`, and prints the
+//! answer.
+
+mod json;
+mod place;
+mod text;
+mod when;
+
+use crate::calendar::Local;
+use crate::output;
+use clap::ArgMatches;
+use oxkeeper_cli::export;
+use oxkeeper_datadir::Failure;
+use oxkeeper_driver::Acl;
+use oxkeeper_history::{
+    Bound, Budget, Cause, Data, Detail, Entry, Error, Gap, History, Kind, Moment, Point, Query,
+    Scope,
+};
+use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
+use place::Place;
+use std::io::{self, BufWriter, Write};
+use std::ops::ControlFlow;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Prints a list of findings. Everything that clients have chosen is escaped, also in a pipe, which
+/// usually ends on a terminal.
+trait Printer {
+    /// Says from when on the history is known.
+    fn begin(&mut self, first: Option<Moment>) -> io::Result<()>;
+    fn entry(&mut self, entry: &Entry) -> io::Result<()>;
+    /// Says something of the list as a whole.
+    fn remark(&mut self, remark: &str) -> io::Result<()>;
+    /// Says how far the logs were read.
+    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()>;
+}
+
+pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+    answer(matches).map(|()| 0).map_err(|Failure { exit_code, message }| {
+        let is_json = matches.get_flag("json") && !message.is_empty();
+        Failure { exit_code, message: if is_json { json::failure(&message) } else { message } }
+    })
+}
+
+fn answer(matches: &ArgMatches) -> Result<(), Failure> {
+    let path = matches.get_one::<String>("path").map_or("/", String::as_str);
+    // A shell's completion, or habit, adds the slash.
+    let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(path);
+    path::validate(path).map_err(|error| {
+        Failure::usage(format!("{} is no path of a znode: {error}", text::one_line(path)))
+    })?;
+    let place = Place::find(matches)?;
+    let history = History::open(&place.source, Budget::UNLIMITED).map_err(|e| place.failure(&e))?;
+    place.check_label(&history)?;
+    let first = history.beginning().map_err(|error| place.failure(&error))?;
+    let question = Question { matches, path, place, history, first, local: Local::new() };
+    if matches.get_flag("export") { question.export() } else { question.list() }
+}
+
+struct Question<'a> {
+    matches: &'a ArgMatches,
+    path: &'a str,
+    place: Place,
+    history: History<'static>,
+    first: Option<Moment>,
+    local: Local,
+}
+
+impl Question<'_> {
+    fn when(&self, option: &str) -> Result<Option<Bound>, Failure> {
+        let Some(given) = self.matches.get_one::<String>(option) else { return Ok(None) };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        when::parse(given, &self.local, now.as_millis() as i64, self.history.newest_name())
+            .map(Some)
+            .map_err(|reason| Failure::usage(format!("--{option} {given}: {reason}")))
+    }
+
+    /// Adds to a cause what the files have, and where else to look.
+    fn failure(&self, cause: &str) -> Failure {
+        let known = text::beginning(self.first, &self.local);
+        let lines = [format!("{cause}."), known].into_iter().chain(self.place.hints(&self.history));
+        Failure::unexpected(lines.collect::<Vec<_>>().join("\n"))
+    }
+
+    fn query(&self) -> Result<Query, Failure> {
+        let is_set = |name| self.matches.get_flag(name);
+        let (since, until) = (self.when("since")?, self.when("until")?);
+        if let (Some(Bound::Zxid(Zxid(since))), Some(Bound::Zxid(Zxid(until))))
+        | (Some(Bound::Time(since)), Some(Bound::Time(until))) = (since, until)
+            && since > until
+        {
+            return Err(Failure::usage("--since is later than --until"));
+        }
+        let session = self.matches.get_one::<String>("session");
+        Ok(Query {
+            scope: if is_set("only") { Scope::node(self.path) } else { Scope::subtree(self.path) },
+            session: session.map(|id| parse_session(id)).transpose()?,
+            since,
+            until,
+            detail: match (is_set("diff"), is_set("data")) {
+                (true, _) => Detail::Differences,
+                (false, true) => Detail::Values,
+                (false, false) => Detail::Changes,
+            },
+            with_clients: true,
+        })
+    }
+
+    fn list(&self) -> Result<(), Failure> {
+        let query = self.query()?;
+        self.place.check_logs()?;
+        let (data, diff) = (self.matches.get_flag("data"), self.matches.get_flag("diff"));
+        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+        let done = if self.matches.get_flag("json") {
+            self.print(&query, &mut json::Lines { out: &mut out, local: &self.local, diff })
+        } else {
+            self.print(&query, &mut text::Table::new(&mut out, &self.local, data, diff))
+        };
+        out.flush()?;
+        done
+    }
+
+    fn print(&self, query: &Query, printer: &mut impl Printer) -> Result<(), Failure> {
+        printer.begin(self.first)?;
+        let (mut events, mut newest, mut damage, mut printed) = (0, None, None, Ok(()));
+        let searched = self.history.search(query, |entry| {
+            match &entry {
+                Entry::Event(event) => (events, newest) = (events + 1, Some(event.zxid)),
+                Entry::Gap(gap @ Gap { cause: Cause::Damaged { .. }, .. }) => {
+                    damage.get_or_insert_with(|| gap.to_string());
+                }
+                Entry::Gap(_) | Entry::Note(_) => {}
+            }
+            printed = printer.entry(&entry);
+            if printed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        printed?;
+        let searched = searched.map_err(|error| self.failure(&error.to_string()))?;
+        if !searched.has_range && query.until.is_some_and(|until| self.is_before_logs(until)) {
+            return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
+        }
+        let mut remarks = Vec::new();
+        if let Some(session) = query.session.filter(|_| !searched.has_session) {
+            let open_in = self.history.last_snapshot_with(session);
+            match open_in.map_err(|error| self.failure(&error.to_string()))? {
+                Some(zxid) => remarks.push(format!(
+                    "The session was open at zxid {zxid}, and has no transaction in the logs that \
+                     were read."
+                )),
+                None => return Err(self.failure(&unknown_session(session, query))),
+            }
+        }
+        if query.since.is_some_and(|since| self.is_before_logs(since)) {
+            remarks.push("--since is before the history in these files.".to_owned());
+        }
+        remarks.extend(newest.and_then(|zxid| self.doubt(zxid)));
+        let unread = self.history.unread_notes().iter();
+        remarks.extend(unread.map(|why| format!("The notes on sessions cannot be read in {why}.")));
+        for remark in remarks.into_iter().chain(self.place.hints(&self.history)) {
+            printer.remark(&remark)?;
+        }
+        printer.end(searched.last, events)?;
+        damage.map_or(Ok(()), |damage| {
+            Err(Failure::unexpected(format!(
+                "The list is incomplete. {damage}. Another member or a backup may have the rest."
+            )))
+        })
+    }
+
+    fn is_before_logs(&self, bound: Bound) -> bool {
+        self.first.is_some_and(|first| match bound {
+            Bound::Zxid(zxid) => zxid < first.zxid,
+            Bound::Time(time_ms) => time_ms < first.time_ms,
+        })
+    }
+
+    /// Returns a warning if a transaction may still be truncated.
+    fn doubt(&self, zxid: Zxid) -> Option<String> {
+        (!self.history.is_committed(zxid)).then(|| {
+            format!(
+                "These files do not prove yet that zxid {zxid} was committed. If this member was \
+                 cut off or has crashed, its last transactions may never have taken effect."
+            )
+        })
+    }
+
+    fn export(&self) -> Result<(), Failure> {
+        let point = match (self.when("at")?, self.when("before")?) {
+            (Some(Bound::Zxid(zxid)), _) => Point::Zxid(zxid),
+            (Some(Bound::Time(time_ms)), _) => Point::Time(time_ms),
+            (None, Some(Bound::Zxid(zxid))) => Point::Before(zxid),
+            (None, Some(Bound::Time(time_ms))) => Point::Time(time_ms - 1),
+            (None, None) => Point::End,
+        };
+        // Without its logs a directory's newest snapshot would pass for its newest state.
+        if matches!(point, Point::End | Point::Time(_)) {
+            self.place.check_logs()?;
+        }
+        let root = self.path;
+        let past = self.history.export(root, point).map_err(|error| match error {
+            Error::NoNode(..) => {
+                self.failure(&format!("{error}. Without --export you see when it came and went"))
+            }
+            error => self.failure(&error.to_string()),
+        })?;
+        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+        writeln!(out, "{}", export::header(root))?;
+        let (mut count, mut left_out) = (0, 0);
+        for (path, node) in past.nodes.iter().filter(|(path, _)| !export::is_left_out(root, path)) {
+            let kind = match node.kind {
+                Kind::Persistent => export::Kind::Persistent,
+                Kind::Container => export::Kind::Container,
+                Kind::Ttl(ttl_ms) => export::Kind::Ttl(ttl_ms),
+                Kind::Ephemeral(owner) if self.matches.get_flag("ephemerals") => {
+                    export::Kind::Ephemeral(owner.0)
+                }
+                Kind::Ephemeral(_) => {
+                    left_out += 1;
+                    continue;
+                }
+            };
+            let exported = export::Node {
+                path: export::relative(root, path).to_owned(),
+                data: if let Data::Bytes(data) = &node.value.data {
+                    Some(data.to_vec())
+                } else {
+                    None
+                },
+                acl: node.value.acl.iter().flat_map(|acl| acl.iter().map(entry_of)).collect(),
+                kind,
+                next_sequence: u32::try_from(node.next_sequence).unwrap_or(0),
+            };
+            writeln!(out, "{}", exported.line())?;
+            count += 1;
+        }
+        writeln!(out, "{}", export::end(count))?;
+        out.flush()?;
+
+        let time = past.time_ms.map_or(String::new(), |ms| format!(" ({})", self.local.iso(ms)));
+        let mut remarks = vec![format!(
+            "Exported {count} znodes of {root} as they were after zxid {}{time}, and left out \
+             {left_out} ephemeral ones.",
+            past.zxid
+        )];
+        remarks.extend(past.misfit.map(|zxid| {
+            format!(
+                "The transaction {zxid} does not fit the znodes before it, so a log is probably \
+                 missing. Compare with another member or a backup."
+            )
+        }));
+        remarks.extend(self.doubt(past.zxid).into_iter().chain(self.place.hints(&self.history)));
+        for remark in remarks {
+            let line = if self.matches.get_flag("json") { json::remark(&remark) } else { remark };
+            // Without standard error there is no way to report anything.
+            let _ = writeln!(output::errors(), "{line}");
+        }
+        Ok(())
+    }
+}
+
+fn unknown_session(session: SessionId, query: &Query) -> String {
+    let has_range = query.since.is_some() || query.until.is_some();
+    format!(
+        "The session {session} is unknown{}: it has no transaction, and no snapshot or note has \
+         it. It may have ended before the history begins, or be a local session or one of another \
+         ensemble",
+        if has_range { " in that range" } else { "" }
+    )
+}
+
+/// Reads an id as `cons` and logs print it, in hexadecimal, or as the AdminServer does, in decimal.
+fn parse_session(given: &str) -> Result<SessionId, Failure> {
+    let text = given.trim();
+    let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok().map(u64::cast_signed);
+    let id = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(digits) => hexadecimal(digits),
+        None => text.parse().ok().or_else(|| text.parse().ok().map(u64::cast_signed)),
+    };
+    id.or_else(|| hexadecimal(text)).map(SessionId).ok_or_else(|| {
+        Failure::usage(format!("{given} is no session id: give it as 0x100001234560000"))
+    })
+}
+
+fn entry_of(entry: &AclEntry) -> Acl {
+    Acl { perms: entry.perms, scheme: entry.scheme.to_string(), id: entry.id.to_string() }
+}
+
+/// Returns an ACL without its hashes, since lists get pasted into tickets.
+fn masked(acl: &[AclEntry]) -> Vec<Acl> {
+    let mask = |entry: &AclEntry| match &*entry.scheme {
+        "digest" => {
+            let user = entry.id.split(':').next().unwrap_or_default();
+            Acl { id: format!("{user}:x"), ..entry_of(entry) }
+        }
+        _ => entry_of(entry),
+    };
+    acl.iter().map(mask).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_are_read_as_servers_print_them() {
+        for (given, id) in [
+            ("0x100001234ab0000", Some(0x100_0012_34ab_0000)),
+            (" 0X0100001234AB0000", Some(0x100_0012_34ab_0000)),
+            ("100001234ab0000", Some(0x100_0012_34ab_0000)),
+            ("72057672230961152", Some(72_057_672_230_961_152)),
+            ("0xfffffffffffffffe", Some(-2)),
+            ("18446744073709551614", Some(-2)),
+            ("-2", Some(-2)),
+            ("0x", None),
+            ("/lock", None),
+            ("0x1ffffffffffffffff", None),
+        ] {
+            assert_eq!(parse_session(given).ok(), id.map(SessionId), "{given}");
+        }
+    }
+}

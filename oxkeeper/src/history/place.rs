@@ -1,0 +1,137 @@
+//! Finds the logs and snapshots that the options name, and other histories near them.
+
+use crate::commands::directories_of;
+use clap::ArgMatches;
+use oxkeeper_datadir::{Failure, earlier};
+use oxkeeper_history::{Error, History, Source};
+use oxkeeper_java_text::system_text;
+use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
+use oxkeeper_store::names::VERSION_DIRECTORY;
+use oxkeeper_store::{Directories, RealDisk};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pub struct Place {
+    pub source: Source,
+    directories: Directories,
+}
+
+impl Place {
+    pub fn find(matches: &ArgMatches) -> Result<Self, Failure> {
+        let path = |name| matches.get_one::<PathBuf>(name);
+        let directories = match (path("config"), path("from")) {
+            (Some(config), _) => directories_of(config)?,
+            (None, from) => {
+                let data = above_version(from.expect("one of them is required"))?;
+                match path("log-dir") {
+                    Some(log) => Directories { data, log: above_version(log)? },
+                    None => with_recorded_logs(Directories::one(data)),
+                }
+            }
+        };
+        let others = matches.get_many::<PathBuf>("clients-from").into_iter().flatten();
+        let notes = others.map(|other| {
+            Ok(files_of(&with_recorded_logs(Directories::one(above_version(other)?)).log))
+        });
+        let source = Source {
+            aside: matches.get_one::<String>("aside").cloned(),
+            notes: notes.collect::<Result<_, Failure>>()?,
+            ..Source::new(files_of(&directories.data), files_of(&directories.log))
+        };
+        Ok(Self { source, directories })
+    }
+
+    /// Words an error of the directories.
+    pub fn failure(&self, error: &Error) -> Failure {
+        match (error, &self.source.aside) {
+            (Error::Empty(_), Some(label)) => no_such_label(label),
+            _ => Failure::unexpected(system_text(error)),
+        }
+    }
+
+    /// Refuses a label that only a snapshot has, which a truncation has set aside.
+    pub fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
+        match &self.source.aside {
+            Some(label) if !history.set_aside().any(|known| known == label) => {
+                Err(no_such_label(label))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a dataDir whose server has recorded other logs than those that were named.
+    pub fn check_logs(&self) -> Result<(), Failure> {
+        let record = LogDirectory::new(&RealDisk::shared(), &self.directories);
+        let mismatch = record.check().map_err(|e| Failure::of_file(&self.source.logs, &e))?;
+        let has_logs = record.logs().is_ok_and(|logs| !logs.is_empty());
+        let advice = match mismatch.as_ref().filter(|_| self.source.aside.is_none()) {
+            None => return Ok(()),
+            // What is left is shown, with its gaps.
+            Some(Mismatch::Missing { .. }) if has_logs => return Ok(()),
+            Some(Mismatch::Old { .. }) => "Restore again with --config or --log-dir",
+            Some(Mismatch::Missing { .. } | Mismatch::Empty { .. }) => {
+                "Is the disk of dataLogDir mounted? Name that directory with --log-dir, or the \
+                 server's zoo.cfg with --config"
+            }
+        };
+        Err(Failure::unexpected(format!("{} {advice}", mismatch.expect("matched above"))))
+    }
+
+    /// Returns where the history that is not in these files may be.
+    pub fn hints(&self, history: &History<'_>) -> Vec<String> {
+        let mut hints = Vec::new();
+        if !history.has_logs() && self.directories.data == self.directories.log {
+            hints.push(format!(
+                "{} has no transaction log. If the server has a dataLogDir, name it with \
+                 --log-dir, or its zoo.cfg with --config.",
+                self.source.logs.display()
+            ));
+        }
+        let labels =
+            history.set_aside().filter(|label| self.source.aside.as_deref() != Some(label));
+        let options = labels.map(|label| format!("--aside {label}"));
+        let backups = earlier::directories(&self.directories.data).into_iter();
+        let options = options.chain(backups.map(|path| format!("--from {}", path.display())));
+        hints.extend(options.map(|option| {
+            format!("A restore or a leader has replaced an earlier history. {option} reads it.")
+        }));
+        hints
+    }
+}
+
+fn no_such_label(label: &str) -> Failure {
+    Failure::usage(format!(
+        "No logs were set aside as {label}. Without --aside, the labels are listed"
+    ))
+}
+
+/// Checks a directory, and takes its `version-2` for the directory itself.
+fn above_version(given: &Path) -> Result<PathBuf, Failure> {
+    let metadata = fs::metadata(given).map_err(|error| Failure::of_file(given, &error))?;
+    if !metadata.is_dir() {
+        return Err(Failure::usage(format!(
+            "{} is a file. Name a dataDir or a backup, or a zoo.cfg with --config",
+            given.display()
+        )));
+    }
+    let is_version = given.ends_with(VERSION_DIRECTORY) && !given.join(VERSION_DIRECTORY).exists();
+    Ok(given.parent().filter(|_| is_version).unwrap_or(given).to_owned())
+}
+
+/// Returns the `version-2` of a directory, or the directory itself if files were copied into it.
+fn files_of(directory: &Path) -> PathBuf {
+    let version = directory.join(VERSION_DIRECTORY);
+    // One that may not be looked at is reported when it is read.
+    if version.try_exists().unwrap_or(true) { version } else { directory.to_owned() }
+}
+
+/// Adds the dataLogDir that the server of a dataDir has recorded. In a copy of a dataDir the record
+/// names the logs of the original, which may have gone another way since.
+fn with_recorded_logs(named: Directories) -> Directories {
+    let record = LogDirectory::new(&RealDisk::shared(), &named).unnamed().ok().flatten();
+    let is_original = |recorded: &Directories| {
+        fs::canonicalize(&recorded.data)
+            .is_ok_and(|path| fs::canonicalize(&named.data).is_ok_and(|named| named == path))
+    };
+    record.map(|record| record.directories).filter(is_original).unwrap_or(named)
+}

@@ -1,0 +1,309 @@
+//! Prints findings as a table. A row begins with its time, and values are indented below it, so
+//! that no data can pass for a row.
+
+use super::{Printer, masked};
+use crate::calendar::Local;
+use oxkeeper_cli::{export, permissions};
+use oxkeeper_history::{
+    Action, Client, Data, Ending, Entry, Event, Fact, Kind, Line, Moment, Note, Value, difference,
+};
+use oxkeeper_proto::{AclEntry, SessionId};
+use std::borrow::Cow;
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+/// The widths of zxid, operation, session, client and size, which longer values exceed.
+const ZXID: usize = 11;
+const OPERATION: usize = 15;
+const SESSION: usize = 17;
+const CLIENT: usize = 21;
+const SIZE: usize = 7;
+
+/// A session and its client, if that is known.
+type Who = (SessionId, Option<Arc<Client>>);
+
+pub struct Table<'a, W> {
+    out: W,
+    local: &'a Local,
+    shows_data: bool,
+    shows_differences: bool,
+    has_heading: bool,
+    /// The last time and the last client with their texts. Most rows share them with the row
+    /// before, and formatting them again would take longer than the search.
+    time: (Option<i64>, String),
+    who: (Option<Who>, String),
+}
+
+impl<'a, W: Write> Table<'a, W> {
+    pub fn new(out: W, local: &'a Local, shows_data: bool, shows_differences: bool) -> Self {
+        let (time, who) = Default::default();
+        Self { out, local, shows_data, shows_differences, has_heading: false, time, who }
+    }
+
+    /// Prints the columns before the size. `zxid` is `None` for a note.
+    fn begin_row(
+        &mut self,
+        (time_ms, zxid): (i64, Option<i64>),
+        operation: &str,
+        who: Who,
+    ) -> io::Result<()> {
+        if self.time.0 != Some(time_ms) {
+            self.time = (Some(time_ms), self.local.iso(time_ms));
+        }
+        if self.who.0.as_ref() != Some(&who) {
+            let session =
+                if who.0 == SessionId::NONE { "server".into() } else { who.0.to_string() };
+            let address = who.1.as_ref().map_or("-".into(), |client| client.address.to_string());
+            self.who = (Some(who), format!("{session:SESSION$}  {address:CLIENT$}"));
+        }
+        let (time, who) = (&self.time.1, &self.who.1);
+        if !std::mem::replace(&mut self.has_heading, true) {
+            writeln!(
+                self.out,
+                "{:1$}  {2:ZXID$}  {3:OPERATION$}  {4:SESSION$}  {5:CLIENT$}  {6:>SIZE$}  PATH",
+                "TIME",
+                time.len(),
+                "ZXID",
+                "OPERATION",
+                "SESSION",
+                "CLIENT",
+                "SIZE"
+            )?;
+        }
+        match zxid {
+            Some(zxid) => {
+                write!(self.out, "{time}  {zxid:<#ZXID$x}  {operation:OPERATION$}  {who}")
+            }
+            None => write!(self.out, "{time}  {:ZXID$}  {operation:OPERATION$}  {who}", "-"),
+        }
+    }
+
+    fn event(&mut self, event: &Event) -> io::Result<()> {
+        let who = (event.session, event.client.clone());
+        self.begin_row((event.time_ms, Some(event.zxid.0)), event.action.name(), who)?;
+        let path = if event.path.is_empty() { "-".into() } else { one_line(&event.path) };
+        match event.size {
+            Some(size) => write!(self.out, "  {size:SIZE$}  {path}"),
+            None => write!(self.out, "  {:>SIZE$}  {path}", "-"),
+        }?;
+        match remarks(event).as_str() {
+            "" => writeln!(self.out),
+            remarks => writeln!(self.out, "  ({})", one_line(remarks)),
+        }?;
+        if let Some(after) =
+            event.after.as_ref().filter(|_| self.shows_data && event.size.is_some())
+        {
+            self.data('|', &after.data)?;
+        }
+        if self.shows_differences && !event.path.is_empty() {
+            self.difference(event)?;
+        }
+        Ok(())
+    }
+
+    fn difference(&mut self, event: &Event) -> io::Result<()> {
+        let unknown = Value::default();
+        let before = event.before.as_ref().unwrap_or(&unknown);
+        let after = match (&event.action, &event.after) {
+            (Action::SetAcl { .. }, Some(after)) => {
+                match &before.acl {
+                    Some(acl) => self.lines('-', &acl_text(acl)),
+                    None => self.lines('?', "the ACL before is not in these files"),
+                }?;
+                return after.acl.iter().try_for_each(|acl| self.lines('+', &acl_text(acl)));
+            }
+            (Action::Create(_), Some(after)) => return self.data('+', &after.data),
+            (_, Some(after)) => &after.data,
+            (_, None) => &Data::Null,
+        };
+        let (Some(old), Some(new)) = (before.data.bytes(), after.bytes()) else {
+            self.lines('?', "the value before is not in these files")?;
+            return self.data('+', after);
+        };
+        if old == new {
+            return if event.size.is_some() {
+                self.lines('=', "the same as before")
+            } else {
+                Ok(())
+            };
+        }
+        let Some(lines) = difference(old, new) else {
+            return self.data('-', &before.data).and_then(|()| self.data('+', after));
+        };
+        // Otherwise a line that has only gained its end would look unchanged.
+        let shows_ends = !new.is_empty() && old.ends_with(b"\n") != new.ends_with(b"\n");
+        for line in lines {
+            let (sign, text) = match line {
+                Line::Same(text) => (' ', text),
+                Line::Removed(text) => ('-', text),
+                Line::Added(text) => ('+', text),
+                Line::Skipped => ('@', "...\n"),
+            };
+            self.lines(sign, text)?;
+            if shows_ends && !old.is_empty() && !text.ends_with('\n') {
+                self.lines('\\', "no line end")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn data(&mut self, sign: char, data: &Data) -> io::Result<()> {
+        let (key, value) = export::data_member(data.bytes(), false);
+        let text = value.as_str().unwrap_or_default();
+        self.lines(sign, &if key == "data" { text.into() } else { format!("(base64) {text}") })
+    }
+
+    fn lines(&mut self, sign: char, text: &str) -> io::Result<()> {
+        let mut lines = text.split_terminator('\n');
+        lines.try_for_each(|line| writeln!(self.out, "    {sign} {}", escaped(line, true)))
+    }
+
+    fn note(&mut self, note: &Note) -> io::Result<()> {
+        let (client, remark) = match &note.fact {
+            Fact::Connected(client) | Fact::Identified(client) => {
+                (Some(client.clone()), identities(client))
+            }
+            Fact::Disconnected(address) => {
+                (Some(Client { address: *address, identities: Vec::new() }), None)
+            }
+            Fact::Closed => (None, Some(ending(&Ending::Closed))),
+            Fact::Ended { by } => (None, Some(ending(&Ending::Operator(by.clone())))),
+        };
+        let who = (note.session, client.map(Arc::new));
+        self.begin_row((note.time_ms, None), name_of(&note.fact), who)?;
+        let remark = remark.map_or(String::new(), |remark| format!("  ({})", one_line(&remark)));
+        writeln!(self.out, "  {:>SIZE$}  -{remark}", "-")
+    }
+}
+
+impl<W: Write> Printer for Table<'_, W> {
+    fn begin(&mut self, first: Option<Moment>) -> io::Result<()> {
+        writeln!(self.out, "{}", beginning(first, self.local))
+    }
+
+    fn entry(&mut self, entry: &Entry) -> io::Result<()> {
+        match entry {
+            Entry::Event(event) => self.event(event),
+            Entry::Note(note) => self.note(note),
+            Entry::Gap(gap) => {
+                let time =
+                    |time_ms: Option<i64>| time_ms.map_or("?".into(), |ms| self.local.iso(ms));
+                let (from, to) = (time(gap.after_ms), time(gap.before_ms));
+                writeln!(self.out, "--- gap from {from} to {to}. {gap}.")
+            }
+        }
+    }
+
+    fn remark(&mut self, remark: &str) -> io::Result<()> {
+        writeln!(self.out, "{}", one_line(remark))
+    }
+
+    fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
+        let found = match events {
+            0 => "No change".to_owned(),
+            1 => "1 change".to_owned(),
+            _ => format!("{events} changes"),
+        };
+        let Some(Moment { zxid, time_ms }) = last else { return writeln!(self.out, "{found}.") };
+        writeln!(self.out, "{found} up to zxid {zxid} ({}).", self.local.iso(time_ms))
+    }
+}
+
+/// Says from when on the history is known.
+pub fn beginning(first: Option<Moment>, local: &Local) -> String {
+    first.map_or("No history is known: the logs have no transaction.".to_owned(), |first| {
+        format!("The history is known from zxid {} ({}) on.", first.zxid, local.iso(first.time_ms))
+    })
+}
+
+/// Returns the word for a note in the place of an operation.
+pub fn name_of(fact: &Fact) -> &'static str {
+    match fact {
+        Fact::Connected(_) => "connected",
+        Fact::Identified(_) => "identified",
+        Fact::Disconnected(_) => "disconnected",
+        Fact::Closed => "closing",
+        Fact::Ended { .. } => "ending",
+    }
+}
+
+/// Returns what the columns do not say of an event.
+fn remarks(event: &Event) -> String {
+    let mut text = match &event.action {
+        Action::Create(Kind::Persistent) | Action::Delete | Action::Reconfig => String::new(),
+        Action::Create(Kind::Container) => "container".to_owned(),
+        Action::Create(Kind::Ttl(ttl_ms)) => format!("ttl {ttl_ms} ms"),
+        Action::Create(Kind::Ephemeral(_)) => "ephemeral".to_owned(),
+        Action::SetData { version } => format!("version {version}"),
+        Action::SetAcl { .. } => {
+            event.after.iter().flat_map(|after| &after.acl).map(|acl| acl_text(acl)).collect()
+        }
+        Action::Reap => "an empty container, or its time to live was over".to_owned(),
+        Action::DeleteWithSession(how) => format!("ephemeral, its session {}", short_ending(how)),
+        Action::Open { timeout_ms } => format!("opened, timeout {timeout_ms} ms"),
+        Action::End(how) => ending(how),
+        Action::Refused(code) => code.name().map_or_else(|| format!("code {}", code.0), Into::into),
+    };
+    let identities = event.client.as_deref().and_then(identities);
+    for part in event.is_in_multi.then_some("in a multi").into_iter().chain(identities.as_deref()) {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{}{part}", if text.is_empty() { "" } else { "; " });
+    }
+    text
+}
+
+fn identities(client: &Client) -> Option<String> {
+    (!client.identities.is_empty()).then(|| format!("as {}", client.identities.join(", ")))
+}
+
+fn ending(how: &Ending) -> String {
+    match how {
+        Ending::Closed => "closed by its client".to_owned(),
+        Ending::Expired => "expired: its client was silent for the timeout".to_owned(),
+        Ending::Operator(name) if name.is_empty() => "ended by an operator".to_owned(),
+        Ending::Operator(name) => format!("ended by the operator {name}"),
+    }
+}
+
+fn short_ending(how: &Ending) -> &'static str {
+    match how {
+        Ending::Closed => "was closed",
+        Ending::Expired => "expired",
+        Ending::Operator(_) => "was ended by an operator",
+    }
+}
+
+/// Formats an ACL as `setAcl` takes it.
+fn acl_text(acl: &[AclEntry]) -> String {
+    let entries = masked(acl).into_iter();
+    let entries =
+        entries.map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, permissions(entry.perms)));
+    one_line(&entries.collect::<Vec<_>>().join(",")).into_owned()
+}
+
+/// Escapes whatever would end a line, or make a terminal do more than show the text.
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    escaped(text, false)
+}
+
+fn escaped(text: &str, keeps_tabs: bool) -> Cow<'_, str> {
+    let is_active = |character: char| match character {
+        '\t' => !keeps_tabs,
+        // Separators of lines, and marks that change the direction of the text after them.
+        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+        _ => character.is_control(),
+    };
+    if !text.contains(is_active) {
+        return text.into();
+    }
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_active(character) {
+            let _ = write!(shown, "\\u{:04x}", u32::from(character));
+        } else {
+            shown.push(character);
+        }
+    }
+    shown.into()
+}
