@@ -1,0 +1,380 @@
+//! `oxkeeper history` on the directories of real servers, Java's and ours: the export at every zxid
+//! is a model's tree, a `deleteall` is undone, sessions are explained, and bad input is named.
+//! `OXKEEPER_CASES=all` adds more rounds and an ensemble of Java's servers.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use oxkeeper_compat_tests::connection::Connection;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, oxkeeper_program};
+use oxkeeper_compat_tests::tools::{Outcome, run};
+use oxkeeper_compat_tests::wire::{self, Request, multi_errors, op, request};
+use oxkeeper_history::{Budget, Data, Error, History, Kind, Node, Point, Source, Value};
+use oxkeeper_proto::{AclEntry, SessionId, Zxid};
+use oxkeeper_testkit::{Rng, TIMEOUT, rng, wait_until};
+
+fn is_long() -> bool {
+    std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
+}
+
+/// A session with one request in flight.
+struct Client {
+    connection: Connection,
+    session: SessionId,
+    xid: i32,
+}
+
+impl Client {
+    fn open(address: SocketAddr, timeout_ms: i32) -> Self {
+        let (connection, session) = connect(address, None, timeout_ms).expect("a session");
+        Self { connection, session: SessionId(session.id), xid: 0 }
+    }
+
+    /// Returns the zxid of the reply, and whether the request has succeeded.
+    fn ask(&mut self, request: &Request) -> (Zxid, bool) {
+        self.xid += 1;
+        self.connection.send(&request.frame(if request.op == op::AUTH { -4 } else { self.xid }));
+        let reply = self.connection.receive(TIMEOUT).expect("a reply");
+        let (_, zxid, error) = header(&reply);
+        let has_failed_part =
+            request.op == op::MULTI && multi_errors(&reply).iter().any(|e| *e != 0);
+        (Zxid(zxid), error == 0 && !has_failed_part)
+    }
+
+    fn write(&mut self, request: &Request) -> Zxid {
+        let (zxid, is_done) = self.ask(request);
+        assert!(is_done, "{request:?}");
+        zxid
+    }
+}
+
+type State = BTreeMap<String, Node>;
+
+/// The subtree `/m` after each zxid that a reply has had.
+struct Model {
+    states: BTreeMap<Zxid, State>,
+    random: Rng,
+}
+
+impl Model {
+    /// Sends random writes in a few sessions, and closes them.
+    fn write(&mut self, address: SocketAddr) {
+        for _ in 0..2 {
+            let mut client = Client::open(address, 60_000);
+            let mut state = self.states.values().next_back().cloned().unwrap_or_default();
+            for _ in 0..25 {
+                let mut after = state.clone();
+                let is_multi = self.random.usize(..5) == 0;
+                let mut part = || self.request(&mut after, client.session, is_multi);
+                let sent =
+                    if is_multi { request::multi(op::MULTI, &[part(), part()]) } else { part() };
+                let (zxid, is_done) = client.ask(&sent);
+                state = if is_done { after } else { state };
+                self.states.insert(zxid, state.clone());
+            }
+            state.retain(|_, node| node.kind != Kind::Ephemeral(client.session));
+            self.states.insert(client.write(&request::bare(op::CLOSE_SESSION)), state);
+        }
+    }
+
+    /// Draws a request, and changes the state as it would if the server accepts it.
+    fn request(&mut self, state: &mut State, session: SessionId, is_in_multi: bool) -> Request {
+        let random = &mut self.random;
+        let other = format!("10.0.0.{}", random.u8(..4));
+        let entries = [(31, "world", "anyone"), (1, "ip", other.as_str())];
+        let entries = &entries[..random.usize(1..=2)];
+        let acl: Vec<_> = entries.iter().map(|(perms, s, id)| wire::acl(*perms, s, id)).collect();
+        let entry = |&(perms, scheme, id): &(i32, &str, &str)| AclEntry {
+            perms,
+            scheme: scheme.into(),
+            id: id.into(),
+        };
+        let bytes = (random.usize(..5) > 0).then(|| random.u64(..).to_be_bytes());
+        let bytes = bytes.as_ref().map(|bytes| &bytes[..]);
+        let data = bytes.map_or(Data::Null, |bytes| Data::Bytes(bytes.into()));
+        let mut value = Value { data, acl: Some(entries.iter().map(entry).collect()) };
+        let Some(path) = random.choice(state.keys().cloned().collect::<Vec<_>>()) else {
+            state.insert("/m".to_owned(), Node { value, kind: Kind::Persistent, next_sequence: 0 });
+            return request::create_as(op::CREATE, "/m", bytes, &acl, 0);
+        };
+        let node = state.get_mut(&path).expect("it was drawn from there");
+        let (name, ephemeral) = (format!("{path}/n{}", random.u8(..3)), Kind::Ephemeral(session));
+        let create = |code, flags| request::create_as(code, &name, bytes, &acl, flags);
+        let (sent, kind) = match random.usize(..11) {
+            0 | 1 => {
+                node.value.data = value.data;
+                return request::set_data(&path, bytes, -1);
+            }
+            2 if !is_in_multi => {
+                node.value.acl = value.acl;
+                return request::set_acl(&path, &acl, -1);
+            }
+            2..=4 => {
+                state.remove(&path);
+                return request::delete(&path, -1);
+            }
+            5 => (create(op::CREATE, 0), Kind::Persistent),
+            6 => (create(op::CREATE, 1), ephemeral),
+            7 => (create(op::CREATE2, 2), Kind::Persistent),
+            8 => (create(op::CREATE2, 3), ephemeral),
+            9 => (create(op::CREATE_CONTAINER, 4), Kind::Container),
+            _ => {
+                value.data = Data::Bytes(b"t"[..].into());
+                (request::create_ttl(&name, &acl, 5, 3_600_000), Kind::Ttl(3_600_000))
+            }
+        };
+        let number = if matches!(sent.flag, 2 | 3) {
+            format!("{:010}", node.next_sequence)
+        } else {
+            String::new()
+        };
+        node.next_sequence += 1;
+        state.insert(name + &number, Node { value, kind, next_sequence: 0 });
+        sent
+    }
+
+    /// Checks that no directory has a wrong state, and that one of them has each from `since` on.
+    fn check(&self, directories: &[impl AsRef<Path>], since: Zxid) {
+        let (last, _) = self.states.last_key_value().expect("a write");
+        let open = |directory: &Path| {
+            let files = directory.join("version-2");
+            History::open(&Source::new(files.clone(), files), Budget::UNLIMITED).expect("files")
+        };
+        let export = |history: &History<'_>, zxid| match history.export("/m", Point::Zxid(zxid)) {
+            Ok(export) => Some((export.nodes, export.misfit)),
+            Err(Error::NoNode(..)) => Some(Default::default()),
+            Err(Error::NoSnapshot { .. } | Error::InGap(_) | Error::NoSuchZxid { .. }) => None,
+            Err(error) => panic!("{zxid}: {error}"),
+        };
+        for directory in directories {
+            // A follower may not have logged it yet.
+            wait_until("the last write", || export(&open(directory.as_ref()), *last).is_some());
+        }
+        let histories: Vec<_> = directories.iter().map(|path| open(path.as_ref())).collect();
+        for (zxid, state) in &self.states {
+            let found: Vec<_> = histories.iter().filter_map(|files| export(files, *zxid)).collect();
+            assert!(!found.is_empty() || *zxid < since, "no directory has {zxid}");
+            for (nodes, misfit) in &found {
+                assert_eq!((nodes, misfit), (state, &None), "at {zxid}");
+            }
+        }
+    }
+}
+
+fn options() -> Options {
+    Options::usual().property("zookeeper.extendedTypesEnabled", "true").line("tickTime", "200")
+}
+
+/// Runs `oxkeeper` beside the server's `zoo.cfg`, with `DATA` and `SERVER` replaced.
+fn tool(server: &Server, line: &str, input: &str) -> Outcome {
+    let line = line.replace("DATA", &server.data_directory().display().to_string());
+    let mut command = Command::new(oxkeeper_program());
+    command.args(line.replace("SERVER", &server.address().to_string()).split(' '));
+    run(command, &home(server), input)
+}
+
+fn home(server: &Server) -> std::path::PathBuf {
+    server.configuration().parent().expect("a directory").to_owned()
+}
+
+fn output(server: &Server, line: &str) -> String {
+    let outcome = tool(server, line, "");
+    assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
+    outcome.output
+}
+
+fn refusal(server: &Server, line: &str, code: i32, cause: &str) -> String {
+    let outcome = tool(server, line, "");
+    assert!(outcome.code == Some(code) && outcome.errors.contains(cause), "{line}: {outcome:?}");
+    outcome.output
+}
+
+#[test]
+fn every_export_is_the_models_across_purges_and_restores() {
+    for (subject, compression) in [(Subject::Oxkeeper, "snappy"), (Subject::Java39, "gz")] {
+        let options = options()
+            .property("zookeeper.snapCount", "16")
+            .property("zookeeper.snapshot.compression.method", compression)
+            .property("zookeeper.closeSessionTxn.enabled", "false");
+        let mut server = Server::start(subject, &options);
+        let mut model = Model { states: BTreeMap::new(), random: rng() };
+        let (data, backup) = (server.data_directory(), home(&server).join("backup"));
+        let mut since = Zxid::ZERO;
+        for _ in 0..if is_long() { 12 } else { 1 } {
+            model.write(server.address());
+            model.check(&[&data], since);
+            server.kill();
+            output(&server, "backup --from DATA --to backup --once");
+            output(&server, "cleanup --data-dir DATA");
+            model.check(&[&data, &backup], since);
+
+            // The state after a session's end, so that no session expires in the new history.
+            let is_quiet =
+                |state: &State| state.values().all(|n| !matches!(n.kind, Kind::Ephemeral(_)));
+            let quiet = model.states.iter().rev().skip(20).find(|(_, state)| is_quiet(state));
+            since = *quiet.expect("the end of the first session").0;
+            let restore = "restore --from backup --to DATA --move-aside --to-zxid";
+            output(&server, &format!("{restore} {since}"));
+            model.states.retain(|zxid, _| *zxid <= since);
+            server.restart();
+        }
+        model.write(server.address());
+        model.check(&[&data], since);
+    }
+}
+
+#[test]
+fn every_export_is_the_models_across_changes_of_leader() {
+    for subject in [Subject::Oxkeeper, Subject::Java39].into_iter().take(1 + usize::from(is_long()))
+    {
+        let mut plan = Plan::new(&[subject; 3], &[]);
+        plan.options = (plan.options.property("zookeeper.extendedTypesEnabled", "true"))
+            .property("zookeeper.snapCount", "30")
+            // A member that returns gets a snapshot, which leaves a hole in its logs.
+            .property("zookeeper.commitLogCount", "5")
+            .property("zookeeper.snapshotSizeFactor", "-1");
+        let mut ensemble = Ensemble::new("past", &plan);
+        ensemble.start_all();
+        let mut model = Model { states: BTreeMap::new(), random: rng() };
+        let data: Vec<_> = ensemble.members.iter().map(|m| m.server.data_directory()).collect();
+        let mut since = Zxid::ZERO;
+        for _ in 0..if is_long() { 8 } else { 2 } {
+            let old = ensemble.wait_for_leader();
+            ensemble.kill(old);
+            model.write(ensemble.address(ensemble.wait_for_leader()));
+            ensemble.start(old);
+            model.write(ensemble.address(old));
+            model.check(&data, since);
+            since = *model.states.keys().next_back().expect("a write");
+        }
+    }
+}
+
+/// Returns the objects of `history --json` that have this type.
+fn objects(server: &Server, arguments: &str, kind: &str) -> Vec<serde_json::Value> {
+    let printed = output(server, &format!("history --json {arguments}"));
+    let lines = printed.lines().map(|line| serde_json::from_str(line).expect("JSON"));
+    lines.filter(|object: &serde_json::Value| object["type"] == kind).collect()
+}
+
+#[test]
+fn a_deleteall_is_found_and_undone() {
+    let server = Server::start(Subject::Oxkeeper, &options());
+    let script = "create /app v1\ncreate /app/q\ncreate -s /app/q/n-\ncreate -s /app/q/n-\n\
+                  delete /app/q/n-0000000001\ncreate /app/k x world:anyone:cdra,ip:10.0.0.1:w\n\
+                  set /app --file -\nfirst\n\u{1b}[2J\u{202e}\n";
+    assert_eq!(tool(&server, "cli -server SERVER", script).code, Some(0));
+    let exported = || {
+        let mut lines: Vec<String> =
+            output(&server, "cli -server SERVER export /app").lines().map(Into::into).collect();
+        lines.sort();
+        lines
+    };
+    let before = exported();
+    output(&server, "cli -server SERVER deleteall /app");
+
+    let listed = output(&server, "history --config zoo.cfg --diff --only /app");
+    let difference = "    - v1\n    \\ no line end\n    + first\n    + \\u001b[2J\\u202e\n";
+    assert!(listed.contains(difference) && listed.contains("known from zxid 0x1 "), "{listed}");
+    let changes = objects(&server, "--from DATA /app", "change");
+    let deleted = changes.iter().find(|change| change["multi"] == true).expect("the deleteall");
+    let (zxid, time) = (deleted["zxid"].as_str().unwrap(), deleted["time"].as_str().unwrap());
+    assert!(deleted["client"].as_str().is_some_and(|client| client.starts_with("127.0.0.1:")));
+    refusal(&server, &format!("history --from DATA --export --at {zxid} /app"), 1, "did not exist");
+    let past = output(&server, &format!("history --from DATA --export --before {zxid} /app"));
+    assert_eq!(
+        output(&server, &format!("history --from DATA --export --before {time} /app")),
+        past
+    );
+    fs::write(home(&server).join("app.json"), &past).expect("a file");
+
+    let plan = output(&server, "cli -server SERVER import --dry-run app.json /app");
+    for part in ["create   /app/k  (1 bytes)", "counter  /app/q  (from 1 to 2)", "import 4 znodes"]
+    {
+        assert!(plan.contains(part), "{plan}");
+    }
+    refusal(&server, "cli -server SERVER get /app", 1, "does not exist");
+    refusal(&server, "cli -server SERVER import --dry-run app.json /x/y", 1, "/x does not exist");
+    assert_eq!(tool(&server, "cli -server SERVER import - /app", &past).code, Some(0));
+    assert_eq!(exported(), before);
+
+    fs::write(home(&server).join("value"), b"\xff\0\r\n").expect("a file");
+    output(&server, "cli -server SERVER set --file value /app/q");
+    assert!(output(&server, "cli -server SERVER get -b /app/q").contains("\n/wANCg==\n"));
+    refusal(&server, "cli -server SERVER set /app x --file value", 1, "not both");
+    refusal(&server, "cli -server SERVER set /app --file=none", 1, "none: No such file");
+    refusal(&server, "cli -server SERVER import --dry-run app.json /app", 1, "`import -f`");
+    let plan = output(&server, "cli -server SERVER import -f --dry-run app.json /app");
+    assert!(plan.contains("replace  /app/q  (other data)\nWould import 0"), "{plan}");
+}
+
+#[test]
+fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
+    for subject in [Subject::Oxkeeper, Subject::Java39] {
+        let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
+        let (mut silent, mut polite) =
+            (Client::open(server.address(), 1000), Client::open(server.address(), 60_000));
+        silent.write(&request::create_flags("/lock", 1));
+        polite.write(&request::auth("digest", b"al\nice:password"));
+        polite.write(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
+        polite.write(&request::bare(op::CLOSE_SESSION));
+        let story = |client: &Client, from: &str| {
+            output(&server, &format!("history {from} --session {}", client.session))
+        };
+        let from = "--config zoo.cfg";
+        server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));
+        assert!(story(&silent, from).contains("/lock  (ephemeral, its session expired)"));
+        assert!(story(&polite, from).contains("(closed by its client"));
+        let created = &objects(&server, "--config zoo.cfg --data /own", "change")[0];
+        assert_eq!(
+            (&created["data"], &created["acl"][0]["id"]),
+            (&"d".into(), &"al\nice:x".into())
+        );
+        assert_eq!(created["client"].is_null(), subject == Subject::Java39);
+
+        let logs = home(&server).join("logs/version-2");
+        output(&server, "backup --config zoo.cfg --to backup --once");
+        if subject == Subject::Oxkeeper {
+            for from in ["--from DATA", "--from backup"] {
+                assert!(story(&polite, from).contains("/own  (as digest:al\\u000aice)"), "{from}");
+            }
+            let notes = fs::read_to_string(logs.join("oxkeeper.sessions")).expect("the notes");
+            assert!(notes.contains(" digest:al%0aice\n") && !notes.contains('='), "{notes}");
+            let mode = |name| fs::metadata(logs.join(name)).expect("a file").permissions().mode();
+            assert_eq!(mode("oxkeeper.sessions"), mode("log.1"));
+        } else {
+            assert!(output(&server, "history --from DATA /").contains("name it with --log-dir"));
+        }
+
+        for (arguments, code, cause) in [
+            ("--session 0x1234", 1, "The session 0x1234 is unknown"),
+            ("--session lock", 2, "no session id"),
+            ("own", 2, "does not begin with /"),
+            ("--export --at 2001-01-01 /", 1, "before the history"),
+            ("--until 2001-01-01 /", 1, "before the history"),
+            ("--export --at 01/02/2026 /", 2, "ambiguous"),
+            ("--since 2026-10-25T02:30 /", 2, "ambiguous"),
+            ("--since 0x5 --until 0x4 /", 2, "later than"),
+            ("--export --at 0x999 /", 1, "the history ends with"),
+            ("--aside none /", 2, "No logs were set aside"),
+            ("--json --export /none", 1, "\"type\":\"error\""),
+        ] {
+            refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
+        }
+        refusal(&server, "history --from nowhere /", 1, "No such file or directory");
+        refusal(&server, "history --from . /", 1, "no transaction log and no snapshot");
+        server.kill();
+        let log = home(&server).join("backup/version-2/log.1");
+        let mut bytes = fs::read(&log).expect("the log");
+        bytes[100] ^= 1;
+        fs::write(&log, bytes).expect("the log");
+        let listed = refusal(&server, "history --from backup /", 1, "log.1 is damaged");
+        assert!(listed.contains("--- gap from "), "{listed}");
+    }
+}
