@@ -5,10 +5,12 @@
 
 mod replies;
 mod security;
+mod session_notes;
 
 pub use security::{
     certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules, tls,
 };
+pub use session_notes::session_notes;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_config as config;
