@@ -116,6 +116,9 @@ pub fn data_member(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value
 
 /// Formats an ACL as JSON.
 pub fn acl_value(acl: &[Acl]) -> Value {
-    let entry = |Acl { scheme, id, perms }: &Acl| json!({"scheme": scheme, "id": id, "perms": text::permissions(*perms)});
+    let entry = |Acl { scheme, id, perms }: &Acl| {
+        let perms = text::permissions(*perms);
+        json!({"scheme": scheme, "id": id, "perms": perms})
+    };
     acl.iter().map(entry).collect()
 }

@@ -84,7 +84,7 @@ impl fmt::Display for Error {
                 write!(f, "There is no transaction {wanted}: zxid {below} is followed by {above}")
             }
             Self::NoSnapshot { oldest: None, .. } => f.write_str(
-                "There is no snapshot to begin with. Name the dataDir, and the dataLogDir beside it",
+                "There is no snapshot to begin with. Name the dataDir beside the dataLogDir",
             ),
             Self::NoSnapshot { oldest: Some(oldest), reasons } if reasons.is_empty() => write!(
                 f,

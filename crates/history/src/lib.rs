@@ -6,8 +6,8 @@
 //! held. Callers print the results and check permissions.
 //!
 //! `walk` reads the logs in order and finds the gaps. `snapshot` reads a subtree from a snapshot,
-//! `subtree` applies transactions to it, and `past` combines the three. `search` and `export` answer
-//! the questions.
+//! `subtree` applies transactions to it, and `past` combines the three. `search` and `export`
+//! answer the questions.
 
 #![forbid(unsafe_code)]
 

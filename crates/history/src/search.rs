@@ -1,7 +1,7 @@
 //! Lists the events of znodes or of a session, oldest first.
 //!
-//! A transaction has the new value only. The search remembers what it has seen, and reads a snapshot
-//! only when it must show a znode that is older than that.
+//! A transaction has the new value only. The search remembers what it has seen, and reads a
+//! snapshot only when it must show a znode that is older than that.
 
 use crate::clients::ROUNDING_MS;
 use crate::entry::{Action, Ending, Entry, Event, Gap, Moment};

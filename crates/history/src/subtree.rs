@@ -1,8 +1,8 @@
 //! The znodes of a scope, and what transactions do to them.
 //!
-//! Unlike a server's tree, this one may be incomplete: it then has only what the transactions so far
-//! have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is at
-//! its path, and all later changes of that znode follow in the log.
+//! Unlike a server's tree, this one may be incomplete: it then has only what the transactions so
+//! far have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is
+//! at its path, and all later changes of that znode follow in the log.
 
 use crate::entry::{Action, Data, Ending, Kind, Value};
 use crate::error::Error;

@@ -1,7 +1,7 @@
 //! Reads the logs in order, each zxid once, and reports where transactions are missing.
 //!
-//! A start refuses such logs. Here they are normal: a member that got a snapshot from its leader has
-//! a hole, and a running server purges, appends and truncates while its logs are read.
+//! A start refuses such logs. Here they are normal: a member that got a snapshot from its leader
+//! has a hole, and a running server purges, appends and truncates while its logs are read.
 
 use crate::entry::{Cause, Gap, Moment};
 use crate::error::Error;

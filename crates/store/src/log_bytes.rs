@@ -98,8 +98,8 @@ impl LogFile {
         Self::new(disk.open(&directory.join(name), OpenMode::Read)?, name)
     }
 
-    /// Opens the log that begins with `zxid` under any name, such as that of one set aside. It is for
-    /// readers of many logs, and leaves out Java's padding.
+    /// Opens the log that begins with `zxid` under any name, such as that of one set aside. It is
+    /// for readers of many logs, and leaves out Java's padding.
     pub fn open_as(disk: &DiskRef, directory: &Path, name: &str, zxid: Zxid) -> io::Result<Self> {
         let file = disk.open(&directory.join(name), OpenMode::Read)?;
         let length = end_before_padding(&*file)? as usize;

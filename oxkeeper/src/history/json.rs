@@ -1,5 +1,6 @@
-//! Prints findings as JSON, a line for each. The member `type` tells them apart. As in `cli --json`,
-//! zxids and sessions are hexadecimal text, and times are there both as text and as numbers.
+//! Prints findings as JSON, a line for each. The member `type` tells them apart. As in `cli
+//! --json`, zxids and sessions are hexadecimal text, and times are there both as text and as
+//! numbers.
 
 use super::{Printer, masked};
 use crate::calendar::Local;

@@ -119,7 +119,7 @@ impl<'a> Plan<'a> {
         };
         self.context.say(
             || format!("{would:8} {path}  ({remark})"),
-            || json!({"would": would, "path": path, "dataLength": bytes, "differences": differences}),
+            || json!({"would": would, "path": path, "differences": differences}),
         );
         Ok(())
     }
