@@ -28,6 +28,7 @@ const TARGETS: &[(&str, u32, &[&str])] = &[
             "compat-tests/vectors/store/3.9.5-snappy",
         ],
     ),
+    ("session_notes", 2048, &[]),
     ("config", 4096, &["compat-tests/vectors/config"]),
     ("java_string", 64, &[]),
     ("election", 4096, &["crates/zab/tests/vectors"]),

@@ -26,6 +26,8 @@ pub struct Services {
     /// If `audit.enable` is set.
     pub audit: Option<Arc<AuditLog>>,
     pub store: Arc<Mutex<Store>>,
+    /// Notes for `oxkeeper history` on their way to the disk.
+    pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
     pub slow_sync: SlowSync,
     pub health: HealthNotes,
     /// Counted by the core and read by the fronts.
@@ -62,6 +64,7 @@ impl Services {
             exporter: Exporter::default(),
             busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
             audit: None,
+            session_notes: Arc::default(),
             slow_sync: SlowSync::default(),
             health: HealthNotes::new(now_ms, config.ensemble.is_none()),
             reports: Arc::default(),

@@ -83,13 +83,16 @@ impl Context<'_> {
     }
 }
 
+/// An option with two hyphens, and its value if it takes one.
+type Switch = (&'static str, Option<String>);
+
 /// The arguments of a command.
 pub struct Arguments {
     /// Parsed options and operands.
     pub given: Parsed,
     /// All tokens as typed, beginning with the command, without switches.
     pub typed: Vec<String>,
-    switches: Vec<&'static str>,
+    switches: Vec<Switch>,
     /// Row of the command in the table.
     pub command: &'static Command,
 }
@@ -102,7 +105,12 @@ impl Arguments {
 
     /// Returns whether an option with two hyphens was given.
     fn has_switch(&self, name: &str) -> bool {
-        self.switches.contains(&name)
+        self.switches.iter().any(|(given, _)| *given == name)
+    }
+
+    /// Returns the value of an option with two hyphens.
+    fn switch_value(&self, name: &str) -> Option<&str> {
+        self.switches.iter().find(|(given, _)| *given == name)?.1.as_deref()
     }
 
     /// Returns the failure for invalid arguments, which shows the usage.
@@ -172,19 +180,23 @@ impl Command {
     }
 
     /// Removes the switches from the tokens before `--`, and returns them.
-    fn take_switches(&self, typed: &mut Vec<String>) -> Vec<&'static str> {
+    fn take_switches(&self, typed: &mut Vec<String>) -> Result<Vec<Switch>, Failure> {
         let mut found = Vec::new();
-        let mut options_ended = false;
-        typed.retain(|token| {
-            options_ended |= token == "--";
-            let row = self
-                .switches
-                .iter()
-                .find(|row| !options_ended && token.strip_prefix("--") == Some(row.name));
-            found.extend(row.map(|row| row.name));
-            row.is_none()
-        });
-        found
+        let mut tokens = std::mem::take(typed).into_iter();
+        while let Some(token) = tokens.next() {
+            let long = token.strip_prefix("--").filter(|_| !typed.iter().any(|seen| seen == "--"));
+            let (name, attached) = long.and_then(|long| long.split_once('=')).unzip();
+            match self.switches.iter().find(|row| name.or(long) == Some(row.name)) {
+                Some(row) if row.has_value() => {
+                    let missing = || Failure::refused(format!("--{} needs a value", row.name));
+                    let value = attached.map(str::to_owned).or_else(|| tokens.next());
+                    found.push((row.name, Some(value.ok_or_else(missing)?)));
+                }
+                Some(row) if attached.is_none() => found.push((row.name, None)),
+                _ => typed.push(token),
+            }
+        }
+        Ok(found)
     }
 
     /// Runs the command. The first token is its name.
@@ -196,13 +208,14 @@ impl Command {
         context: &Context<'_>,
         mut typed: Vec<String>,
     ) -> Result<(), Failure> {
-        let switches = self.take_switches(&mut typed);
+        let switches = self.take_switches(&mut typed)?;
         let given = match self.arity {
             Arity::Ignored => Parsed::default(),
             _ => self.options.parse(&typed)?,
         };
         let arguments = Arguments { given, typed, switches, command: self };
-        let count = arguments.given.operands.len();
+        // The file of `set` takes the place of its data.
+        let count = arguments.given.operands.len() + usize::from(arguments.has_switch("file"));
         let fits = match self.arity {
             Arity::Ignored | Arity::Any => true,
             Arity::Least(least) => count >= least,
@@ -424,6 +437,7 @@ pub const JAVA: &[Command] = &[
     ),
     Command {
         explains_options: true,
+        switches: &[value("file", "Take the data from this file, or from standard input with -")],
         ..command(
             "set",
             "Set the data of a znode",
@@ -501,10 +515,11 @@ pub const OURS: &[Command] = &[
     },
     Command {
         explains_options: true,
+        switches: &[flag("dry-run", "Print what would change, and change nothing")],
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-m] [-n] [-s] file path",
+            "[-f] [-m] [-n] [-s] [--dry-run] file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 MASKED,
@@ -600,6 +615,7 @@ pub fn help() -> String {
             "\n\texit ".to_owned(),
             "\n\tget --value path".to_owned(),
             "\n\thelp ".to_owned(),
+            "\n\tset path --file file".to_owned(),
             format!("\n\ttop {}", crate::top::ARGUMENTS),
         ])
         .collect();
@@ -652,7 +668,7 @@ mod tests {
     fn switches_end_with_the_options() {
         let get = find("get").expect("get");
         let mut typed = ["get", "--value", "/a", "--", "--value"].map(str::to_owned).to_vec();
-        assert_eq!(get.take_switches(&mut typed), ["value"]);
+        assert_eq!(get.take_switches(&mut typed), Ok(vec![("value", None)]));
         assert_eq!(typed, ["get", "/a", "--", "--value"]);
         assert!(
             is_bare(&["get".to_owned(), "--value".to_owned()])

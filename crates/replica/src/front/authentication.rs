@@ -61,6 +61,7 @@ impl Front {
     pub fn identify(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
         identities.into_iter().for_each(|identity| add_identity(known, identity));
+        self.tell_witness(slot, super::witness::Sighting::Identified);
     }
 
     /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
@@ -86,6 +87,7 @@ impl Front {
             connection.unanswered.parked_bytes +=
                 connection.identities.iter().map(Identity::length).sum::<usize>();
         }
+        let known = connection.identities.len();
         let outcome = self.schemes.authenticate(
             scheme,
             packet.auth,
@@ -96,6 +98,9 @@ impl Front {
         match outcome {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
+                if connection.identities.len() > known {
+                    self.tell_witness(slot, super::witness::Sighting::Identified);
+                }
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);
                 self.count_sent(slot);

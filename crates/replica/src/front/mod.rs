@@ -25,6 +25,7 @@ mod replies;
 mod requests;
 mod statistics;
 mod waiting;
+pub mod witness;
 
 pub use authentication::{Exchanges, LoginStep};
 pub use long_frames::LongFrame;
@@ -188,6 +189,8 @@ pub struct Front {
     pub exchanges: Exchanges,
     /// The audit log, if enabled.
     pub audit: Option<Auditor>,
+    /// Hears of the connections of sessions.
+    pub witness: Option<Arc<dyn witness::Witness>>,
     /// An empty inbox whose memory is reused.
     spare: Inbox,
     scratch: Vec<u8>,
@@ -235,6 +238,7 @@ impl Front {
             stats: FrontStats::default(),
             exchanges: Exchanges::default(),
             audit: None,
+            witness: None,
             spare: Inbox::default(),
             scratch: Vec::new(),
             near: RefCell::default(),
@@ -302,6 +306,9 @@ impl Front {
 
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
+        if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
+            self.tell_witness(slot, witness::Sighting::Disconnected);
+        }
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
         if connection.stage == Stage::Free {

@@ -217,6 +217,7 @@ impl Front {
         }));
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
+            self.tell_witness(context.slot, super::witness::Sighting::Closed);
             return Flow::Pause;
         }
         self.check_credit(context.slot)

@@ -87,6 +87,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
     ("mixed", &[&JAVA], &[Sequential]),
     ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
+    ("past", &[&JAVA], &[]),
     ("process", &[&JAVA], &[]),
     ("random", &[&JAVA], &[Patient]),
     ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
