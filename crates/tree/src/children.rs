@@ -8,8 +8,15 @@
 //! when it is three quarters full and never shrinks, listed by bucket, and within a bucket by age.
 //! Up to [`MOST_SORTED`] names are sorted into that order when they are listed. To sort more would
 //! cost more than to send them.
+//!
+//! A list of several chunks is encoded once for all replies that wait to be sent at the same time.
+//! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
 
+use crate::plan::NodeId;
+use crate::tree::Tree;
+use bytes::Bytes;
 use oxkeeper_proto::{Write as _, java_string};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Binary logarithm of [`CHUNK_BYTES`].
 const CHUNK_BITS: u32 = 13;
@@ -69,6 +76,58 @@ struct Many {
     /// Names behind [`MOST_CHUNKS`]; empty if removed.
     singles: Vec<Box<[u8]>>,
     free_singles: Vec<u32>,
+    /// The list as replies contain it, until the last of them is sent or the names change.
+    encoded: Cached<Weak<List>>,
+    /// The [`sort_key`] of each name in ascending order; empty if they are not known.
+    order: Cached<Vec<u64>>,
+}
+
+/// What readers of the tree compute and keep for later ones, hence the lock.
+#[derive(Debug, Default)]
+struct Cached<T>(Mutex<T>);
+
+impl<T> Cached<T> {
+    fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[inline]
+    fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T: Default> Clone for Cached<T> {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+/// The bytes are an allocation of their own, since a weak reference keeps that of its `Arc`.
+#[derive(Debug)]
+struct List(Vec<u8>);
+
+/// Lends a [`List`] to a [`Bytes`].
+struct SharedList(Arc<List>);
+
+impl AsRef<[u8]> for SharedList {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.0
+    }
+}
+
+impl Tree {
+    /// Returns the length of the names of a node's children in a reply, in constant time. Each
+    /// character beyond U+FFFF takes two more bytes there.
+    pub fn listed_bytes(&self, node: NodeId) -> usize {
+        self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
+    }
+
+    /// Returns what [`Node::write_children`](crate::Node::write_children) appends, if the list is a
+    /// long one. All callers get the same memory while one of them holds it and the list stays.
+    pub fn shared_children(&self, node: NodeId) -> Option<Bytes> {
+        self.slots.extra(node.0)?.children.shared()
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -176,7 +235,8 @@ impl ChildNames {
         self.count += 1;
         self.has_wide |= is_wide(name);
         // Four times the count may not fit into 32 bits.
-        self.bits += u8::from(u64::from(self.count) * 4 > 3 << self.bits);
+        let doubles = u64::from(self.count) * 4 > 3 << self.bits;
+        self.bits += u8::from(doubles);
         match &mut self.names {
             Names::One(chunk) if chunk.has_room(name) => chunk.append(name),
             Names::One(chunk) => {
@@ -189,12 +249,24 @@ impl ChildNames {
                     spare: Vec::new(),
                     singles: Vec::new(),
                     free_singles: Vec::new(),
+                    encoded: Cached::default(),
+                    order: Cached::default(),
                 };
                 let at = many.insert(name);
                 self.names = Names::Many(Box::new(many));
                 at
             }
-            Names::Many(many) => many.insert(name),
+            Names::Many(many) => {
+                let at = many.insert(name);
+                let order = many.order.get_mut();
+                if doubles || order.len() == MOST_SORTED {
+                    *order = Vec::new();
+                } else if !order.is_empty() {
+                    let key = sort_key(name, at, self.bits);
+                    order.insert(order.partition_point(|other| *other < key), key);
+                }
+                at
+            }
         }
     }
 
@@ -217,6 +289,11 @@ impl ChildNames {
         }
         if let Names::Many(many) = &mut self.names {
             many.bytes -= 4 + many.name(at).len();
+            *many.encoded.get_mut() = Weak::new();
+            if !many.order.get_mut().is_empty() {
+                let key = sort_key(many.name(at), at, self.bits);
+                many.order.get_mut().retain(|other| *other != key);
+            }
         }
         match &mut self.names {
             Names::One(chunk) => chunk.remove(at as usize).then_some(0),
@@ -247,6 +324,7 @@ impl ChildNames {
         match &mut self.names {
             Names::One(chunk) => chunk.compact(),
             Names::Many(many) => {
+                *many.order.get_mut() = Vec::new();
                 let chunk = &mut many.chunks[number as usize];
                 let mut positions = chunk.compact();
                 positions.iter_mut().for_each(|at| *at |= number << CHUNK_BITS);
@@ -275,23 +353,79 @@ impl ChildNames {
 
     /// Appends the names as a list of strings.
     pub fn write(&self, out: &mut Vec<u8>) {
-        let length = self.chunks().iter().map(|chunk| chunk.bytes.len()).sum::<usize>();
-        let is_sorted = (2..=MOST_SORTED).contains(&(self.count as usize));
-        out.reserve(4 + length * (1 + usize::from(is_sorted)));
+        out.reserve(4 + self.bytes());
         out.int(self.count as i32);
-        let start = out.len();
-        self.chunks().iter().for_each(|chunk| chunk.write(out));
-        self.singles().iter().for_each(|entry| out.extend_from_slice(entry));
-        match self.count as usize {
-            0 | 1 => {}
-            2..=FEW => sort::<FEW>(out, start, self.bits),
-            ..=MOST_SORTED => sort::<MOST_SORTED>(out, start, self.bits),
-            _ => {}
+        let (start, count) = (out.len(), self.count as usize);
+        match (count, &self.names) {
+            (2..=MOST_SORTED, Names::Many(many)) => {
+                let mut order = many.order.lock();
+                if order.is_empty() {
+                    order.resize(count, 0);
+                    self.sort(&mut order);
+                }
+                self.write_in_order(&order, out);
+            }
+            (2..=MOST_SORTED, Names::One(_)) => {
+                let (mut few, mut more) = ([0; FEW], Vec::new());
+                let order = few.get_mut(..count).unwrap_or_else(|| {
+                    more.resize(count, 0);
+                    &mut more
+                });
+                self.sort(order);
+                self.write_in_order(order, out);
+            }
+            _ => {
+                self.chunks().iter().for_each(|chunk| chunk.write(out));
+                self.singles().iter().for_each(|entry| out.extend_from_slice(entry));
+            }
         }
         if self.has_wide {
             let names = out.split_off(start);
             entries(&names).for_each(|entry| out.ustring(Some(text(entry))));
         }
+    }
+
+    /// Fills in the [`sort_key`] of each name, in ascending order.
+    fn sort(&self, keys: &mut [u64]) {
+        let mut count = 0;
+        let mut add = |entry: &[u8], at: u32| {
+            keys[count] = sort_key(&entry[4..], at, self.bits);
+            count += 1;
+        };
+        for (chunk, number) in self.chunks().iter().zip(0..) {
+            let mut at: u32 = number << CHUNK_BITS;
+            for entry in entries(&chunk.bytes) {
+                if length(entry) & IS_REMOVED == 0 {
+                    add(entry, at);
+                }
+                at += entry.len() as u32;
+            }
+        }
+        let singles = self.singles().iter().zip(IS_SINGLE..).filter(|(entry, _)| !entry.is_empty());
+        singles.for_each(|(entry, at)| add(entry, at));
+        keys.sort_unstable();
+    }
+
+    fn write_in_order(&self, keys: &[u64], out: &mut Vec<u8>) {
+        for key in keys {
+            let name = self.name(*key as u32);
+            out.extend_from_slice(&(name.len() as u32).to_be_bytes());
+            out.extend_from_slice(name);
+        }
+    }
+
+    fn shared(&self) -> Option<Bytes> {
+        let Names::Many(many) = &self.names else { return None };
+        // Other reactors wait here for the list, which takes no longer than to encode their own.
+        let mut encoded = many.encoded.lock();
+        let list = encoded.upgrade().unwrap_or_else(|| {
+            let mut bytes = Vec::new();
+            self.write(&mut bytes);
+            bytes.shrink_to_fit();
+            Arc::new(List(bytes))
+        });
+        *encoded = Arc::downgrade(&list);
+        Some(Bytes::from_owner(SharedList(list)))
     }
 
     /// Returns the names, in any order.
@@ -339,31 +473,10 @@ fn text(entry: &[u8]) -> &str {
     std::str::from_utf8(&entry[4..]).expect("names are UTF-8")
 }
 
-/// Sorts the names from `start` on, at most `MOST`, into the order of a table with 2^`bits`
-/// buckets.
-fn sort<const MOST: usize>(out: &mut Vec<u8>, start: usize, bits: u8) {
-    let end = out.len();
-    // A key is the bucket, and then the position of the name, which keeps names of a bucket in
-    // order.
-    let mut keys = [0u64; MOST];
-    let (mut count, mut at) = (0, 0);
-    for entry in entries(&out[start..]) {
-        keys[count] = u64::from(java_hash(&entry[4..]) & ((1 << bits) - 1)) << 32 | at;
-        count += 1;
-        at += entry.len() as u64;
-    }
-    let keys = &mut keys[..count];
-    if keys.is_sorted() {
-        return;
-    }
-    keys.sort_unstable();
-    for key in keys {
-        let at = start + *key as u32 as usize;
-        let length = length(&out[at..]) as usize;
-        out.extend_from_within(at..at + 4 + length);
-    }
-    out.copy_within(end.., start);
-    out.truncate(end);
+/// Returns what sorts a name into the order of a table with 2^`bits` buckets: its bucket, and then
+/// its position, which keeps the names of a bucket in order.
+fn sort_key(name: &[u8], at: u32, bits: u8) -> u64 {
+    (u64::from(java_hash(name)) & ((1 << bits) - 1)) << 32 | u64::from(at)
 }
 
 /// Computes `String.hashCode`, mixed as in `HashMap`. The lowest bits are the bucket.
@@ -398,6 +511,7 @@ impl Many {
 
     fn insert(&mut self, name: &[u8]) -> u32 {
         self.bytes += 4 + name.len();
+        *self.encoded.get_mut() = Weak::new();
         while !self.chunks[self.open as usize].has_room(name) {
             match self.spare.pop() {
                 Some(spare) => {
@@ -608,6 +722,29 @@ mod tests {
                 assert_eq!(listed(&set), names, "round {round}");
             }
         }
+    }
+
+    #[test]
+    fn a_kept_order_is_that_of_a_new_sort() {
+        let (mut set, mut places) = (ChildNames::default(), BTreeMap::new());
+        let (mut rng, mut kept) = (fastrand::Rng::with_seed(7), 0);
+        for round in 0..6000 {
+            // The list grows past the limit of sorting and past the last chunk, and shrinks again.
+            if (rng.u8(..4) == 0) == (round >= 3000) || places.is_empty() {
+                let name = format!("contender-{round:020}");
+                places.insert(name.clone(), set.insert(name.as_bytes()));
+            } else {
+                let name = places.keys().nth(rng.usize(..places.len())).unwrap().clone();
+                remove(&mut set, &mut places, &name);
+            }
+            if round % 10 == 0 {
+                if let Names::Many(many) = &set.names {
+                    kept += usize::from(!many.order.lock().is_empty());
+                }
+                assert_eq!(listed(&set), listed(&set.clone()), "round {round}");
+            }
+        }
+        assert!(kept > 100, "{kept}");
     }
 
     #[test]

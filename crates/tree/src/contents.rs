@@ -3,12 +3,17 @@
 //! A content is a cell in a page of cells of equal size. A node refers to it by 4 bytes, and it has
 //! neither the header nor the rounding of an allocation. Memory is taken a page at a time, so no
 //! step costs more in a larger tree.
+//!
+//! A long content has an allocation of its own, which replies share until they are sent. It is
+//! never changed while one of them holds it.
 
 use crate::blocks::{Ahead, Blocks};
 use crate::owners;
 use crate::slab::Slab;
-use bytes::BytesMut;
+use crate::tree::Node;
+use bytes::{Bytes, BytesMut};
 use oxkeeper_proto::records::StatPersisted;
+use std::sync::Arc;
 
 /// Cells begin at multiples of this many bytes.
 const UNIT: usize = 8;
@@ -78,11 +83,22 @@ pub(crate) struct Content<'a> {
     flags: u8,
     fields: &'a [u8],
     bytes: &'a [u8],
+    /// Holds the content, unless that is a cell.
+    allocation: Option<&'a Arc<[u8]>>,
+}
+
+impl Node<'_> {
+    /// Returns the data without a copy, if it is long enough to have an allocation of its own.
+    /// Later changes of the node leave these bytes as they are.
+    pub fn shared_data(&self) -> Option<Bytes> {
+        let Content { bytes, allocation, .. } = self.content();
+        Some(Bytes::from_owner(Arc::clone((*allocation)?)).slice_ref(bytes))
+    }
 }
 
 impl<'a> Content<'a> {
     #[inline(always)]
-    fn new(cell: &'a [u8]) -> Self {
+    fn new(cell: &'a [u8], allocation: Option<&'a Arc<[u8]>>) -> Self {
         let flags = cell[0];
         let (length, rest) = if flags & IS_LONG == 0 {
             (usize::from(cell[1]), &cell[2..])
@@ -90,7 +106,7 @@ impl<'a> Content<'a> {
             (u32::from_le_bytes(cell[1..5].try_into().expect("four bytes")) as usize, &cell[5..])
         };
         let (fields, rest) = rest.split_at(FIELDS_BYTES[usize::from(flags >> 2 & 3)]);
-        Self { flags, fields, bytes: &rest[..length] }
+        Self { flags, fields, bytes: &rest[..length], allocation }
     }
 
     #[inline]
@@ -161,7 +177,7 @@ pub(crate) struct Contents {
     pages: Vec<Page>,
     blocks: Blocks,
     sizes: Vec<Size>,
-    allocated: Slab<Vec<u8>>,
+    allocated: Slab<Arc<[u8]>>,
     free_allocated: Vec<u32>,
 }
 
@@ -213,12 +229,14 @@ fn place(at: u32) -> (usize, usize) {
 impl Contents {
     #[inline(always)]
     pub fn get(&self, at: u32) -> Content<'_> {
-        Content::new(if at < ALLOCATED {
+        let (cell, allocation) = if at < ALLOCATED {
             let (page, start) = place(at);
-            &self.bytes[page][start..]
+            (&self.bytes[page][start..], None)
         } else {
-            self.allocated.get(at - ALLOCATED)
-        })
+            let allocation = self.allocated.get(at - ALLOCATED);
+            (&allocation[..], Some(allocation))
+        };
+        Content::new(cell, allocation)
     }
 
     /// Stores a content in the place of another one, or of [`NOWHERE`], and returns its address.
@@ -278,7 +296,7 @@ impl Contents {
             return;
         }
         if at >= ALLOCATED {
-            *self.allocated.get_mut(at - ALLOCATED) = Vec::new();
+            *self.allocated.get_mut(at - ALLOCATED) = Arc::default();
             self.free_allocated.push(at - ALLOCATED);
             return;
         }
@@ -308,7 +326,8 @@ impl Contents {
         if at <= NULL || at == NOWHERE {
             false
         } else if at >= ALLOCATED {
-            self.allocated.get(at - ALLOCATED).len() == length
+            let allocation = self.allocated.get(at - ALLOCATED);
+            allocation.len() == length && Arc::strong_count(allocation) == 1
         } else {
             length <= LONGEST_CELL && usize::from(self.pages[place(at).0].size) == size_for(length)
         }
@@ -320,7 +339,7 @@ impl Contents {
             let (page, start) = place(at);
             &mut self.bytes[page][start..]
         } else {
-            self.allocated.get_mut(at - ALLOCATED)
+            Arc::make_mut(self.allocated.get_mut(at - ALLOCATED))
         }
     }
 
@@ -330,7 +349,7 @@ impl Contents {
         {
             return at;
         }
-        let bytes = vec![0; length];
+        let bytes: Arc<[u8]> = std::iter::repeat_n(0, length).collect();
         let number = match self.free_allocated.pop() {
             Some(number) => {
                 *self.allocated.get_mut(number) = bytes;

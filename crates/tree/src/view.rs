@@ -112,6 +112,8 @@ pub struct View {
 
 /// Size of the cache of paths.
 const PATHS: usize = 64;
+/// A chunk passes over as many vacant slots as it may have bytes, and at least this many.
+const LEAST_VACANT: usize = 4096;
 
 impl View {
     /// Returns the zxid of the state.
@@ -125,7 +127,7 @@ impl View {
     }
 
     /// Appends the next bytes of the body to `out`: `max_bytes`, and the rest of the last record.
-    /// Returns true at the end of the body.
+    /// It appends fewer, or none, where many slots are vacant. Returns true at the end of the body.
     ///
     /// `tree` must be the tree of this view. A read lock during each call is enough.
     pub fn next_chunk(&mut self, tree: &Tree, out: &mut Vec<u8>, max_bytes: usize) -> bool {
@@ -161,10 +163,12 @@ impl View {
         end: usize,
     ) -> bool {
         let mut slot = active.slot.load(Ordering::Relaxed);
-        while slot < active.slots_end && out.len() < end {
+        // Vacant slots add no bytes, and there may be millions in a row after a mass deletion.
+        let mut vacant_left = end.saturating_sub(out.len()).max(LEAST_VACANT);
+        while slot < active.slots_end && out.len() < end && vacant_left > 0 {
             match active.before.get(slot) {
                 Some(bytes) => out.extend_from_slice(bytes),
-                None if tree.slots.get(slot).is_vacant() => {}
+                None if tree.slots.get(slot).is_vacant() => vacant_left -= 1,
                 None => self.write_node(tree, slot, out),
             }
             slot += 1;
