@@ -6,6 +6,7 @@
 mod descriptors;
 mod limits;
 mod listener;
+mod output;
 mod protected;
 mod queue;
 mod read;
@@ -15,6 +16,7 @@ mod write;
 pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_ipv4_only};
+pub use output::{Ledger, Output, Sent};
 pub use protected::{Opened, Protection};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};

@@ -5,12 +5,14 @@
 //! socket does not take.
 
 use std::fmt;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
 /// The longest record: 16 KB with a header, padding and what proves that it is genuine.
 const LONGEST_RECORD: usize = 5 + 16_384 + 2048;
 /// Data that are encrypted for one call of the socket.
 const MOST_SEALED: usize = 256 * 1024;
+/// Data in a full record.
+const RECORD_DATA: usize = 16_384;
 /// Larger buffers are freed when they are empty.
 const KEPT_CAPACITY: usize = 512;
 
@@ -140,16 +142,57 @@ impl Protected {
         Ok(Received { data, is_drained: kept + count < buffer.len() })
     }
 
-    /// Encrypts data and sends them. After `WouldBlock` the next call must begin with the same
-    /// bytes; more may follow them.
-    pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
-        if self.promised == 0 {
-            let data = &data[..data.len().min(MOST_SEALED)];
-            self.protection.seal(data, &mut self.sealed)?;
-            self.promised = data.len();
+    /// Returns the number of encrypted bytes that the socket has not taken.
+    pub fn sealed_bytes(&self) -> usize {
+        self.sealed.len() - self.sent
+    }
+
+    /// Encrypts data and sends them. After `WouldBlock` the caller must go on with the same bytes:
+    /// the next call that succeeds returns the number of those that were encrypted before, however
+    /// many it is given.
+    pub fn write(&mut self, socket: &mut impl Write, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let is_new = self.promised == 0;
+        if is_new {
+            self.promised = self.seal(slices)?;
         }
-        self.send(socket)?;
+        if let Err(error) = self.send(socket) {
+            // Thousands of slow connections may wait like this, so each keeps only what is left.
+            if is_new {
+                self.sealed = self.sealed[std::mem::take(&mut self.sent)..].to_vec();
+            }
+            return Err(error);
+        }
         Ok(std::mem::take(&mut self.promised))
+    }
+
+    /// Encrypts the first [`MOST_SEALED`] bytes, and returns their number. The ends of slices are
+    /// joined, so that a header does not take a record of its own.
+    fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let [data] = slices {
+            let data = &data[..data.len().min(MOST_SEALED)];
+            return self.protection.seal(data, &mut self.sealed).map(|()| data.len());
+        }
+        let (mut count, mut joined) = (0, Vec::new());
+        for slice in slices {
+            let mut data = &slice[..slice.len().min(MOST_SEALED - count)];
+            count += data.len();
+            if joined.len() + data.len() >= RECORD_DATA {
+                let (filling, rest) = data.split_at(RECORD_DATA - joined.len());
+                joined.extend_from_slice(filling);
+                self.protection.seal(&joined, &mut self.sealed)?;
+                joined.clear();
+                let (records, rest) = rest.split_at(rest.len() / RECORD_DATA * RECORD_DATA);
+                if !records.is_empty() {
+                    self.protection.seal(records, &mut self.sealed)?;
+                }
+                data = rest;
+            }
+            joined.extend_from_slice(data);
+        }
+        if !joined.is_empty() {
+            self.protection.seal(&joined, &mut self.sealed)?;
+        }
+        Ok(count)
     }
 
     /// Tells the peer that nothing more will be sent, if the socket takes that at once.
@@ -184,5 +227,40 @@ struct Received {
 fn release(buffer: &mut Vec<u8>) {
     if buffer.is_empty() && buffer.capacity() > KEPT_CAPACITY {
         *buffer = Vec::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Puts a `|` behind the data of each record.
+    struct Marking;
+
+    impl Protection for Marking {
+        fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Opened> {
+            unreachable!("nothing is read")
+        }
+
+        fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
+            data.chunks(RECORD_DATA).for_each(|data| records.extend([data, b"|"].concat()));
+            Ok(())
+        }
+
+        fn seal_end(&mut self, _records: &mut Vec<u8>) {}
+    }
+
+    #[test]
+    fn slices_fill_whole_records_and_only_the_unsent_rest_is_kept() {
+        let parts = [vec![1; 24], vec![2; 40_000], vec![3; 68], vec![4; 9_100]];
+        let slices = parts.each_ref().map(|part| IoSlice::new(part));
+        let mut protected = Protected::new(Box::new(Marking), Vec::new(), Vec::new());
+        let mut sent = vec![0; 49_000];
+        assert!(protected.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
+        assert_eq!((protected.sealed_bytes(), protected.sealed.capacity()), (196, 196));
+        assert_eq!(protected.write(&mut sent, &slices[..1]).expect("there is room"), 49_192);
+        let mut expected = Vec::new();
+        Marking.seal(&parts.concat(), &mut expected).expect("it cannot fail");
+        assert!(sent == expected);
     }
 }

@@ -3,9 +3,9 @@
 use crate::protected::{Protected, Protection};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use rustix::net::{RecvFlags, SendFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
 use socket2::SockRef;
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -37,6 +37,11 @@ impl Write for Socket {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(&self.0, bytes, SendFlags::NOSIGNAL)?)
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut control = SendAncillaryBuffer::default();
+        Ok(rustix::net::sendmsg(&self.0, slices, &mut control, SendFlags::NOSIGNAL)?)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -84,6 +89,14 @@ impl Stream {
         match &self.stage {
             Stage::Plain => false,
             Stage::Protected(protected) => protected.has_more(),
+        }
+    }
+
+    /// Returns the number of encrypted bytes that the socket has not taken.
+    pub fn sealed_bytes(&self) -> usize {
+        match &self.stage {
+            Stage::Plain => 0,
+            Stage::Protected(protected) => protected.sealed_bytes(),
         }
     }
 
@@ -175,7 +188,16 @@ impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.write(bytes),
-            Stage::Protected(protected) => protected.write(&mut self.socket, bytes),
+            Stage::Protected(protected) => {
+                protected.write(&mut self.socket, &[IoSlice::new(bytes)])
+            }
+        }
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match &mut self.stage {
+            Stage::Plain => self.socket.write_vectored(slices),
+            Stage::Protected(protected) => protected.write(&mut self.socket, slices),
         }
     }
 
