@@ -2,7 +2,7 @@
 //! of the fronts.
 //!
 //! The caller holds the tree's write lock. Reads that a client has submitted between two writes run
-//! here, between these two.
+//! here, between these two. The front submits only reads with short replies (`front/credit.rs`).
 
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
@@ -96,6 +96,10 @@ pub struct Effects {
     pub digest_mismatches: Vec<DigestMismatch>,
 }
 
+/// Lists of watchers that later events of a batch may share: that of a node and that of its parent,
+/// for each of a few fronts.
+const RECENT_LISTS: usize = 16;
+
 /// The fronts while a batch is applied. Only what the batch concerns is locked.
 struct Fronts<'a> {
     shared: &'a [Arc<FrontShared>],
@@ -105,6 +109,8 @@ struct Fronts<'a> {
     inbox: Option<(usize, MutexGuard<'a, Inbox>)>,
     /// Fronts with new items, one bit each.
     touched: u64,
+    /// The lists of watchers of the last events.
+    recent: Vec<Arc<[u32]>>,
     /// Session that the present transaction closes.
     closing: Option<SessionId>,
     /// Answer to the present transaction, if that is carried out as planned.
@@ -131,8 +137,8 @@ impl ChangeSink for Fronts<'_> {
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
         for (index, watches) in &mut self.watches {
-            let (index, shared, touched, inbox) =
-                (*index, self.shared, &mut self.touched, &mut self.inbox);
+            let (index, shared, touched, inbox, recent) =
+                (*index, self.shared, &mut self.touched, &mut self.inbox, &mut self.recent);
             watches.fire(change, &mut |fired| {
                 *touched |= 1 << index;
                 let counter = notified
@@ -145,7 +151,7 @@ impl ChangeSink for Fronts<'_> {
                     path: fired.path.into(),
                     zxid: zxid.0,
                     acl: fired.acl.clone(),
-                    watchers: fired.watchers.to_vec(),
+                    watchers: share_watchers(recent, fired.watchers),
                 });
             });
         }
@@ -172,6 +178,20 @@ impl ChangeSink for Fronts<'_> {
     }
 }
 
+/// Returns a list of watchers for an event. Thousands of events of one multi may have the same
+/// thousands of persistent watchers, and then share one list.
+fn share_watchers(recent: &mut Vec<Arc<[u32]>>, watchers: &[u32]) -> Arc<[u32]> {
+    if watchers.len() <= RECENT_LISTS {
+        return watchers.into();
+    }
+    if let Some(list) = recent.iter().find(|list| ***list == *watchers) {
+        return list.clone();
+    }
+    recent.truncate(RECENT_LISTS - 1);
+    recent.insert(0, watchers.into());
+    recent[0].clone()
+}
+
 /// Applies commits in order.
 ///
 /// # Panics
@@ -193,6 +213,7 @@ pub fn apply(
         watches,
         inbox: None,
         touched: 0,
+        recent: Vec::new(),
         closing: None,
         answer: None,
         meter,
@@ -407,6 +428,7 @@ fn run_parked(
     let Fronts { shared, watches, inbox, touched, meter, .. } = fronts;
     let (_, watches) =
         watches.iter_mut().find(|(locked, _)| *locked == index).expect("they were locked");
+    let (mut gaps, near) = (Vec::new(), RefCell::default());
     for parked in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
             // The next connection with this slot would get its watches.
@@ -421,7 +443,9 @@ fn run_parked(
             identities: &parked.identities,
             schemes,
             meter: *meter,
-            near: &RefCell::default(),
+            near: &near,
+            gaps: &mut gaps,
+            excess: None,
         };
         let zxid = tree.last_zxid().0;
         let answers = Answered {
@@ -435,6 +459,8 @@ fn run_parked(
         inbox.reply(connection, answers, |out| {
             reading.serve(parked.xid, parked.op, &parked.body, max_length, out)
         });
+        inbox.items.extend(reading.excess.map(|excess| Item::Excess { connection, excess }));
+        inbox.gaps.extend(gaps.drain(..));
     }
     fronts.watches.retain(|(_, watches)| !watches.is_empty());
 }

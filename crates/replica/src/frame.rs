@@ -1,5 +1,6 @@
 //! Encodes frames for clients: a length, a reply header and a record.
 
+use bytes::Bytes;
 use oxkeeper_proto::code::STATE_SYNC_CONNECTED;
 use oxkeeper_proto::records::WatcherEvent;
 use oxkeeper_proto::{ErrorCode, EventType, Record, Write};
@@ -11,6 +12,21 @@ pub const PING_XID: i32 = -2;
 
 /// Position of the error in a reply, behind length, xid and zxid.
 pub const ERROR: std::ops::Range<usize> = 16..20;
+
+/// Length of the longest frame without its length field, which is a signed number of 32 bits.
+pub const LONGEST_BYTES: usize = i32::MAX as usize;
+/// Data, lists and events of this length are shared by the replies that carry them.
+pub const SHARED_FROM_BYTES: usize = 8 << 10;
+
+/// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
+pub type Gap = (usize, Bytes);
+
+/// Copies shared parts into the buffer that has left them out. Their positions must ascend.
+pub fn fill_gaps(out: &mut Vec<u8>, gaps: &mut Vec<Gap>) {
+    for (at, part) in gaps.drain(..).rev() {
+        out.splice(at..at, part.iter().copied());
+    }
+}
 
 /// Appends a frame with the content that `fill` writes.
 pub fn frame(out: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
@@ -34,9 +50,27 @@ pub fn begin(out: &mut Vec<u8>, xid: i32, zxid: i64, err: ErrorCode) -> usize {
 
 /// Ends a frame: writes its length.
 #[inline]
-pub fn end(out: &mut [u8], start: usize) {
-    let length = i32::try_from(out.len() - start - 4).expect("a reply is far below 2 GiB");
+pub fn end(out: &mut Vec<u8>, start: usize) {
+    end_with_gaps(out, start, 0);
+}
+
+/// Ends a reply of which `gap_bytes` are left out. One that is too long for a frame becomes a
+/// MarshallingError without a body, and false is returned.
+#[inline]
+pub fn end_with_gaps(out: &mut Vec<u8>, start: usize, gap_bytes: usize) -> bool {
+    let Ok(length) = i32::try_from(out.len() - start - 4 + gap_bytes) else {
+        refuse(out, start);
+        return false;
+    };
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+    true
+}
+
+#[cold]
+fn refuse(out: &mut Vec<u8>, start: usize) {
+    out.truncate(start + ERROR.start);
+    out.int(ErrorCode::MARSHALLING_ERROR.0);
+    end(out, start);
 }
 
 /// Returns whether a frame is a reply with an error.
@@ -64,4 +98,24 @@ pub fn notification(out: &mut Vec<u8>, zxid: i64, kind: EventType, path: &str) {
         WatcherEvent { kind: kind as i32, state: STATE_SYNC_CONNECTED, path: Some(path.into()) }
             .write(out);
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_that_no_length_can_express_is_an_error() {
+        let ended = |gap_bytes| {
+            let mut out = vec![9];
+            let start = begin(&mut out, 7, 8, ErrorCode::OK);
+            out.int(5);
+            (end_with_gaps(&mut out, start, gap_bytes), out)
+        };
+        let (fits, longest) = ended(LONGEST_BYTES - 20);
+        assert!(fits && longest[1..5] == i32::MAX.to_be_bytes());
+        let mut refusal = vec![9];
+        header(&mut refusal, 7, 8, ErrorCode::MARSHALLING_ERROR);
+        assert_eq!(ended(LONGEST_BYTES - 19), (false, refusal));
+    }
 }

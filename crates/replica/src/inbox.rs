@@ -1,12 +1,15 @@
 //! The inbox of a front: events, replies and notices for its connections, in the order in which
 //! clients must see them.
 
+use crate::frame::Gap;
+use crate::read::Excess;
 use crate::request::ConnId;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
 use oxkeeper_tree::watches::Watches;
+use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Which clients are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +48,15 @@ pub enum Item {
         zxid: i64,
         /// ACL of the node, which may be deleted by now.
         acl: AclList,
-        /// Slots of the watching connections.
-        watchers: Vec<u32>,
+        /// Slots of the watching connections, in ascending order.
+        watchers: Arc<[u32]>,
+    },
+    /// Log that a reply has exceeded a limit.
+    Excess {
+        /// Connection of the client.
+        connection: ConnId,
+        /// The limit.
+        excess: Excess,
     },
     /// Answer a connect request.
     Session {
@@ -115,6 +125,8 @@ pub struct Inbox {
     pub items: Vec<Item>,
     /// Frames of the replies.
     pub bytes: Vec<u8>,
+    /// What replies to reads have left out of them, in order.
+    pub gaps: VecDeque<Gap>,
 }
 
 impl Inbox {

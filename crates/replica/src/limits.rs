@@ -1,11 +1,16 @@
 //! Limits that protect the server's memory from many clients: a throttle for connect requests, and
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
-//! its connections.
+//! its connections. [`unsent`] has the budget for replies, and [`rates`] the operator's rate limits.
+
+pub mod rates;
+pub mod unsent;
 
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::OpCode;
+use rates::Rates;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use unsent::Unsent;
 
 /// Length from which a request counts as heavy. Smaller ones are limited by their number only.
 pub const HEAVY_FROM_BYTES: usize = 4096;
@@ -146,6 +151,10 @@ pub struct Limits {
     large_limit: usize,
     large: AtomicUsize,
     heavy: AtomicUsize,
+    /// The budget for what waits to be sent.
+    pub unsent: Unsent,
+    /// The rate limits.
+    pub rates: Rates,
 }
 
 impl Default for Limits {
@@ -165,6 +174,8 @@ impl Limits {
             large_limit,
             large: AtomicUsize::new(0),
             heavy: AtomicUsize::new(0),
+            unsent: Unsent::default(),
+            rates: Rates::default(),
         }
     }
 
@@ -264,6 +275,11 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    /// Returns its size if it is heavy, and otherwise 0.
+    pub(crate) fn heavy_bytes(self) -> usize {
+        self.heavy
+    }
+
     pub(crate) fn is_nothing(self) -> bool {
         self == Load::default()
     }

@@ -1,6 +1,6 @@
 //! Answers reads from the committed tree.
 
-use crate::frame;
+use crate::frame::{self, Gap, SHARED_FROM_BYTES};
 use crate::inbox::FrontShared;
 use crate::meter::Meter;
 use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
@@ -9,8 +9,7 @@ use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
     AddWatchRequest, CheckWatchesRequest, ClientInfo, ErrorResponse, ExistsRequest, GetAclRequest,
     GetAclResponse, GetAllChildrenNumberRequest, GetChildren2Request, GetChildrenRequest,
-    GetDataRequest, GetEphemeralsRequest, GetEphemeralsResponse, MultiHeader, SetWatches,
-    SetWatches2, WhoAmIResponse,
+    GetDataRequest, GetEphemeralsRequest, MultiHeader, SetWatches, SetWatches2, WhoAmIResponse,
 };
 use oxkeeper_proto::{
     ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
@@ -54,6 +53,19 @@ pub struct Reading<'a> {
     pub meter: &'a mut dyn Meter,
     /// The parent of the node that was read last.
     pub near: &'a RefCell<Near>,
+    /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
+    pub gaps: &'a mut Vec<Gap>,
+    /// The limit that the reply has exceeded.
+    pub excess: Option<Excess>,
+}
+
+/// A limit on replies that ZooKeeper does not have. The front logs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excess {
+    /// Operations of a multiRead were refused.
+    MultiRead,
+    /// The reply does not fit into a frame.
+    Frame,
 }
 
 /// A reply with an error.
@@ -79,7 +91,9 @@ impl From<ErrorCode> for Refused {
 /// Length of a multiRead's reply from which all further operations are refused. A request of one
 /// megabyte could otherwise read a large node so often that the reply fills the memory. By default
 /// no client accepts a reply of this size.
-const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
+pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
+/// Longest list of names that leaves room in a frame for the header, the count and a Stat.
+const LONGEST_LIST_BYTES: usize = frame::LONGEST_BYTES - 16 - 4 - 68;
 
 impl<'a> Reading<'a> {
     /// Appends the reply to a read. Before that to a SetWatches come the events that the client has
@@ -111,7 +125,17 @@ impl<'a> Reading<'a> {
                 out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes())
             }
         }
-        frame::end(out, start);
+        if !frame::end_with_gaps(out, start, gap_bytes(self.gaps)) {
+            self.gaps.clear();
+            self.excess = Some(Excess::Frame);
+        }
+    }
+
+    /// Registers a part of the watches of a SetWatches, see [`cut_watches`]. Appends the missed
+    /// events, and no reply.
+    pub(crate) fn serve_part(&mut self, op: ReadKind, part: &[u8], out: &mut Vec<u8>) {
+        // A part has no null and no incomplete path, so it cannot fail.
+        let _ = self.set_watches(op, &mut Reader::with_max_length(part, i32::MAX), out);
     }
 
     fn answer(
@@ -134,7 +158,7 @@ impl<'a> Reading<'a> {
             ReadKind::GetChildren => {
                 let request = GetChildrenRequest::read(r)?;
                 let path = required(request.path.as_deref())?;
-                self.get_children(path, self.readable(path)?, out);
+                self.get_children(path, self.readable(path)?, out)?;
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Child);
                 }
@@ -143,7 +167,7 @@ impl<'a> Reading<'a> {
                 let request = GetChildren2Request::read(r)?;
                 let path = required(request.path.as_deref())?;
                 let node = self.readable(path)?;
-                self.get_children(path, node, out);
+                self.get_children(path, node, out)?;
                 node.stat().append_to(out);
                 if request.watch {
                     self.watch(path, Mode::Standard, Table::Child);
@@ -159,9 +183,7 @@ impl<'a> Reading<'a> {
             ReadKind::GetEphemerals => {
                 let request = GetEphemeralsRequest::read(r)?;
                 let prefix = request.prefix_path.as_deref().unwrap_or_default();
-                let paths = self.tree.ephemerals_with_prefix(self.session, prefix);
-                let ephemerals = paths.into_iter().map(|path| Some(path.into())).collect();
-                GetEphemeralsResponse { ephemerals: Some(ephemerals) }.write(out);
+                self.tree.write_ephemerals(self.session, prefix, out);
             }
             ReadKind::WhoAmI => {
                 let info = |id: &'a Identity| ClientInfo {
@@ -255,16 +277,45 @@ impl<'a> Reading<'a> {
     }
 
     fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
-        out.buffer(node.data());
+        if node.data().is_none_or(|data| data.len() < SHARED_FROM_BYTES) {
+            out.buffer(node.data());
+        } else {
+            self.share_data(node, out);
+        }
         node.stat().append_to(out);
         self.meter.read(path, node.data().map_or(0, <[u8]>::len));
     }
 
-    fn get_children(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
-        let start = out.len();
-        node.write_children(out);
+    #[inline(never)]
+    fn share_data(&mut self, node: Node<'a>, out: &mut Vec<u8>) {
+        let Some(data) = node.shared_data() else { return out.buffer(node.data()) };
+        out.int(data.len() as i32);
+        self.gaps.push((out.len(), data));
+    }
+
+    fn get_children(
+        &mut self,
+        path: &str,
+        node: Node<'a>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        let shared = match self.tree.listed_bytes(node.id()) {
+            ..SHARED_FROM_BYTES => None,
+            SHARED_FROM_BYTES..=LONGEST_LIST_BYTES => self.tree.shared_children(node.id()),
+            _ => {
+                self.excess = Some(Excess::Frame);
+                return Err(ErrorCode::MARSHALLING_ERROR.into());
+            }
+        };
+        let (start, shared_bytes) = (out.len(), shared.as_ref().map_or(0, |list| list.len()));
+        match shared {
+            Some(list) => self.gaps.push((start, list)),
+            None => node.write_children(out),
+        }
         // Only names count, without the length of the list and of each name.
-        self.meter.read(path, (out.len() - start).saturating_sub(4 + 4 * node.child_count()));
+        let bytes = out.len() - start + shared_bytes;
+        self.meter.read(path, bytes.saturating_sub(4 + 4 * node.child_count()));
+        Ok(())
     }
 
     /// Answers each operation by itself, without setting watches. Writes and null paths, which
@@ -277,9 +328,11 @@ impl<'a> Reading<'a> {
             MultiRequest::Writes(writes) => (Vec::new(), !writes.is_empty()),
         };
         let (begin, mut permissions) = (out.len(), Permissions::default());
+        let mut shared_bytes = 0;
         for read in reads {
-            let start = out.len();
-            if start - begin > MULTI_READ_LIMIT_BYTES {
+            let (start, earlier_gaps) = (out.len(), self.gaps.len());
+            if start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
+                self.excess = Some(Excess::MultiRead);
                 let code = ErrorCode::THROTTLED_OP;
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
                 ErrorResponse { err: code.0 }.write(out);
@@ -302,10 +355,11 @@ impl<'a> Reading<'a> {
                 }
                 match read {
                     ReadRequest::GetData(_) => self.get_data(path, node, out),
-                    ReadRequest::GetChildren(_) => self.get_children(path, node, out),
+                    ReadRequest::GetChildren(_) => self.get_children(path, node, out)?,
                 }
                 Ok(())
             });
+            shared_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
             if let Err(Refused::Empty(code) | Refused::WithBody(code)) = result {
                 out.truncate(start);
                 MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
@@ -379,6 +433,40 @@ impl<'a> Reading<'a> {
             Err(ErrorCode::NO_AUTH.into())
         }
     }
+}
+
+/// Returns the length of the parts that are left out.
+#[inline]
+pub(crate) fn gap_bytes(gaps: &[Gap]) -> usize {
+    if gaps.is_empty() { 0 } else { gaps.iter().map(|(_, part)| part.len()).sum() }
+}
+
+/// Cuts the first paths off the body of a SetWatches, about `part_bytes` of them, and returns them
+/// as a body of their own. `None` if the body is no longer than that, or is malformed there.
+pub(crate) fn cut_watches(op: ReadKind, body: &mut Vec<u8>, part_bytes: usize) -> Option<Vec<u8>> {
+    const ZXID_BYTES: usize = 8;
+    let lists = if op == ReadKind::SetWatches { 3 } else { 5 };
+    let number_at = |body: &[u8], at: usize| {
+        usize::try_from(i32::from_be_bytes(*body.get(at..)?.first_chunk()?)).ok()
+    };
+    let mut at = ZXID_BYTES;
+    for list in 0..lists {
+        let (count_at, count) = (at, number_at(body, at)?);
+        at += 4;
+        for taken in 0..count {
+            if at > part_bytes {
+                let mut part = body.get(..at)?.to_vec();
+                part[count_at..count_at + 4].copy_from_slice(&(taken as i32).to_be_bytes());
+                part.resize(at + 4 * (lists - list - 1), 0);
+                let mut counts = vec![0; 4 * list];
+                counts.int((count - taken) as i32);
+                body.splice(ZXID_BYTES..at, counts);
+                return Some(part);
+            }
+            at += 4 + number_at(body, at)?;
+        }
+    }
+    None
 }
 
 /// Cuts the lists at the first null list or path, and returns whether there was one. Java raises an

@@ -1,6 +1,9 @@
 //! The order of replies and events on a connection. The server has no log: each test decides when
 //! proposals are durable.
 
+#[path = "order/neighbours.rs"]
+mod neighbours;
+
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
 use oxkeeper_proto::records::{
@@ -12,6 +15,7 @@ use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets, Sizes};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
+use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::meter::Meter;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
@@ -51,6 +55,7 @@ struct World {
     front: Front,
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
+    limits: Arc<Limits>,
     wires: Wires,
     proposed: Zxid,
     commits: Vec<Commit>,
@@ -86,13 +91,14 @@ impl World {
         let now = Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 };
         let core = Core::standalone(options(), schemes.clone(), &tree, now);
         let shared = Arc::new(FrontShared::default());
+        let limits = Arc::<Limits>::default();
         let front_options = FrontOptions {
             tick_ms: 1000,
             min_session_timeout_ms: 2000,
             max_session_timeout_ms: 20_000,
             max_length: MAX_LENGTH,
             outstanding_limit: 1000,
-            limits: Default::default(),
+            limits: limits.clone(),
             serves: true,
             local_sessions: false,
             reports: Arc::default(),
@@ -111,6 +117,7 @@ impl World {
             front,
             shared,
             schemes,
+            limits,
             wires: Wires::default(),
             proposed: Zxid::ZERO,
             commits: Vec::new(),

@@ -38,6 +38,11 @@ impl Exchanges {
     pub(super) fn close(&mut self, slot: u32) {
         self.by_slot.remove(&slot);
     }
+
+    /// Returns whether a step of the connection is made on another thread.
+    pub(super) fn is_away(&self, slot: u32) -> bool {
+        matches!(self.by_slot.get(&slot), Some(Exchange::Away))
+    }
 }
 
 /// A step of a SASL exchange that may block.
@@ -108,11 +113,16 @@ impl Front {
             }
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
             AuthOutcome::Failed => warn!("Authentication failed for scheme: {scheme}"),
-            AuthOutcome::TooMany => warn!(
-                "Close of session {session} of {peer}: a connection may have {MOST_IDENTITIES} \
-                 identities, of {LONGEST_IDENTITY_BYTES} bytes each and {MOST_IDENTITY_BYTES} \
-                 bytes together"
-            ),
+            AuthOutcome::TooMany => {
+                if let Some(more) = self.gates.identities.pass(context.now.mono_ms) {
+                    warn!(
+                        "Close of session {session} of {peer}: a connection may have \
+                         {MOST_IDENTITIES} identities, of {LONGEST_IDENTITY_BYTES} bytes each and \
+                         {MOST_IDENTITY_BYTES} bytes together. Let the client use fewer or \
+                         shorter ones, or several connections{more}"
+                    );
+                }
+            }
             AuthOutcome::Close => return Flow::Drop,
         }
         frame::header(context.out, xid, 0, ErrorCode::AUTH_FAILED);
@@ -186,6 +196,9 @@ impl Front {
         let LoginStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;
+        }
+        if let Some(delays) = &mut self.connections[id.slot as usize].delays {
+            delays.awaits_login = false;
         }
         match self.take_login_step(outlets.out(id.slot), id.slot, xid, mechanism, result) {
             Flow::Continue => outlets.resume(id.slot),

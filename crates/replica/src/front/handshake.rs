@@ -1,7 +1,7 @@
 //! The handshake: connect requests and their answers.
 
 use super::leases::Admission;
-use super::{Context, Flow, Front, Outlets, Stage};
+use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
 use crate::inbox::{Answered, Service};
@@ -37,9 +37,13 @@ impl Front {
         };
         let admission = self.admission(context.now, self.negotiate(request.time_out));
         if admission == Admission::Refused {
-            info!(
-                "Closing the connection from {peer}: this server is out of touch with its ensemble"
-            );
+            if let Some(more) = self.gates.out_of_touch.pass(context.now.mono_ms) {
+                info!(
+                    "Closing the connection from {peer}: this server is out of touch with its \
+                     ensemble. The client can use another member; check the network between the \
+                     members{more}"
+                );
+            }
             return Flow::Drop;
         }
         if matches!(self.service, Service::Waiting | Service::Kept) || admission == Admission::Waits
@@ -228,7 +232,7 @@ impl Front {
                     received_ms,
                     write: false,
                 };
-                self.count_answered(id.slot, now, answers);
+                self.count_answered(id.slot, now, answers, &[], Wait::Commit);
             }
             // Java does not count a resumed session as a request.
             None => self.count_sent(id.slot),

@@ -175,10 +175,13 @@ impl Front {
         if closed > 0 {
             // They stay held until the reactor has closed them.
             self.lease.was_stale = true;
-            warn!(
-                "No leader has confirmed this server in time: {closed} connections are closed \
-                 before their sessions can expire"
-            );
+            if let Some(more) = self.gates.lease.pass(now.mono_ms) {
+                warn!(
+                    "No leader has confirmed this server in time: {closed} connections are closed \
+                     before their sessions can expire. Check the network between the members, or \
+                     use longer session timeouts{more}"
+                );
+            }
         }
     }
 }

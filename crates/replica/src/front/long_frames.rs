@@ -1,7 +1,12 @@
-//! Notes requests and replies that approach the limit of a frame, for the server's health.
+//! Notes requests and replies that approach the limit of a frame, for the server's health, and
+//! logs the replies that exceed a limit.
 
 use super::Front;
+use crate::java_address::JavaAddress;
+use crate::read::{Excess, MULTI_READ_LIMIT_BYTES};
+use crate::request::Now;
 use core::net::SocketAddr;
+use log::warn;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId};
 
@@ -59,6 +64,31 @@ impl Front {
             _ => None,
         };
         self.note_long(slot, false, op, path, bytes);
+    }
+
+    #[cold]
+    pub(super) fn log_excess(&mut self, now: Now, slot: u32, excess: Excess) {
+        let connection = &self.connections[slot as usize];
+        let (session, peer) = (connection.session, JavaAddress(connection.peer));
+        match excess {
+            Excess::MultiRead => {
+                let Some(more) = self.gates.multi_read.pass(now.mono_ms) else { return };
+                warn!(
+                    "A multiRead of session {session} from {peer} has a reply of more than {} MiB, \
+                     so its last operations fail with ThrottledOp. Let the client read fewer \
+                     znodes at a time{more}",
+                    MULTI_READ_LIMIT_BYTES >> 20
+                );
+            }
+            Excess::Frame => {
+                let Some(more) = self.gates.frame.pass(now.mono_ms) else { return };
+                warn!(
+                    "A read of session {session} from {peer} fails with MarshallingError, since \
+                     its reply would exceed the 2 GiB of a frame. Delete some of the children by \
+                     name, and spread them over several parents{more}"
+                );
+            }
+        }
     }
 
     fn note_long(

@@ -5,8 +5,9 @@
 //! 1. [`Front::accept`] for a new connection.
 //! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into
 //!    the inbox.
-//! 3. [`Front::frame`] for each received frame, while the tree is still locked. The returned
-//!    [`Flow`] decides what happens next.
+//! 3. [`Front::frame`] for each received frame, while the tree is still locked, unless
+//!    [`Front::is_paused`] and until [`Front::is_slice_over`]. The returned [`Flow`] decides what
+//!    happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
 //! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`],
 //!    [`Front::drain`] comes first.
@@ -17,36 +18,51 @@
 
 mod authentication;
 mod credit;
+mod delays;
+mod events;
+mod forecast;
 mod handshake;
 mod leases;
 mod liveness;
+mod log_gate;
 mod long_frames;
+mod pace;
 mod replies;
 mod requests;
+mod slow;
 mod statistics;
 mod waiting;
 pub mod witness;
 
 pub use authentication::{Exchanges, LoginStep};
+pub use log_gate::{LeftOut, LogGate};
 pub use long_frames::LongFrame;
+pub use pace::SLICE_US;
+pub use slow::{SlowRequest, Wait};
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
+use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
+use crate::limits::unsent::Pressure;
 use crate::request::{ConnId, Identities, Now};
 use crate::sessions::Reports;
 use core::net::SocketAddr;
 use credit::Unanswered;
+use delays::{Delays, Rules};
+use events::Runs;
 use leases::LeaseView;
 use liveness::LastTouch;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_proto::SessionId;
 use oxkeeper_tree::{Near, Tree};
+use pace::Pace;
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -55,6 +71,8 @@ use std::sync::atomic::AtomicUsize;
 const LENGTH_BYTES: usize = 4;
 /// Size of the header of a reply: xid, zxid and error.
 const HEADER_BYTES: usize = 16;
+/// Paths of a closed connection whose watches are removed at a time.
+const UNWATCHED_AT_ONCE: usize = 128;
 
 /// Configuration of a front.
 #[derive(Clone, Debug)]
@@ -90,6 +108,17 @@ pub trait Outlets {
     fn close(&mut self, slot: u32);
     /// Resumes reading from the connection.
     fn resume(&mut self, slot: u32);
+
+    /// Takes the shared parts that belong at these positions of [`Outlets::out`]. Unless the
+    /// implementation can send them as they are, they are copied there.
+    fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
+        frame::fill_gaps(self.out(slot), gaps);
+    }
+
+    /// Returns whether the connection has so few unsent bytes that more reads may be answered.
+    fn has_room(&mut self, slot: u32) -> bool {
+        self.out(slot).len() <= Pressure::Low.allowance_bytes()
+    }
 }
 
 /// What to do with a connection after a frame.
@@ -147,10 +176,21 @@ struct Connection {
     /// The throttle has admitted it already.
     is_admitted: bool,
     unanswered: Unanswered,
+    /// In a box, since there is none without rate limits.
+    delays: Option<Box<Delays>>,
     /// Size of its output after the last attempt to send it.
     unsent_bytes: usize,
+    /// Size of all events that it was sent.
+    event_bytes: u64,
     established_ms: i64,
     stats: ConnectionStats,
+}
+
+impl Connection {
+    /// Returns the number of requests without an answer.
+    fn queued(&self) -> usize {
+        self.unanswered.len() + self.delays.as_ref().map_or(0, |delays| delays.len())
+    }
 }
 
 /// The connections of one reactor. The module documentation explains which methods to call when.
@@ -169,6 +209,8 @@ pub struct Front {
     /// Slots of closed connections. They become free at the next [`Front::drain`], which discards
     /// their last items.
     limbo: Vec<u32>,
+    /// Slots of closed connections that still have watches. Each drain removes some.
+    unwatching: VecDeque<u32>,
     paused: Vec<u32>,
     /// Connections whose parked reads can be answered once the inbox is empty.
     runnable: Vec<u32>,
@@ -193,9 +235,33 @@ pub struct Front {
     pub witness: Option<Arc<dyn witness::Witness>>,
     /// An empty inbox whose memory is reused.
     spare: Inbox,
-    scratch: Vec<u8>,
+    runs: Runs,
+    pace: Pace,
+    rules: Rules,
+    /// When connections that wait for a rate limit or for memory are looked at again. Some may be
+    /// gone.
+    timers: BinaryHeap<Reverse<(u64, ConnId)>>,
+    /// How much of the budget for unsent bytes is used. The reactor sets it.
+    pub pressure: Pressure,
+    /// The sum of [`Unanswered::reserved_bytes`].
+    reserved_bytes: usize,
+    /// What [`Front::frame_with_gaps`] has left out of its reply.
+    pub gaps: Vec<Gap>,
+    /// Slower requests are noted, milliseconds.
+    slow_above_ms: u64,
+    gates: Gates,
     /// The parent of the node that was read last.
     near: RefCell<Near>,
+}
+
+/// The gates of the log lines for refusals that ZooKeeper does not make.
+#[derive(Default)]
+struct Gates {
+    multi_read: LogGate,
+    frame: LogGate,
+    identities: LogGate,
+    out_of_touch: LogGate,
+    lease: LogGate,
 }
 
 /// What the handler of a request needs besides the front.
@@ -204,6 +270,10 @@ struct Context<'a> {
     tree: &'a Tree,
     slot: u32,
     out: &'a mut Vec<u8>,
+    /// When the request arrived, milliseconds of the monotonic clock.
+    arrived_ms: u64,
+    /// What it has waited for since then.
+    wait: Wait,
 }
 
 impl Front {
@@ -227,6 +297,7 @@ impl Front {
             service,
             free: Vec::new(),
             limbo: Vec::new(),
+            unwatching: VecDeque::new(),
             paused: Vec::new(),
             runnable: Vec::new(),
             waiting: VecDeque::new(),
@@ -240,7 +311,15 @@ impl Front {
             audit: None,
             witness: None,
             spare: Inbox::default(),
-            scratch: Vec::new(),
+            runs: Runs::default(),
+            pace: Pace::default(),
+            rules: Rules::default(),
+            timers: BinaryHeap::new(),
+            pressure: Pressure::Low,
+            reserved_bytes: 0,
+            gaps: Vec::new(),
+            slow_above_ms: u64::MAX,
+            gates: Gates::default(),
             near: RefCell::default(),
         }
     }
@@ -265,7 +344,9 @@ impl Front {
             request: None,
             is_admitted: false,
             unanswered: Unanswered::default(),
+            delays: None,
             unsent_bytes: 0,
+            event_bytes: 0,
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };
@@ -290,10 +371,27 @@ impl Front {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Flow {
+        let flow = self.frame_with_gaps(now, tree, slot, (bytes, now.mono_ms), out);
+        frame::fill_gaps(out, &mut self.gaps);
+        flow
+    }
+
+    /// Does the same as [`Front::frame`] for a frame that may have arrived earlier, and copies
+    /// nothing large. The caller passes [`Front::gaps`] to [`Outlets::splice`] if there are any.
+    pub fn frame_with_gaps(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slot: u32,
+        (bytes, arrived_ms): (&[u8], u64),
+        out: &mut Vec<u8>,
+    ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
-        let mut context = Context { now, tree, slot, out };
+        self.pace.spend(1 + bytes.len() / pace::EFFORT_BYTES);
+        let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
+            Stage::Open if self.rules.apply => self.limited_request(&mut context, bytes),
             Stage::Open => self.request(&mut context, bytes),
             Stage::Waiting | Stage::Opening | Stage::Closing | Stage::Free => Flow::Pause,
         }
@@ -320,14 +418,36 @@ impl Front {
         self.shown_count -= usize::from(!connection.is_hidden);
         connection.stage = Stage::Free;
         connection.generation = connection.generation.wrapping_add(1);
+        self.reserved_bytes -= connection.unanswered.reserved_bytes;
+        if let Some(delays) = connection.delays.take() {
+            delays.end(&mut self.rules);
+        }
         for (_, load) in std::mem::take(&mut connection.unanswered).loads {
             self.options.limits.release(load);
         }
         connection.identities = Arc::default();
         self.exchanges.close(slot);
         connection.request = None;
-        self.shared.change_watches().close(slot, id.generation);
-        self.limbo.push(slot);
+        let mut watches = self.shared.change_watches();
+        watches.mark_closed(slot, id.generation);
+        if watches.remove_some(slot, UNWATCHED_AT_ONCE) {
+            self.limbo.push(slot);
+        } else {
+            self.unwatching.push_back(slot);
+        }
+    }
+
+    /// Removes watches of closed connections for one slice. Their events are dropped meanwhile.
+    fn unwatch(&mut self) {
+        self.pace.restart();
+        while let Some(&slot) = self.unwatching.front().filter(|_| !self.pace.is_over) {
+            if self.shared.change_watches().remove_some(slot, UNWATCHED_AT_ONCE) {
+                self.unwatching.pop_front();
+                self.limbo.push(slot);
+            }
+            self.pace.spend(pace::COSTLY);
+        }
+        self.pace.restart();
     }
 
     /// Returns whether the connection has or requests a session.
@@ -342,12 +462,12 @@ impl Front {
 
     /// Returns whether the connection has a session and no request without an answer.
     pub fn is_answered(&self, slot: u32) -> bool {
-        self.is_open(slot) && self.connections[slot as usize].unanswered.len() == 0
+        self.is_open(slot) && self.connections[slot as usize].queued() == 0
     }
 
     /// Returns whether slots of closed connections wait for the next [`Front::drain`].
     pub fn has_closed_slots(&self) -> bool {
-        !self.limbo.is_empty()
+        !self.limbo.is_empty() || !self.unwatching.is_empty()
     }
 
     /// Returns the session of a connection, [`SessionId::NONE`] if it has none.
@@ -386,8 +506,8 @@ impl Front {
                 session: c.session,
                 timeout_ms: c.timeout_ms,
                 established_ms: c.established_ms,
-                queued: c.unanswered.len(),
-                reading: !c.is_paused,
+                queued: c.queued(),
+                reading: !self.is_paused(slot),
                 is_by_secure_port: c.is_by_secure_port,
                 unsent_bytes: c.unsent_bytes,
                 identities: c.identities.clone(),
@@ -433,6 +553,14 @@ impl Front {
     /// tokens.
     pub fn connection_drop_chance(&self) -> f64 {
         self.options.limits.drop_chance()
+    }
+
+    /// Passes the shared parts of the last reply on.
+    #[inline]
+    fn hand_gaps(&mut self, slot: u32, outlets: &mut impl Outlets) {
+        if !self.gaps.is_empty() {
+            outlets.splice(slot, &mut self.gaps);
+        }
     }
 
     #[inline]

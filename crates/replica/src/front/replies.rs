@@ -1,15 +1,16 @@
 //! Items of the inbox: replies, events and notices for the connections.
 
 use super::handshake::SessionAnswer;
-use super::{Context, Front, LENGTH_BYTES, Outlets, Stage};
+use super::{Front, Outlets, Stage, Wait};
 use crate::core::Input;
-use crate::frame;
+use crate::frame::{self, Gap};
 use crate::inbox::{Answered, Item, Service};
+use crate::read::gap_bytes;
 use crate::request::{ConnId, Now};
-use oxkeeper_auth::Permissions;
-use oxkeeper_proto::collections::HashMap;
-use oxkeeper_proto::{AclList, OpCode, SessionId, perms};
+use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 /// The inbox keeps at most this much memory for the frames of later replies.
@@ -24,21 +25,17 @@ impl Front {
             &mut inbox,
             &mut self.shared.inbox.lock().expect("no holder of an inbox panics"),
         );
-        // One multi can cause thousands of events of a node with a long ACL.
-        let mut permissions = HashMap::default();
         for item in inbox.items.drain(..) {
-            self.deliver(now, item, &inbox.bytes, &mut permissions, outlets);
+            self.deliver(now, item, &inbox.bytes, &mut inbox.gaps, outlets);
+        }
+        if self.runs.are_used {
+            self.send_events(outlets);
         }
         self.watch_lease(now, tree, outlets);
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
         // get none: after a change of role the tree may be an older one.
         if !self.runnable.is_empty() {
-            for slot in std::mem::take(&mut self.runnable) {
-                let connection = &self.connections[slot as usize];
-                if connection.unanswered.writes == 0 && !connection.is_ended {
-                    self.answer_parked(&mut Context { now, tree, slot, out: outlets.out(slot) });
-                }
-            }
+            self.answer_runnable(now, tree, outlets);
         }
         inbox.bytes.clear();
         inbox.bytes.shrink_to(SPARE_BYTES);
@@ -46,8 +43,37 @@ impl Front {
         if !self.limbo.is_empty() {
             self.free.append(&mut self.limbo);
         }
+        // After that, since the next inbox may still have events for these slots.
+        if !self.unwatching.is_empty() {
+            self.unwatch();
+        }
+        if !self.timers.is_empty() {
+            self.run_timers(now, outlets);
+        }
         self.let_in(now, tree, outlets);
         self.resume_paused(outlets);
+    }
+
+    /// Answers the reads whose writes are done, for one slice in all.
+    fn answer_runnable(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        self.pace.restart();
+        for slot in std::mem::take(&mut self.runnable) {
+            let connection = &self.connections[slot as usize];
+            if connection.unanswered.writes > 0 || connection.is_ended {
+                continue;
+            }
+            // A long reply is made in the connection's own slice. This thread may even be the
+            // transaction writer, which stands in for the reactor.
+            if connection.unanswered.must_drain && self.pace.has_clock() {
+                self.leave_backlog(slot, outlets);
+            } else {
+                self.answer_parked(now, tree, slot, outlets);
+            }
+        }
+        if self.pace.is_over {
+            // The caller may be about to serve a connection, which must get somewhere.
+            self.pace.restart();
+        }
     }
 
     fn deliver(
@@ -55,17 +81,30 @@ impl Front {
         now: Now,
         item: Item,
         bytes: &[u8],
-        permissions: &mut HashMap<u32, Permissions>,
+        gaps: &mut VecDeque<Gap>,
         outlets: &mut impl Outlets,
     ) {
+        if self.runs.are_used {
+            match &item {
+                Item::Event { .. } => {}
+                Item::Reply { connection, .. } => self.send_events_of(connection.slot, outlets),
+                _ => self.send_events(outlets),
+            }
+        }
         match item {
             Item::Reply { connection: id, bytes: range, answers } => {
+                if !gaps.is_empty() {
+                    self.take_gaps(gaps, &range);
+                }
                 self.reply(now, id, &bytes[range], answers, outlets)
             }
             Item::Event { kind, path, zxid, acl, watchers } => {
-                self.scratch.clear();
-                frame::notification(&mut self.scratch, zxid, kind, &path);
-                self.notify(&acl, &watchers, permissions, outlets);
+                self.add_event((kind, &path, zxid), acl, watchers, outlets)
+            }
+            Item::Excess { connection: id, excess } => {
+                if self.connection(id).is_some() {
+                    self.log_excess(now, id.slot, excess);
+                }
             }
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
                 if let Some(connection) = self.connection(id).filter(|_| waits) {
@@ -114,6 +153,13 @@ impl Front {
         }
     }
 
+    /// Moves the gaps of one reply to [`Front::gaps`], with positions from its beginning.
+    #[inline(never)]
+    fn take_gaps(&mut self, gaps: &mut VecDeque<Gap>, reply: &Range<usize>) {
+        let count = gaps.iter().take_while(|(at, _)| *at <= reply.end).count();
+        self.gaps.extend(gaps.drain(..count).map(|(at, part)| (at - reply.start, part)));
+    }
+
     /// Sends the reply of the core to a request.
     fn reply(
         &mut self,
@@ -133,10 +179,20 @@ impl Front {
         // come first.
         if self.connection(id).is_none_or(|connection| connection.is_ended) {
             self.stats.stale_replies += 1;
+            self.gaps.clear();
             return;
         }
-        outlets.out(id.slot).extend_from_slice(bytes);
-        self.count_reply(id.slot, now, answers, &[], bytes.len());
+        let out = outlets.out(id.slot);
+        let (start, mut length) = (out.len(), bytes.len());
+        out.extend_from_slice(bytes);
+        if !self.gaps.is_empty() {
+            length += gap_bytes(&self.gaps);
+            self.gaps.iter_mut().for_each(|(at, _)| *at += start);
+            outlets.splice(id.slot, &mut self.gaps);
+        }
+        let request = self.connections[id.slot as usize].unanswered.bodies.pop_front();
+        let request = request.as_deref().unwrap_or_default();
+        self.count_reply(id.slot, now, answers, request, length, Wait::Commit);
         let connection = &mut self.connections[id.slot as usize];
         let unanswered = &mut connection.unanswered;
         if answers.write {
@@ -153,6 +209,7 @@ impl Front {
                 .is_some_and(|(number, _)| *number == unanswered.last_answered)
             {
                 let (_, load) = unanswered.loads.pop_front().expect("`front` returned an entry");
+                unanswered.heavy_bytes -= load.heavy_bytes();
                 self.options.limits.release(load);
             }
         } else {
@@ -164,37 +221,8 @@ impl Front {
         } else if unanswered.has_runnable_reads() {
             self.runnable.push(id.slot);
         }
-    }
-
-    /// Sends the notification in [`Front::scratch`] to those watchers that may read the node.
-    fn notify(
-        &mut self,
-        acl: &AclList,
-        watchers: &[u32],
-        permissions: &mut HashMap<u32, Permissions>,
-        outlets: &mut impl Outlets,
-    ) {
-        for &slot in watchers {
-            let connection = &self.connections[slot as usize];
-            let ids = &connection.identities;
-            let mut may_read = || match Permissions::is_cheap(acl, ids) {
-                true => self.schemes.permits(acl, perms::READ, ids),
-                false => permissions.entry(slot).or_default().permits(
-                    &self.schemes,
-                    acl,
-                    perms::READ,
-                    ids,
-                ),
-            };
-            // Events for an ended connection may come from an older tree that is catching up.
-            if connection.stage == Stage::Free || connection.is_ended || !may_read() {
-                continue;
-            }
-            outlets.out(slot).extend_from_slice(&self.scratch);
-            let bytes = self.scratch.len() - LENGTH_BYTES;
-            self.stats.watch_bytes += bytes as u64;
-            self.stats.add_size(bytes);
-            self.count_sent(slot);
+        if !answers.write {
+            self.release_reserved(id.slot);
         }
     }
 

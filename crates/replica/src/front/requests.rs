@@ -4,13 +4,16 @@
 //! therefore parked; if another write follows, the core receives the parked reads with it and
 //! answers them in between.
 
-use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
+use super::pace::{COSTLY, EFFORT_BYTES};
+use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
 use crate::inbox::{Answered, Service};
 use crate::java_address::JavaAddress;
-use crate::read::{Reading, WatchesAccess};
+use crate::limits::unsent::Pressure;
+use crate::read::{Reading, WatchesAccess, cut_watches, gap_bytes};
 use crate::request::{Identities, Now, Parked, Write};
+use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{
@@ -21,8 +24,10 @@ use std::sync::atomic::Ordering;
 
 /// Size of the header of a request: xid and operation.
 const REQUEST_HEADER_BYTES: usize = 8;
-/// Parked reads are answered until this many bytes wait to be sent on the connection.
-const BURST_BYTES: usize = 1 << 20;
+/// A longer SetWatches is registered in parts of this size, which take about a slice each.
+const WATCHES_PART_BYTES: usize = 32 << 10;
+/// A very long one has larger parts, one of so many of what is left, since each cut moves the rest.
+const MOST_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
 #[derive(Clone, Copy)]
@@ -30,14 +35,13 @@ struct ReadRequest<'a> {
     xid: i32,
     op: ReadKind,
     body: &'a [u8],
-    received_ms: u64,
 }
 
 impl Front {
     /// Handles a request of an open session.
     #[inline]
     pub(super) fn request(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Flow {
-        let (now, slot) = (context.now, context.slot);
+        let slot = context.slot;
         let mut r = Reader::with_max_length(bytes, self.options.max_length);
         let Ok(RequestHeader { xid, kind }) = RequestHeader::read(&mut r) else {
             let connection = &self.connections[slot as usize];
@@ -56,22 +60,28 @@ impl Front {
             return self.refuse_stranger(context, xid);
         }
         if self.service == Service::ReadOnly && self.needs_leader(op) {
-            self.touch(now, slot);
+            self.touch_for(context);
             return self.refuse_write(context, xid, Flow::Continue);
         }
         match op.kind() {
             Some(OpKind::Read(op)) => {
-                self.touch(now, slot);
-                self.read(context, ReadRequest { xid, op, body, received_ms: now.mono_ms })
+                self.touch_for(context);
+                self.read(context, ReadRequest { xid, op, body })
             }
             Some(
                 OpKind::Write(_) | OpKind::Control(ControlKind::Sync | ControlKind::CloseSession),
             ) => {
-                self.touch(now, slot);
+                self.touch_for(context);
                 self.submit(context, xid, op, body)
             }
-            Some(OpKind::Control(ControlKind::Auth)) => self.auth(context, xid, &mut r),
-            Some(OpKind::Control(ControlKind::Sasl)) => self.sasl(context, xid, &mut r),
+            Some(OpKind::Control(ControlKind::Auth)) => {
+                self.pace.spend(COSTLY);
+                self.auth(context, xid, &mut r)
+            }
+            Some(OpKind::Control(ControlKind::Sasl)) => {
+                self.pace.spend(COSTLY);
+                self.sasl(context, xid, &mut r)
+            }
             Some(OpKind::Internal(_)) | None => {
                 warn!("Received packet at server of unknown type {kind}");
                 frame::header(context.out, xid, -1, ErrorCode::UNIMPLEMENTED);
@@ -83,39 +93,69 @@ impl Front {
         }
     }
 
-    /// Answers a read, or parks it behind an unanswered write.
+    /// Keeps the session of a request alive. A delayed one has done that when it arrived.
+    #[inline]
+    fn touch_for(&mut self, context: &Context<'_>) {
+        if context.wait != Wait::RateLimit {
+            self.touch(context.now, context.slot);
+        }
+    }
+
+    /// Answers a read, or parks it: behind an unanswered write, until there is memory for its
+    /// reply, or to be answered in parts.
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
-        let connection = &mut self.connections[context.slot as usize];
-        let unanswered = &mut connection.unanswered;
+        let ReadRequest { op, body, .. } = request;
+        let unanswered = &self.connections[context.slot as usize].unanswered;
         if unanswered.writes > 0 || !unanswered.parked.is_empty() {
-            let ReadRequest { xid, op, body, received_ms } = request;
-            let identities = connection.identities.clone();
-            unanswered.parked_bytes += body.len();
-            unanswered.parked.push_back(Parked {
-                xid,
-                op,
-                body: body.to_vec(),
-                identities,
-                received_ms,
-            });
-            return self.check_credit(context.slot);
+            return self.park(context, request, false);
+        }
+        if (self.pressure >= Pressure::Over || body.len() > WATCHES_PART_BYTES)
+            && (self.has_parts(op, body) || self.needs_room(context.tree, context.slot, op, body))
+        {
+            return self.park(context, request, true);
         }
         self.answer(context, request, None);
         Flow::Continue
     }
 
-    /// Answers a read from the tree. `identities` are those of a parked request; without them the
-    /// connection's count.
-    fn answer(
-        &mut self,
-        context: &mut Context<'_>,
-        request: ReadRequest<'_>,
-        identities: Option<&Identities>,
-    ) {
-        let Context { now, tree, slot, ref mut out } = *context;
-        let ReadRequest { xid, op, body, received_ms } = request;
+    #[inline(never)]
+    fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>, must_drain: bool) -> Flow {
+        let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
+        self.reserve(context.tree, slot, op, body);
+        self.pace.spend(body.len() / EFFORT_BYTES);
+        let connection = &mut self.connections[slot as usize];
+        let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
+        let unanswered = &mut connection.unanswered;
+        let is_behind_write = unanswered.writes > 0 && context.wait != Wait::RateLimit;
+        unanswered.wait = if is_behind_write { Wait::Commit } else { context.wait };
+        unanswered.must_drain |= must_drain;
+        unanswered.parked_bytes += body.len();
+        unanswered.parked.push_back(Parked {
+            xid,
+            op,
+            body: body.to_vec(),
+            identities,
+            received_ms,
+        });
+        self.check_credit(slot)
+    }
+
+    /// Returns whether a read is answered in parts.
+    fn has_parts(&self, op: ReadKind, body: &[u8]) -> bool {
+        matches!(op, ReadKind::SetWatches | ReadKind::SetWatches2)
+            && body.len() > WATCHES_PART_BYTES
+            && self.pace.has_clock()
+    }
+
+    /// `identities` are those of a parked request; without them the connection's count.
+    #[inline(always)]
+    fn reading<'a>(
+        &'a mut self,
+        tree: &'a Tree,
+        slot: u32,
+        identities: Option<&'a Identities>,
+    ) -> Reading<'a> {
         let connection = &self.connections[slot as usize];
-        let start = out.len();
         Reading {
             tree,
             watches: WatchesAccess::Shared(&self.shared),
@@ -125,12 +165,45 @@ impl Front {
             schemes: &self.schemes,
             meter: &mut self.stats.reads,
             near: &self.near,
+            gaps: &mut self.gaps,
+            excess: None,
         }
-        .serve(xid, op, body, self.options.max_length, out);
+    }
+
+    /// Answers a read from the tree.
+    fn answer(
+        &mut self,
+        context: &mut Context<'_>,
+        ReadRequest { xid, op, body }: ReadRequest<'_>,
+        identities: Option<&Identities>,
+    ) {
+        let Context { now, tree, slot, ref mut out, arrived_ms: received_ms, mut wait } = *context;
+        let (start, max_length) = (out.len(), self.options.max_length);
+        let mut reading = self.reading(tree, slot, identities);
+        reading.serve(xid, op, body, max_length, out);
+        if let Some(excess) = reading.excess {
+            self.log_excess(now, slot, excess);
+        }
+        let bytes = out.len() - start + gap_bytes(&self.gaps);
+        // These cost time in proportion to their replies.
+        let is_plain = matches!(
+            op,
+            ReadKind::GetData
+                | ReadKind::Exists
+                | ReadKind::GetChildren
+                | ReadKind::GetChildren2
+                | ReadKind::Ping
+        );
+        if bytes >= EFFORT_BYTES || !is_plain {
+            let begun_ms = self.pace.now_ms.max(now.mono_ms);
+            self.pace.spend(if is_plain { bytes / EFFORT_BYTES } else { COSTLY });
+            if self.pace.now_ms.saturating_sub(begun_ms) > begun_ms.saturating_sub(received_ms) {
+                wait = Wait::Nothing;
+            }
+        }
         let answers =
             Answered { xid, op: op.into(), zxid: tree.last_zxid().0, received_ms, write: false };
-        let bytes = out.len() - start;
-        self.count_reply(slot, now, answers, body, bytes);
+        self.count_reply(slot, now, answers, body, bytes, wait);
     }
 
     /// Returns whether a server without a leader refuses the operation.
@@ -169,7 +242,7 @@ impl Front {
 
     /// Submits a write to the core, together with the parked reads in front of it.
     fn submit(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode, body: &[u8]) -> Flow {
-        let id = self.id(context.slot);
+        let (id, notes_slow) = (self.id(context.slot), self.notes_slow());
         let connection = &mut self.connections[context.slot as usize];
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
@@ -187,8 +260,14 @@ impl Front {
         unanswered.last_submitted += 1;
         if !load.is_nothing() {
             unanswered.loads.push_back((unanswered.last_submitted, load));
+            unanswered.heavy_bytes += load.heavy_bytes();
         }
-        unanswered.parked_bytes = 0;
+        let copy = self.bodies.copy(body);
+        if notes_slow {
+            let reads = unanswered.parked.iter().map(|read| Bytes::copy_from_slice(&read.body));
+            unanswered.bodies.extend(reads.chain([copy.clone()]));
+        }
+        (unanswered.parked_bytes, unanswered.must_drain) = (0, false);
         unanswered.submitted_reads += unanswered.parked.len();
         unanswered.writes += 1;
         self.in_flight.fetch_add(1, Ordering::Relaxed);
@@ -207,7 +286,7 @@ impl Front {
             session: connection.session,
             xid,
             op,
-            body: self.bodies.copy(body),
+            body: copy,
             identities: connection.identities.clone(),
             before: match unanswered.parked.is_empty() {
                 true => Vec::new(),
@@ -223,40 +302,77 @@ impl Front {
         self.check_credit(context.slot)
     }
 
-    /// Answers parked reads until [`BURST_BYTES`] wait to be sent.
-    pub(super) fn answer_parked(&mut self, context: &mut Context<'_>) {
-        let slot = context.slot;
-        while context.out.len() <= BURST_BYTES {
+    /// Answers parked reads while the slice lasts and the connection has room for the replies.
+    pub(super) fn answer_parked(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slot: u32,
+        outlets: &mut impl Outlets,
+    ) {
+        while outlets.has_room(slot) && !self.pace.is_over && !self.waits_for_room(now, tree, slot)
+        {
             let unanswered = &mut self.connections[slot as usize].unanswered;
-            let Some(Parked { xid, op, body, identities, received_ms }) =
-                unanswered.parked.pop_front()
-            else {
-                unanswered.parked_bytes = 0;
-                return;
-            };
+            let Some(mut read) = unanswered.parked.pop_front() else { break };
+            let (out, arrived_ms, wait) = (outlets.out(slot), read.received_ms, unanswered.wait);
+            let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MOST_WATCHES_PARTS);
+            if self.has_parts(read.op, &read.body)
+                && let Some(part) = cut_watches(read.op, &mut read.body, part_bytes)
+            {
+                self.reading(tree, slot, Some(&read.identities)).serve_part(read.op, &part, out);
+                self.connections[slot as usize].unanswered.parked.push_front(read);
+                self.pace.spend(COSTLY);
+                continue;
+            }
+            self.pace.spend(1);
             self.answer(
-                context,
-                ReadRequest { xid, op, body: &body, received_ms },
-                Some(&identities),
+                &mut Context { now, tree, slot, out, arrived_ms, wait },
+                ReadRequest { xid: read.xid, op: read.op, body: &read.body },
+                Some(&read.identities),
             );
+            self.hand_gaps(slot, outlets);
         }
-        if !self.connections[slot as usize].unanswered.parked.is_empty() {
-            // No new request may overtake the remaining reads.
-            self.pause(slot);
+        let unanswered = &mut self.connections[slot as usize].unanswered;
+        if unanswered.parked.is_empty() {
+            (unanswered.parked_bytes, unanswered.must_drain) = (0, false);
+            self.release_reserved(slot);
+        } else {
+            self.leave_backlog(slot, outlets);
         }
     }
 
-    /// Returns whether parked reads only wait until the connection has sent earlier replies.
-    /// [`Front::answer_backlog`] answers them.
+    /// Leaves the parked reads to [`Front::answer_backlog`]. No new request may overtake them.
+    pub(super) fn leave_backlog(&mut self, slot: u32, outlets: &mut impl Outlets) {
+        self.pause(slot);
+        // The caller looks for a backlog on the connections with output.
+        outlets.out(slot);
+    }
+
+    /// Returns whether parked reads or delayed requests wait only for a slice of the connection,
+    /// or until it has sent earlier replies. [`Front::answer_backlog`] handles them.
+    #[inline]
     pub fn has_backlog(&self, slot: u32) -> bool {
-        let connection = &self.connections[slot as usize];
-        connection.unanswered.has_runnable_reads() && connection.stage == Stage::Open
+        self.has_runnable_reads(slot) || self.has_runnable_delays(slot)
     }
 
-    /// Answers more parked reads after earlier replies have been sent. The caller holds the tree
-    /// for reading, and has called [`Front::drain`] since it took it.
+    #[inline]
+    fn has_runnable_reads(&self, slot: u32) -> bool {
+        let connection = &self.connections[slot as usize];
+        connection.unanswered.has_runnable_reads()
+            && !connection.unanswered.lacks_room
+            && connection.stage == Stage::Open
+    }
+
+    /// Handles more of a backlog. The caller holds the tree for reading, and has called
+    /// [`Front::drain`] since it took it.
     pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
-        self.answer_parked(&mut Context { now, tree, slot, out: outlets.out(slot) });
-        self.resume_paused(outlets);
+        if self.has_runnable_reads(slot) {
+            self.answer_parked(now, tree, slot, outlets);
+            self.resume_paused(outlets);
+        }
+        if self.has_runnable_delays(slot) {
+            self.release_delayed(now, tree, slot, outlets);
+        }
+        outlets.out(slot);
     }
 }

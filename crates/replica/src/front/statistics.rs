@@ -1,6 +1,6 @@
 //! Statistics of the connections, for the four-letter words and the metrics.
 
-use super::{Front, LENGTH_BYTES, LongFrame};
+use super::{Front, LENGTH_BYTES, LongFrame, SlowRequest, Wait};
 use crate::inbox::Answered;
 use crate::meter::ReadLog;
 use crate::request::{ConnId, Identities, Now};
@@ -28,7 +28,8 @@ pub struct ConnectionStats {
     pub last_latency_ms: u64,
     /// Latencies of all requests.
     pub latency: Latency,
-    /// Time that its reactor has worked for it, nanoseconds: reading, answering and sending.
+    /// Time that its reactor has worked for it, nanoseconds: reading, answering, checking its
+    /// writes, and sending.
     pub processor_ns: u64,
     /// Size of the received frames with their length fields.
     pub received_bytes: u64,
@@ -128,6 +129,8 @@ pub struct FrontStats {
     pub token_deficits: Vec<u64>,
     /// Frames that were nearly too long, since the metrics were last updated.
     pub long_frames: Vec<LongFrame>,
+    /// See [`Front::note_slower_than`].
+    pub slowest: Option<SlowRequest>,
 }
 
 /// Answered requests in a row that had the same operation and latency.
@@ -212,6 +215,20 @@ impl Front {
         self.stats.received_bytes += bytes as u64;
     }
 
+    /// Counts time that the reactor has worked for a connection.
+    #[inline]
+    pub fn count_time(&mut self, slot: u32, us: u64) {
+        self.connections[slot as usize].stats.processor_ns += us * 1000;
+    }
+
+    /// Counts the bytes that a connection's socket has taken, and notes those that are left.
+    #[inline]
+    pub fn count_output(&mut self, slot: u32, sent_bytes: usize, unsent_bytes: usize) {
+        let connection = &mut self.connections[slot as usize];
+        connection.stats.sent_bytes += sent_bytes as u64;
+        connection.unsent_bytes = unsent_bytes;
+    }
+
     /// Counts a sent frame that answers no request.
     #[inline]
     pub(super) fn count_sent(&mut self, slot: u32) {
@@ -229,6 +246,7 @@ impl Front {
         answers: Answered,
         request: &[u8],
         bytes: usize,
+        wait: Wait,
     ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
         if bytes >= LONG_REPLY_BYTES {
@@ -236,13 +254,24 @@ impl Front {
         }
         self.stats.response_bytes += bytes as u64;
         self.stats.add_size(bytes);
-        self.count_answered(slot, now, answers);
+        self.count_answered(slot, now, answers, request, wait);
     }
 
     /// Counts an answered request and its latency.
     #[inline]
-    pub(super) fn count_answered(&mut self, slot: u32, now: Now, answers: Answered) {
-        let latency_ms = now.mono_ms.saturating_sub(answers.received_ms);
+    pub(super) fn count_answered(
+        &mut self,
+        slot: u32,
+        now: Now,
+        answers: Answered,
+        request: &[u8],
+        wait: Wait,
+    ) {
+        let now_ms = now.mono_ms.max(self.pace.now_ms);
+        let latency_ms = now_ms.saturating_sub(answers.received_ms);
+        if latency_ms > self.slow_above_ms {
+            self.note_slow(slot, answers.op, request, latency_ms, wait);
+        }
         let stats = &mut self.connections[slot as usize].stats;
         stats.sent += 1;
         stats.last_op = Some(answers.op);
@@ -251,7 +280,7 @@ impl Front {
             stats.last_cxid = i64::from(answers.xid);
         }
         stats.last_zxid = answers.zxid;
-        stats.last_response_ms = now.mono_ms;
+        stats.last_response_ms = now_ms;
         stats.last_latency_ms = latency_ms;
         stats.latency.add(latency_ms);
         self.stats.sent += 1;

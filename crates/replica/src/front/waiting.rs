@@ -3,7 +3,7 @@
 //! client hangs up, or after its session's timeout.
 
 use super::leases::Admission;
-use super::{Context, Flow, Front, Outlets, Stage};
+use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::Now;
 use oxkeeper_proto::records::ConnectRequest;
@@ -28,14 +28,17 @@ impl Front {
     }
 
     /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the
-    /// throttle, or the lease has to be read. Milliseconds of the monotonic clock.
+    /// throttle, a rate limit or memory, watches are left to remove, or the lease has to be read.
+    /// Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
-        self.throttled_until_ms
-            .filter(|_| self.lets_in)
-            .into_iter()
-            .chain(self.lease.next_timer_ms())
-            .min()
+        if !self.unwatching.is_empty() {
+            return Some(0);
+        }
+        let throttled_ms = self.throttled_until_ms.filter(|_| self.lets_in).unwrap_or(u64::MAX);
+        let lease_ms = self.lease.next_timer_ms().unwrap_or(u64::MAX);
+        let timer_ms = self.timers.peek().map_or(u64::MAX, |timer| timer.0.0);
+        Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)
     }
 
     /// Handles the connect requests that have waited for a leader, a few in each turn. Those for
@@ -74,7 +77,9 @@ impl Front {
             };
             (connection.stage, connection.is_admitted) = (Stage::Connect, true);
             self.stats.token_deficits.push(deficit);
-            let mut context = Context { now, tree, slot: id.slot, out: outlets.out(id.slot) };
+            let (slot, out) = (id.slot, outlets.out(id.slot));
+            let mut context =
+                Context { now, tree, slot, out, arrived_ms: now.mono_ms, wait: Wait::Turn };
             if matches!(self.connect(&mut context, &request), Flow::Drop | Flow::Close) {
                 self.connections[id.slot as usize].stage = Stage::Closing;
                 outlets.close(id.slot);

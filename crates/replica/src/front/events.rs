@@ -1,0 +1,148 @@
+//! Sends events to their watchers.
+//!
+//! Persistent watches let each change of a large multi reach the same many connections. Events with
+//! the same watchers are therefore collected in a run, which is encoded once and, if it is long,
+//! shared by all of them. No connection is in two open runs, and its run ends before anything else
+//! is sent to it, so each client sees its frames in order.
+
+use super::statistics::Sizes;
+use super::{Front, LENGTH_BYTES, Outlets, Stage};
+use crate::frame::{self, SHARED_FROM_BYTES};
+use bytes::Bytes;
+use oxkeeper_auth::Permissions;
+use oxkeeper_proto::collections::HashMap;
+use oxkeeper_proto::{AclList, EventType, perms};
+use std::sync::Arc;
+
+/// Runs that are open at a time. A change has events for the node and for its parent.
+const MOST_OPEN: usize = 4;
+/// A run ends at this length, so that a slow client holds little that it has received already.
+const LONGEST_RUN_BYTES: usize = 256 << 10;
+
+/// Frames of events for the same watchers and under the same ACL.
+struct Run {
+    watchers: Arc<[u32]>,
+    acl: AclList,
+    frames: Vec<u8>,
+    count: u64,
+    sizes: Sizes,
+}
+
+/// The events of one [`Front::drain`] that are not sent yet.
+#[derive(Default)]
+pub(super) struct Runs {
+    open: Vec<Run>,
+    /// Memory for the frames of the next run.
+    spare: Vec<u8>,
+    /// By slot. One multi can cause thousands of events of a node with a long ACL.
+    permissions: HashMap<u32, Permissions>,
+    /// Whether the present drain has had an event.
+    pub are_used: bool,
+}
+
+impl Front {
+    /// Returns the size of all events that were put into a connection's output.
+    pub fn event_bytes(&self, slot: u32) -> u64 {
+        self.connections[slot as usize].event_bytes
+    }
+
+    /// Adds an event to the run of its watchers.
+    pub(super) fn add_event(
+        &mut self,
+        (kind, path, zxid): (EventType, &str, i64),
+        acl: AclList,
+        watchers: Arc<[u32]>,
+        outlets: &mut impl Outlets,
+    ) {
+        self.runs.are_used = true;
+        let fits = |run: &Run| {
+            Arc::ptr_eq(&run.acl, &acl)
+                && (Arc::ptr_eq(&run.watchers, &watchers) || run.watchers == watchers)
+                && run.frames.len() < LONGEST_RUN_BYTES
+        };
+        let at = self.runs.open.iter().position(fits).unwrap_or_else(|| {
+            self.end_runs(|others| have_common(others, &watchers), outlets);
+            if self.runs.open.len() == MOST_OPEN {
+                self.end_run(0, outlets);
+            }
+            let (frames, sizes) =
+                (std::mem::take(&mut self.runs.spare), Sizes { last: 0, min: usize::MAX, max: 0 });
+            self.runs.open.push(Run { watchers, acl, frames, count: 0, sizes });
+            self.runs.open.len() - 1
+        });
+        let run = &mut self.runs.open[at];
+        let start = run.frames.len();
+        frame::notification(&mut run.frames, zxid, kind, path);
+        let last = run.frames.len() - start - LENGTH_BYTES;
+        run.sizes = Sizes { last, min: run.sizes.min.min(last), max: run.sizes.max.max(last) };
+        run.count += 1;
+    }
+
+    /// Sends the events that a connection has to get before its next frame.
+    #[inline(never)]
+    pub(super) fn send_events_of(&mut self, slot: u32, outlets: &mut impl Outlets) {
+        self.end_runs(|watchers| watchers.binary_search(&slot).is_ok(), outlets);
+    }
+
+    /// Sends all events.
+    #[inline(never)]
+    pub(super) fn send_events(&mut self, outlets: &mut impl Outlets) {
+        self.end_runs(|_| true, outlets);
+        (self.runs.permissions, self.runs.are_used) = (HashMap::default(), false);
+    }
+
+    fn end_runs(&mut self, is_chosen: impl Fn(&[u32]) -> bool, outlets: &mut impl Outlets) {
+        while let Some(at) = self.runs.open.iter().position(|run| is_chosen(&run.watchers)) {
+            self.end_run(at, outlets);
+        }
+    }
+
+    /// Sends a run to those of its watchers that may read its nodes.
+    fn end_run(&mut self, at: usize, outlets: &mut impl Outlets) {
+        let Run { watchers, acl, mut frames, count, sizes } = self.runs.open.remove(at);
+        let shared = (frames.len() >= SHARED_FROM_BYTES && watchers.len() > 1)
+            .then(|| Bytes::copy_from_slice(&frames));
+        let mut notified = 0;
+        for &slot in &*watchers {
+            let connection = &mut self.connections[slot as usize];
+            let ids = &connection.identities;
+            let mut may_read = || match Permissions::is_cheap(&acl, ids) {
+                true => self.schemes.permits(&acl, perms::READ, ids),
+                false => {
+                    let permissions = self.runs.permissions.entry(slot).or_default();
+                    permissions.permits(&self.schemes, &acl, perms::READ, ids)
+                }
+            };
+            // Events for an ended connection may come from an older tree that is catching up.
+            if connection.stage == Stage::Free || connection.is_ended || !may_read() {
+                continue;
+            }
+            connection.stats.sent += count;
+            connection.event_bytes += frames.len() as u64;
+            notified += 1;
+            match &shared {
+                Some(shared) => {
+                    self.gaps.push((outlets.out(slot).len(), shared.clone()));
+                    outlets.splice(slot, &mut self.gaps);
+                }
+                None => outlets.out(slot).extend_from_slice(&frames),
+            }
+        }
+        if notified > 0 {
+            self.stats.sent += notified * count;
+            self.stats.watch_bytes +=
+                notified * (frames.len() as u64 - count * LENGTH_BYTES as u64);
+            for bytes in [sizes.min, sizes.max, sizes.last] {
+                self.stats.add_size(bytes);
+            }
+        }
+        frames.clear();
+        self.runs.spare = frames;
+    }
+}
+
+/// Returns whether two ascending lists have a slot in common.
+fn have_common(one: &[u32], other: &[u32]) -> bool {
+    let (short, long) = if one.len() < other.len() { (one, other) } else { (other, one) };
+    short.iter().any(|slot| long.binary_search(slot).is_ok())
+}

@@ -1,0 +1,325 @@
+//! What keeps a heavy client from hurting others: shared replies, slices, the budget for unsent
+//! bytes, and rate limits.
+
+use super::*;
+use oxkeeper_replica::frame::Gap;
+use oxkeeper_replica::front::Wait;
+use oxkeeper_replica::limits::rates::{Rule, Subject};
+use oxkeeper_replica::limits::unsent::Pressure;
+use std::cell::Cell;
+use std::num::NonZeroU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+thread_local! {
+    static CLOCK_US: Cell<u64> = const { Cell::new(1_000_000_000) };
+}
+
+/// A clock by which each piece of work takes longer than a slice.
+fn slow_clock() -> u64 {
+    CLOCK_US.set(CLOCK_US.get() + 2000);
+    CLOCK_US.get()
+}
+
+fn list(xid: i32, path: &str) -> Vec<u8> {
+    request(xid, OpCode::GET_CHILDREN, |out| {
+        GetDataRequest { path: Some(path.into()), watch: false }.write(out)
+    })
+}
+
+fn ping() -> Vec<u8> {
+    request(-2, OpCode::PING, |_| {})
+}
+
+fn child(number: i32) -> String {
+    format!("/q/{number:01000}")
+}
+
+impl World {
+    /// Returns a world with a client, and `/q` with children whose names have 1,000 bytes.
+    fn with_children(count: i32) -> (Self, u32) {
+        let mut world = Self::new();
+        let (slot, _) = world.client();
+        world.frame(slot, &create(1, "/q", 0));
+        (0..count).for_each(|number| _ = world.frame(slot, &create(1, &child(number), 0)));
+        world.sync();
+        world.replies(slot);
+        (world, slot)
+    }
+
+    fn xids(&mut self, slot: u32) -> Vec<i32> {
+        self.replies(slot).into_iter().map(|(xid, ..)| xid).collect()
+    }
+
+    /// Returns the shared part of a reply.
+    fn shared_part(&mut self, slot: u32, frame: &[u8]) -> Gap {
+        let (frame, mut out) = ((frame, self.now.mono_ms), Vec::new());
+        self.front.frame_with_gaps(self.now, &self.tree, slot, frame, &mut out);
+        assert!(out.len() < 100 && self.front.gaps.len() == 1, "{} bytes are copied", out.len());
+        self.front.gaps.remove(0)
+    }
+
+    /// Lets time pass, and gives the connection slices until it has no backlog. Returns their
+    /// number.
+    fn work(&mut self, ms: u64, slot: u32) -> usize {
+        self.now.mono_ms += ms;
+        self.front.follow_rates(&mut self.wires);
+        self.front.drain(self.now, &self.tree, &mut self.wires);
+        let mut slices = 0;
+        while self.front.has_backlog(slot) {
+            self.front.begin_slice(CLOCK_US.get());
+            self.front.answer_backlog(self.now, &self.tree, slot, &mut self.wires);
+            slices += 1;
+        }
+        self.submit();
+        self.sync();
+        slices
+    }
+
+    fn limit(&mut self, rules: &[Rule]) -> Arc<Limits> {
+        self.limits.rates.replace(rules);
+        self.front.follow_rates(&mut self.wires);
+        self.limits.clone()
+    }
+}
+
+#[test]
+fn replies_share_data_and_lists_and_keep_what_they_have_read() {
+    let (mut world, slot) = World::with_children(20);
+    world.frame(slot, &set(1, "/q", &[1; 50_000], -1));
+    world.sync();
+    let changes = [set(2, "/q", &[2; 50_000], -1), create(3, "/q/new", 0)];
+    for (read, change) in [get(100, "/q", false), list(101, "/q")].iter().zip(changes) {
+        let [(_, first), (_, second)] = [0; 2].map(|_| world.shared_part(slot, read));
+        assert_eq!(first.as_ptr(), second.as_ptr());
+        let before = first.to_vec();
+        world.frame(slot, &change);
+        world.sync();
+        assert!(first == before && world.shared_part(slot, read).1 != before);
+    }
+}
+
+#[test]
+fn shared_parts_of_reads_between_writes_are_in_their_places() {
+    let (mut world, slot) = World::with_children(0);
+    let texts = ["a", "b", "c"].map(|letter| letter.repeat(20_000));
+    for (xid, text) in (1..).zip(&texts) {
+        assert_eq!(world.frame(slot, &set(xid, "/q", text.as_bytes(), -1)), Flow::Continue);
+        world.frame(slot, &get(100 + xid, "/q", false));
+    }
+    world.sync();
+    assert!(world.data(slot) == texts);
+}
+
+#[test]
+fn no_write_follows_a_read_with_a_long_reply() {
+    for (children, expected) in [(3, Flow::Continue), (300, Flow::Pause)] {
+        let (mut world, slot) = World::with_children(children);
+        world.frame(slot, &create(1, "/q/own", 0));
+        assert_eq!(world.frame(slot, &list(100, "/q")), expected);
+        assert_eq!(world.front.is_paused(slot), expected == Flow::Pause);
+        world.sync();
+        let sent = frames(world.wires.out(slot));
+        assert_eq!(sent[1].1[..4], (children + 1).to_be_bytes(), "it sees its own write");
+        assert_eq!((world.front.is_paused(slot), world.front.reserved_bytes()), (false, 0));
+    }
+}
+
+#[test]
+fn a_long_list_waits_for_memory_and_short_replies_do_not() {
+    let (mut world, slot) = World::with_children(20);
+    let (other, _) = world.client();
+    for (pressure, waited_ms) in [(Pressure::Over, 1000), (Pressure::FarOver, 60_000)] {
+        world.front.pressure = pressure;
+        assert_eq!(world.frame(slot, &list(100, "/q")), Flow::Pause);
+        world.frame(other, &list(100, "/"));
+        world.work(waited_ms - 100, slot);
+        assert_eq!((world.xids(slot), world.xids(other)), (vec![], vec![100]));
+        // A quarter of the timeout ends the wait, unless memory is very short.
+        if pressure == Pressure::FarOver {
+            world.front.pressure = Pressure::High;
+        }
+        world.work(100, slot);
+        assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
+    }
+}
+
+#[test]
+fn a_slow_read_counts_its_own_time_and_is_named() {
+    let (mut world, slot) = World::with_children(20);
+    world.front.use_clock(slow_clock);
+    world.front.note_slower_than(1);
+    world.front.begin_slice(CLOCK_US.get());
+    (0..10).for_each(|_| _ = world.frame(slot, &get(100, "/q", false)));
+    assert!(!world.front.is_slice_over(), "cheap reads do not look at the clock");
+    world.frame(slot, &list(101, "/q"));
+    assert!(world.front.is_slice_over());
+    let slow = world.front.stats.slowest.take().unwrap();
+    assert_eq!((&*slow.path, slow.latency_ms, slow.wait), ("/q", 2, Wait::Nothing));
+    assert_eq!(world.front.connections().next().unwrap().stats.latency.max_ms, 2);
+    world.frame(slot, &set(1, "/q", b"", -1));
+    world.sync();
+    let slow = world.front.stats.slowest.take().unwrap();
+    assert_eq!((&*slow.path, slow.op, slow.wait), ("/q", OpCode::SET_DATA, Wait::Commit));
+}
+
+#[test]
+fn many_watches_come_and_go_in_slices() {
+    let (mut world, slot) = World::with_children(0);
+    world.front.use_clock(slow_clock);
+    let paths = |kind: &str| (0..3000).map(|at| format!("/{kind}/{at:020}")).collect::<Vec<_>>();
+    // The znodes of the first list are gone, and those of the second are not there yet.
+    let frame = request(-8, OpCode::SET_WATCHES, |out| {
+        out.long(0);
+        for paths in [paths("gone"), paths("absent"), Vec::new()] {
+            out.int(paths.len() as i32);
+            paths.iter().for_each(|path| out.ustring(Some(path)));
+        }
+    });
+    assert_eq!(world.frame(slot, &frame), Flow::Pause);
+    assert_eq!(world.work(0, slot), 6);
+    let replies = world.replies(slot);
+    assert!(replies[..3000].iter().all(|(xid, ..)| *xid == -1));
+    assert_eq!(replies[3000..], [(-8, 2, 0)]);
+    assert_eq!(world.shared.watches().watch_count(), 3000);
+
+    world.front.closed(slot);
+    let mut drains = 0;
+    while world.shared.watches().watch_count() > 0 {
+        assert_ne!(world.accept(), slot, "the next connection would get the watches");
+        world.front.drain(world.now, &world.tree, &mut world.wires);
+        drains += 1;
+    }
+    assert!(drains > 10, "{drains}");
+    (0..2).for_each(|_| world.front.drain(world.now, &world.tree, &mut world.wires));
+    assert_eq!(world.accept(), slot);
+}
+
+#[test]
+fn events_of_overlapping_watchers_keep_their_order() {
+    let (mut world, writer) = World::with_children(0);
+    let watch = |mode| {
+        request(1, OpCode::ADD_WATCH, |out| {
+            out.ustring(Some("/q"));
+            out.int(mode);
+        })
+    };
+    let [recursive, twin, of_parent, both] = [0; 4].map(|_| world.client().0);
+    for (slot, mode) in [(recursive, 1), (twin, 1), (of_parent, 0), (both, 0), (both, 1)] {
+        world.frame(slot, &watch(mode));
+        world.replies(slot);
+    }
+    for is_overlapping in [true, false] {
+        let first = world.tree.last_zxid().0 + 1;
+        for number in first..first + 30 {
+            world.frame(writer, &create(1, &child(number as i32), 0));
+        }
+        world.frame(twin, &set(2, "/", b"", -1));
+        world.sync();
+        let events = |times| (first..first + 30).flat_map(move |zxid| vec![(-1, zxid, 0); times]);
+        assert!(world.replies(recursive).into_iter().eq(events(1)));
+        assert!(world.replies(of_parent).into_iter().eq(events(1)));
+        assert!(world.replies(twin).into_iter().eq(events(1).chain([(2, first + 30, 0)])));
+        if is_overlapping {
+            assert!(world.replies(both).into_iter().eq(events(2)));
+            world.front.closed(both);
+        }
+    }
+}
+
+fn rule(subject: Subject, [reads, writes, bytes]: [u64; 3]) -> Rule {
+    let [reads, writes, bytes] = [reads, writes, bytes].map(NonZeroU64::new);
+    Rule { subject, reads, writes, bytes, only_counts: false }
+}
+
+fn below_q() -> Subject {
+    Subject::Path("/q".to_owned())
+}
+
+#[test]
+fn requests_above_a_rate_wait_in_order_and_pings_do_not() {
+    let (mut world, slot) = World::with_children(0);
+    let (other, _) = world.client();
+    world.limit(&[rule(below_q(), [0, 2, 0])]);
+    for xid in 1..=4 {
+        world.frame(slot, &set(xid, "/q", xid.to_string().as_bytes(), -1));
+        world.frame(slot, &get(100 + xid, "/q", false));
+    }
+    world.sync();
+    assert_eq!(world.data(slot), ["1", "2"]);
+    world.frame(slot, &ping());
+    world.frame(other, &get(100, "/q", false));
+    world.frame(other, &create(1, "/quiet", 0));
+    world.work(499, slot);
+    assert_eq!((world.xids(slot), world.xids(other)), (vec![-2], vec![100, 1]));
+    world.work(1, slot);
+    assert_eq!(world.data(slot), ["3"]);
+    // Without the rule nothing waits any longer.
+    world.limit(&[]);
+    world.work(0, slot);
+    assert_eq!(world.data(slot), ["4"]);
+    assert!(world.front.is_answered(slot));
+}
+
+#[test]
+fn a_delayed_client_keeps_its_session_for_as_long_as_it_pings() {
+    for pings in [true, false] {
+        let mut world = World::new();
+        let (slot, session) = world.client();
+        let everybody = Subject::Address { address: [127, 0, 0, 0].into(), bits: 8 };
+        world.limit(&[rule(everybody, [0, 0, 1])]);
+        (100..200).for_each(|xid| _ = world.frame(slot, &get(xid, "/", false)));
+        for second in 0..12 {
+            if pings {
+                world.frame(slot, &ping());
+            }
+            world.work(1000, slot);
+            world.handle(Input::Tick);
+            if pings {
+                assert_eq!(world.xids(slot), [-2, 100 + second], "one in a quarter of the timeout");
+            }
+        }
+        assert_eq!(world.tree.session_timeout_ms(session).is_some(), pings);
+    }
+}
+
+#[test]
+fn a_multi_counts_its_operations_and_a_read_its_reply() {
+    let (mut world, slot) = World::with_children(20);
+    let multi = request(1, OpCode::MULTI, |out| {
+        for path in ["/q", "/q", "/", "/q"] {
+            MultiHeader { kind: OpCode::SET_DATA.0, done: false, err: -1 }.write(out);
+            SetDataRequest { path: Some(path.into()), data: None, version: -1 }.write(out);
+        }
+        MultiHeader { kind: -1, done: true, err: -1 }.write(out);
+    });
+    for (rates, frame, expected_ms) in
+        [([0, 2, 0], multi, 500), ([0, 0, 16_000], list(2, "/q"), 260)]
+    {
+        let limits = world.limit(&[rule(below_q(), rates)]);
+        world.frame(slot, &frame);
+        assert_eq!(limits.rates.rules()[0].delayed_ms.load(Relaxed), expected_ms);
+        world.work(expected_ms, slot);
+        assert_eq!(world.replies(slot).len(), 1);
+    }
+}
+
+#[test]
+fn a_rule_that_only_counts_delays_nothing() {
+    let (mut world, slot) = World::with_children(0);
+    let limits = world.limit(&[Rule { only_counts: true, ..rule(below_q(), [3, 0, 0]) }]);
+    (100..110).for_each(|xid| _ = world.frame(slot, &get(xid, "/q", false)));
+    assert_eq!(world.replies(slot).len(), 10);
+    let limit = &limits.rates.rules()[0];
+    assert_eq!([&limit.requests, &limit.exceeded].map(|count| count.load(Relaxed)), [10, 7]);
+}
+
+#[test]
+fn a_connection_with_many_delayed_bytes_is_not_read() {
+    let (mut world, slot) = World::with_children(0);
+    world.limit(&[rule(below_q(), [0, 1, 0])]);
+    let flows = [1, 2, 3].map(|xid| world.frame(slot, &set(xid, "/q", &[0; 600_000], -1)));
+    assert_eq!(flows, [Flow::Continue, Flow::Continue, Flow::Pause]);
+    world.wires.resumed.clear();
+    world.work(1000, slot);
+    assert!(world.wires.resumed.contains(&slot) && !world.front.is_paused(slot));
+}
