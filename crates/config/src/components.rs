@@ -3,10 +3,12 @@
 use super::dynamic::DynamicFiles;
 use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression};
 use oxkeeper_auth::SchemeOptions;
+use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
 use oxkeeper_replica::front::FrontOptions;
+use oxkeeper_replica::limits::unsent::Unsent;
 use oxkeeper_replica::limits::{Limits, Throttle, ThrottleOptions, Weights};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
@@ -171,7 +173,11 @@ impl ServerConfig {
             .large_requests
             .threshold_bytes
             .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
-        Limits::new(throttle, large)
+        let mut limits = Limits::new(throttle, large);
+        let by_container = || Unsent::default_bytes(resources::memory().map(|memory| memory.most));
+        limits.unsent = Unsent::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
+        limits.rates.replace(&self.clients.rate_limits);
+        limits
     }
 
     /// `seed` is for the random delays of observers.

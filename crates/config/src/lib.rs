@@ -15,6 +15,7 @@
 //! | [`dynamic`] | members that may change while the server runs |
 //! | [`four_letter`] | the four-letter words and their whitelist |
 //! | [`environment`] | files of variables that scripts source |
+//! | [`rate_limits`] | the file of rate limits |
 //!
 //! As in Java, a key of zoo.cfg that is no option there becomes the property `zookeeper.<key>` and
 //! overrides `-D`. Errors have Java's exit codes. Warnings are returned as [`Notice`]s, since the
@@ -33,6 +34,7 @@ mod key;
 mod legible;
 mod manual;
 mod operator;
+pub mod rate_limits;
 mod rows;
 mod secrets;
 pub mod table;
@@ -51,6 +53,7 @@ pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
 pub use secrets::{is_secret, shown, shown_key};
 
 use crate::four_letter::Whitelist;
+use oxkeeper_replica::limits::rates::Rule;
 use rustix::fs::Access;
 
 /// Exit code for errors without a code of their own (Java's `UNEXPECTED_ERROR`).
@@ -244,6 +247,12 @@ pub struct ClientOptions {
     pub large_requests: LargeRequests,
     /// oxkeeper.reactors; `None`: one for each processor.
     pub reactors: Option<usize>,
+    /// oxkeeper.maxUnsentBytes; `None`: by the memory of the container.
+    pub max_unsent_bytes: Option<usize>,
+    /// oxkeeper.rateLimitsFile.
+    pub rate_limits_file: Option<PathBuf>,
+    /// The rules in that file at the start.
+    pub rate_limits: Vec<Rule>,
 }
 
 /// How transaction logs and snapshots are written, read and deleted. Each field is an option of

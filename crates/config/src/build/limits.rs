@@ -3,7 +3,7 @@
 use super::Loader;
 use crate::key::Key;
 use crate::value::clamp;
-use crate::{ServerConfig, rows};
+use crate::{ServerConfig, rate_limits, rows};
 
 impl Loader {
     /// Sets the limits that depend on each other or have a minimum.
@@ -17,6 +17,15 @@ impl Loader {
             None => config.jute_max_buffer_bytes.max(1024),
         };
         self.check_limits();
+        config.clients.rate_limits_file = self.get(rows::RATE_LIMITS_FILE);
+        match config.clients.rate_limits_file.as_deref().map(rate_limits::read) {
+            None => {}
+            Some(Ok(rules)) => config.clients.rate_limits = rules,
+            Some(Err(error)) => {
+                let origin = self.origin(rows::RATE_LIMITS_FILE);
+                self.problems.push(format!("{origin}: oxkeeper.rateLimitsFile: {error}"));
+            }
+        }
     }
 
     /// Reports limits that Java cannot use, and warns of those that it takes for none.

@@ -38,6 +38,24 @@ options! {
         status: Supported(Set(|c, v| c.clients.reactors = Some(v.u32() as usize))),
     }
 
+    /// The memory for replies, parked reads and events that clients have not received yet, for all
+    /// connections together. Above it long replies wait, and connections that do not keep up are
+    /// closed. Defaults to 64 MiB, or to an eighth of the container's memory if that is less.
+    /// (Oxkeeper only.)
+    "oxkeeper.maxUnsentBytes" => {
+        place: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
+        status: Supported(Set(|c, v| {
+            c.clients.max_unsent_bytes = Some(usize::try_from(v.int()).unwrap_or(usize::MAX));
+        })),
+    }
+
+    /// A file with rate limits for identities, addresses and paths. Changes take effect while the
+    /// server runs. (Oxkeeper only.)
+    "oxkeeper.rateLimitsFile" as RATE_LIMITS_FILE: Option<PathBuf> => {
+        place: FileOrProperty, kind: Path,
+        status: Supported(ByKey),
+    }
+
     /// Every port that would listen on all addresses listens on IPv4 addresses only.
     "java.net.preferIPv4Stack" => {
         place: BareProperty, kind: Bool, default: "false",

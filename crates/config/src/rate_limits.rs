@@ -1,0 +1,304 @@
+//! Reads the file of rate limits. `docs/rate-limits.md` describes it:
+//!
+//! ```text
+//! identity digest:solr  reads=2000 writes=200
+//! address  10.1.0.0/16  bytes=10MiB
+//! path     /clickhouse  writes=500 mode=count
+//! ```
+
+use oxkeeper_java_text::{saved, system_text};
+use oxkeeper_replica::limits::rates::{Rule, Subject};
+use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
+use std::net::IpAddr;
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+
+/// Each request is compared with all rules for paths.
+const MOST_RULES: usize = 1000;
+const MOST_FILE_BYTES: u64 = 1 << 20;
+/// Longer words are cut off in messages.
+const LONGEST_SHOWN_CHARS: usize = 80;
+const UNITS: [(&str, u64); 7] = [
+    ("b", 1),
+    ("kb", 1000),
+    ("mb", 1000 * 1000),
+    ("gb", 1000 * 1000 * 1000),
+    ("kib", 1 << 10),
+    ("mib", 1 << 20),
+    ("gib", 1 << 30),
+];
+
+/// A file of rate limits that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RateLimitsError {
+    path: PathBuf,
+    /// From 1; `None` if the whole file is at fault.
+    line: Option<usize>,
+    /// The cause and the remedy.
+    problem: String,
+}
+
+impl fmt::Display for RateLimitsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            Some(line) => write!(f, "{}, line {line}: {}", self.path.display(), self.problem),
+            None => write!(f, "{} {}", self.path.display(), self.problem),
+        }
+    }
+}
+
+impl std::error::Error for RateLimitsError {}
+
+/// Returns the rules in a file.
+///
+/// # Errors
+/// The file cannot be read, or a line is wrong.
+pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
+    let error = |line, problem| RateLimitsError { path: path.to_owned(), line, problem };
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(MOST_FILE_BYTES + 1).read_to_end(&mut bytes));
+    if let Err(cause) = read {
+        let cause = system_text(cause);
+        return Err(error(None, format!("cannot be read: {cause}; an empty file sets no limits")));
+    }
+    if bytes.len() as u64 > MOST_FILE_BYTES {
+        return Err(error(None, "is longer than 1 MiB; is it the right file?".to_owned()));
+    }
+    parse(&saved::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
+}
+
+fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
+    let mut rules: Vec<Rule> = Vec::new();
+    for (line, number) in text.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
+        let fail = |problem| (number, problem);
+        let words = words(line).map_err(fail)?;
+        if words.is_empty() {
+            continue;
+        }
+        let rule = rule(&words).map_err(fail)?;
+        let is_same =
+            |other: &Rule| (&other.subject, other.only_counts) == (&rule.subject, rule.only_counts);
+        if rules.iter().any(is_same) {
+            let subject = shown(&rule.subject.to_string());
+            return Err(fail(format!(
+                "{subject} has a rule already; put all its rates on one line"
+            )));
+        }
+        if rules.len() == MOST_RULES {
+            return Err(fail(format!("there are more than {MOST_RULES} rules; combine some")));
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
+/// Splits a line at blanks outside of double quotes, and around `=`. A word that begins with `#`
+/// ends it. The subject is the second word, and may contain `=`.
+fn words(line: &str) -> Result<Vec<String>, String> {
+    let (mut words, mut rest) = (Vec::new(), line.trim_start());
+    while !rest.is_empty() && !rest.starts_with('#') {
+        let (is_setting, mut is_quoted) = (words.len() >= 2, false);
+        let is_end = |c: char| {
+            is_quoted ^= c == '"';
+            !is_quoted && (c.is_whitespace() || (is_setting && c == '='))
+        };
+        let end = if rest.starts_with('=') { 1 } else { rest.find(is_end).unwrap_or(rest.len()) };
+        if is_quoted {
+            return Err("a quote is not closed; add the second \"".to_owned());
+        }
+        words.push(rest[..end].replace('"', ""));
+        rest = rest[end..].trim_start();
+    }
+    match words.iter().any(|word| word.contains(char::REPLACEMENT_CHARACTER)) {
+        true => Err("a character is not UTF-8; save the file as UTF-8".to_owned()),
+        false => Ok(words),
+    }
+}
+
+fn rule(words: &[String]) -> Result<Rule, String> {
+    let name = words.get(1).map_or("", String::as_str);
+    let subject = match &*words[0].to_ascii_lowercase() {
+        "identity" => identity(name)?,
+        "address" => address(name)?,
+        "path" => path(name)?,
+        _ => {
+            let word = shown(&words[0]);
+            return Err(format!(
+                "{word} is no kind of rule; begin with identity, address or path, or with # for a \
+                 comment"
+            ));
+        }
+    };
+    let mut rule = Rule { subject, reads: None, writes: None, bytes: None, only_counts: false };
+    let mut seen = Vec::new();
+    for setting in words[2..].chunks(3) {
+        let key = setting[0].to_ascii_lowercase();
+        match (&*key, setting.get(1).map(String::as_str), setting.get(2)) {
+            _ if seen.contains(&key) => return Err(format!("{key} is set twice; remove one")),
+            ("reads", Some("="), Some(value)) => rule.reads = Some(rate(&key, value, &[])?),
+            ("writes", Some("="), Some(value)) => rule.writes = Some(rate(&key, value, &[])?),
+            ("bytes", Some("="), Some(value)) => rule.bytes = Some(rate(&key, value, &UNITS)?),
+            ("mode", Some("="), Some(value)) => {
+                rule.only_counts = value.eq_ignore_ascii_case("count");
+                if !rule.only_counts && !value.eq_ignore_ascii_case("delay") {
+                    return Err(format!(
+                        "the mode {} is unknown; use delay or count",
+                        shown(value)
+                    ));
+                }
+            }
+            _ => {
+                return Err(format!(
+                    "{} is no setting; use reads=N, writes=N, bytes=N or mode=count, and quotes \
+                     around a name with blanks",
+                    shown(&setting[0])
+                ));
+            }
+        }
+        seen.push(key);
+    }
+    match rule.reads.or(rule.writes).or(rule.bytes) {
+        Some(_) => Ok(rule),
+        None => Err("the rule has no rate; add reads=N, writes=N or bytes=N".to_owned()),
+    }
+}
+
+fn identity(text: &str) -> Result<Subject, String> {
+    let (scheme, name) = text.split_once(':').unwrap_or_default();
+    match &*scheme.to_ascii_lowercase() {
+        "ip" => address(name),
+        // The word is not repeated, since it may contain a password.
+        "digest" if name.contains(':') => {
+            Err("a digest identity is named by its user alone, as in digest:alice".to_owned())
+        }
+        scheme @ ("digest" | "sasl" | "x509") if !name.is_empty() => {
+            Ok(Subject::Identity { scheme: scheme.to_owned(), name: name.to_owned() })
+        }
+        _ => Err("the identity is wrong; write digest:USER, sasl:NAME or x509:SUBJECT".to_owned()),
+    }
+}
+
+fn address(text: &str) -> Result<Subject, String> {
+    let parsed = || {
+        let (host, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
+        let address: IpAddr = host.trim_start_matches('[').trim_end_matches(']').parse().ok()?;
+        let length: u8 = if address.is_ipv4() { 32 } else { 128 };
+        let bits = bits.map_or(Some(length), |bits| bits.parse().ok().filter(|n| *n <= length))?;
+        // Clients of IPv4 have such addresses on a port for both kinds, and count as IPv4.
+        Some(match address.to_canonical() {
+            mapped if mapped != address => {
+                Subject::Address { address: mapped, bits: bits.checked_sub(96)? }
+            }
+            _ => Subject::Address { address, bits },
+        })
+    };
+    parsed().ok_or_else(|| {
+        format!(
+            "{} is no address; write one like 10.1.2.3, 10.1.0.0/16 or fd00::/8, without a host \
+             name or port",
+            shown(text)
+        )
+    })
+}
+
+fn path(text: &str) -> Result<Subject, String> {
+    let path = text.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(text);
+    if oxkeeper_proto::path::validate(path).is_err() || path.ends_with('*') {
+        return Err(format!(
+            "{} is no path; write one like /app, which covers all znodes below it, too",
+            shown(text)
+        ));
+    }
+    Ok(Subject::Path(path.to_owned()))
+}
+
+fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, String> {
+    let lower = text.to_ascii_lowercase();
+    let value = lower.strip_suffix("/s").unwrap_or(&lower);
+    let (digits, unit) =
+        value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
+    let factor = match unit {
+        "" => Some(1),
+        _ => units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor),
+    };
+    let rate = || NonZeroU64::new(digits.parse::<u64>().ok()?.checked_mul(factor?)?);
+    rate().ok_or_else(|| {
+        let unit =
+            if units.is_empty() { "" } else { ", which may end in kB, MB, GB, KiB, MiB or GiB" };
+        format!(
+            "{} is no rate of {key}; write a whole number of at least 1 for each second{unit}, or \
+             leave it out for no limit",
+            shown(text)
+        )
+    })
+}
+
+fn shown(word: &str) -> String {
+    format!("{:?}", word.chars().take(LONGEST_SHOWN_CHARS).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_are_read_as_people_write_them() {
+        let text = "# shared\r\n\r\n\
+            identity digest:solr\treads=2000 writes = 200/s # the index\r\n\
+            Identity \"x509:CN=a b,O=c\" bytes=10MiB\r\
+            identity x509:CN=d bytes=5kB\n\
+            \x20 address 10.1.0.0/16 writes=1 mode=count\n\
+            address ::ffff:10.1.0.0/112 writes=2\n\
+            path /a#b/ Reads=3 mode=delay";
+        let rate = |rate: Option<NonZeroU64>| rate.map_or(0, NonZeroU64::get);
+        let read: Vec<String> = (parse(text).expect("it is right").iter())
+            .map(|r| {
+                let rates = [r.reads, r.writes, r.bytes].map(rate);
+                format!("{} {rates:?} {}", r.subject, r.only_counts)
+            })
+            .collect();
+        let expected = [
+            "identity digest:solr [2000, 200, 0] false",
+            "identity x509:CN=a b,O=c [0, 0, 10485760] false",
+            "identity x509:CN=d [0, 0, 5000] false",
+            "address 10.1.0.0/16 [0, 1, 0] true",
+            "address 10.1.0.0/16 [0, 2, 0] false",
+            "path /a#b [3, 0, 0] false",
+        ];
+        assert_eq!(read, expected);
+    }
+
+    #[test]
+    fn a_wrong_line_is_named_with_its_cause() {
+        for (line, cause) in [
+            ("user a reads=1", "\"user\" is no kind of rule"),
+            ("identity", "the identity is wrong"),
+            ("identity alice reads=1", "the identity is wrong"),
+            ("identity digest:a:secret reads=1", "by its user alone"),
+            ("identity \"sasl:a reads=1", "a quote is not closed"),
+            ("address zk1 reads=1", "\"zk1\" is no address"),
+            ("address 10.0.0.0/33 reads=1", "is no address"),
+            ("path app reads=1", "is no path"),
+            ("path /app/* reads=1", "is no path"),
+            ("path /a b reads=1", "\"b\" is no setting"),
+            ("path /a", "has no rate"),
+            ("path /a reads", "is no setting"),
+            ("path /a reads=0", "\"0\" is no rate of reads"),
+            ("path /a reads=1,000", "is no rate"),
+            ("path /a reads=1.5", "is no rate"),
+            ("path /a bytes=1M", "may end in kB"),
+            ("path /a bytes=99999999999999GiB", "is no rate"),
+            ("path /a reads=1 reads=2", "set twice"),
+            ("path /a reads=1 mode=drop", "use delay or count"),
+            ("path /x/ writes=2", "has a rule already"),
+        ] {
+            let (number, problem) = parse(&format!("path /x reads=1\n{line}")).expect_err(line);
+            assert!(number == 2 && problem.contains(cause), "{line}: {problem}");
+        }
+        let many: String = (0..=MOST_RULES).map(|at| format!("path /{at} reads=1\n")).collect();
+        assert_eq!(parse(&many).map_err(|(line, _)| line), Err(MOST_RULES + 1));
+    }
+}
