@@ -74,6 +74,8 @@ pub struct Connection {
     pub is_paused: bool,
     /// The connection is in the reactor's list of those to read.
     pub is_listed: bool,
+    /// It has used up its last slice, and is read after the others.
+    pub is_heavy: bool,
     /// A peer that does not take the last bytes has got a deadline.
     pub has_final_deadline: bool,
     /// In a box, since only four-letter words have one.
@@ -102,6 +104,7 @@ impl Connection {
             is_closed_by_peer: false,
             is_paused: false,
             is_listed: false,
+            is_heavy: false,
             has_final_deadline: false,
             answer: None,
             alive: None,

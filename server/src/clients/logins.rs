@@ -2,11 +2,12 @@
 
 use crate::clients::tasks::{ReactorTask, Tasks};
 use crate::dispatch::services::Services;
+use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
 use log::warn;
-use oxkeeper_replica::front::LoginStep;
+use oxkeeper_replica::front::{LogGate, LoginStep};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
@@ -44,11 +45,17 @@ pub fn start(
 }
 
 fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
+    let mut gate = LogGate::default();
     // The lock is held while waiting, and not during a step.
     while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
         step.run();
-        if tasks[reactor].push(ReactorTask::Login(step)).is_err() {
-            warn!("Too much work for a reactor: a client has to log in again");
+        if tasks[reactor].push(ReactorTask::Login(step)).is_err()
+            && let Some(more) = gate.pass(clock::now_ms())
+        {
+            warn!(
+                "Too much work for a reactor: a client has to log in again. Give the server more \
+                 processors, or let fewer clients connect at once{more}"
+            );
         }
     }
 }

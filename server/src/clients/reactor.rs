@@ -3,14 +3,21 @@
 //! In each turn it reads the connections that have bytes, lets its front answer the reads, passes
 //! all writes to the core at once, and sends the output of each connection with one call. While it
 //! sleeps, the thread that has applied a few writes may send their replies (`standing_in`).
+//!
+//! Reading and sending each have a few milliseconds of a turn, and a connection has one of them.
+//! What is left waits for the next turn, behind the other connections.
 
 mod accepting;
 mod driving;
 mod leaving;
+mod outputs;
 mod reading;
+mod ready;
 mod recording;
+mod reviewing;
 mod sending;
 mod standing_in;
+mod stopwatch;
 
 pub use driving::SharedReactor;
 
@@ -26,23 +33,28 @@ use crate::dispatch::services::Services;
 use crate::system::clock;
 use crate::tls::{FirstBytes, first_bytes};
 use log::{debug, info, warn};
+use outputs::Outputs;
 use oxkeeper_monitor::four_letter::{Command, JavaAddress};
 use oxkeeper_monitor::metrics::{
     Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
 };
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
-use oxkeeper_net::{FlushOutcome, Prefix, ReadOutcome, WriteBuffer};
+use oxkeeper_net::{Prefix, ReadOutcome};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, Outlets, Sizes};
+use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, LogGate, Outlets, Sizes};
 use oxkeeper_replica::request::Now;
+use ready::Ready;
+use reviewing::Reviews;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::mem::take;
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
+use stopwatch::Stopwatch;
 
 /// The token of the port for clients.
 const LISTEN: Token = Token(usize::MAX - 1);
@@ -50,8 +62,6 @@ const LISTEN: Token = Token(usize::MAX - 1);
 const LISTEN_SECURE: Token = Token(usize::MAX - 2);
 /// Bytes that all connections of a reactor are read into.
 const SCRATCH_BYTES: usize = 256 << 10;
-/// A connection with more unsent bytes is not read.
-const PENDING_LIMIT_BYTES: usize = 1 << 20;
 /// Connections accepted in one turn, so that a crowd does not hold up those that are open.
 const ACCEPTS_PER_TURN: usize = 256;
 const EVENTS_PER_TURN: usize = 1024;
@@ -84,47 +94,6 @@ pub struct Helpers {
     pub logins: Option<Sender<Step>>,
 }
 
-/// The output of all connections. Apart from them, since the front writes to it while a connection
-/// is borrowed for reading.
-#[derive(Default)]
-struct Outputs {
-    buffers: Vec<WriteBuffer>,
-    /// Connections with new output, each once.
-    dirty: Vec<u32>,
-    is_dirty: Vec<bool>,
-    closes: Vec<u32>,
-    resumes: Vec<u32>,
-}
-
-impl Outputs {
-    fn mark(&mut self, slot: u32) {
-        if !std::mem::replace(&mut self.is_dirty[slot as usize], true) {
-            self.dirty.push(slot);
-        }
-    }
-
-    /// Returns whether the peer takes its replies too slowly to be read further.
-    fn is_full(&self, slot: u32) -> bool {
-        self.buffers[slot as usize].pending_bytes() > PENDING_LIMIT_BYTES
-    }
-}
-
-impl Outlets for Outputs {
-    fn out(&mut self, slot: u32) -> &mut Vec<u8> {
-        self.mark(slot);
-        self.buffers[slot as usize].tail()
-    }
-
-    fn close(&mut self, slot: u32) {
-        self.closes.push(slot);
-        self.mark(slot);
-    }
-
-    fn resume(&mut self, slot: u32) {
-        self.resumes.push(slot);
-    }
-}
-
 pub struct Reactor {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
@@ -139,8 +108,15 @@ pub struct Reactor {
     /// In boxes, since each is taken out while it is read.
     connections: Vec<Option<Box<Connection>>>,
     outputs: Outputs,
-    /// Connections to read in the next turn.
-    ready: VecDeque<u32>,
+    ready: Ready,
+    reviews: Reviews,
+    stopwatch: Stopwatch,
+    /// The connections that have submitted writes in this turn, each with the size of its writes.
+    writers: Vec<(u32, u64)>,
+    /// The last client that has used up a slice, and when.
+    last_heavy: Option<(SessionId, SocketAddr, u64)>,
+    slow_gate: LogGate,
+    crowd_gate: LogGate,
     deadlines: Deadlines,
     /// When the front wants to be called, see [`Front::next_timer_ms`].
     front_timer_ms: Option<u64>,
@@ -180,6 +156,7 @@ impl Reactor {
             queues: queues.clone(),
             recorder: services.metrics.recorder(),
             dispatcher: dispatcher.clone(),
+            reviews: Reviews::new(services.config.clients.min_session_timeout_ms.into()),
             services,
             index,
             registry,
@@ -187,8 +164,13 @@ impl Reactor {
             next_reactor: 0,
             helpers,
             connections: Vec::new(),
-            outputs: Outputs::default(),
-            ready: VecDeque::new(),
+            outputs: Outputs::new(dispatcher.reactors[index].limits.clone()),
+            ready: Ready::default(),
+            stopwatch: Stopwatch::default(),
+            writers: Vec::new(),
+            last_heavy: None,
+            slow_gate: LogGate::default(),
+            crowd_gate: LogGate::default(),
             deadlines: Deadlines::default(),
             front_timer_ms: None,
             lingering: VecDeque::new(),
@@ -203,13 +185,13 @@ impl Reactor {
     }
 
     fn timeout(&mut self, now_ms: u64) -> Option<Duration> {
-        if !self.ready.is_empty() {
+        if !self.ready.is_empty() || !self.outputs.queue.is_empty() {
             self.wakes_by_ms = Some(now_ms);
             return Some(Duration::ZERO);
         }
         self.wakes_by_ms = earlier(
             earlier(self.deadlines.next_ms(), self.front_timer_ms),
-            self.ports.next_timer_ms(),
+            earlier(self.ports.next_timer_ms(), self.reviews.next_ms),
         );
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
@@ -228,6 +210,8 @@ impl Reactor {
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
             self.delayed_ms = now.mono_ms;
         }
+        self.outputs.balance(front);
+        front.follow_rates(&mut self.outputs);
         let mut count = 0;
         for event in events {
             count += 1;
@@ -255,6 +239,10 @@ impl Reactor {
         self.read_ready(now, front, tree);
         self.submit(now, front);
         self.send_outputs(now, front);
+        self.review_if_due(now, front);
+        if !self.outputs.queue.is_empty() {
+            self.send_queued(now, front);
+        }
         // After a full batch of events, a client that has sent something may still be waiting for
         // its event.
         if count < EVENTS_PER_TURN {
@@ -262,6 +250,7 @@ impl Reactor {
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
+        self.outputs.balance(front);
         self.front_timer_ms = front.next_timer_ms();
         self.record(now, front);
     }
@@ -279,12 +268,11 @@ impl Reactor {
             if is_closed {
                 front.left(slot);
             }
-            list(&mut self.ready, connection, slot);
-            let is_held_back = connection.is_paused || self.outputs.is_full(slot);
-            if is_held_back && !connection.is_closed_by_peer && connection.phase.reads_requests() {
-                // The unread bytes may be pings.
-                connection.times.active_ms = now.mono_ms;
-                front.heard(now, slot);
+            self.ready.list(connection, slot);
+            let arrival = &mut self.ready.arrivals[slot as usize];
+            arrival.event_ms = arrival.event_ms.min(now.mono_ms);
+            if connection.is_paused || self.outputs.is_full(slot) || front.is_paused(slot) {
+                hear_unread(now, front, slot, connection);
             }
         }
         if event.is_writable() && connection.is_blocked {
@@ -311,7 +299,7 @@ impl Reactor {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
                 connection.is_paused = false;
                 connection.is_readable = true;
-                list(&mut self.ready, connection, slot);
+                self.ready.list(connection, slot);
             }
         }
     }
@@ -329,6 +317,20 @@ impl Reactor {
         }
         if !front.submissions.is_empty() {
             self.dispatcher.handle(now, front.submissions.drain(..));
+            if !self.writers.is_empty() {
+                self.count_time_of_writers(front);
+            }
+        }
+    }
+
+    /// Divides the time of the core's checks among the connections that have caused them.
+    fn count_time_of_writers(&mut self, front: &mut Front) {
+        let (lap_us, mut before) = (self.stopwatch.lap(), 0);
+        let all: u64 = self.writers.iter().map(|(_, bytes)| bytes).sum();
+        for (slot, bytes) in self.writers.drain(..) {
+            // As a difference of sums, so that no fraction of a microsecond is lost.
+            front.count_time(slot, lap_us * (before + bytes) / all - lap_us * before / all);
+            before += bytes;
         }
     }
 
@@ -417,15 +419,17 @@ impl Reactor {
             }
             connection.stream.end();
             let _ = connection.stream.deregister(&self.registry);
-            self.outputs.buffers[slot as usize] = WriteBuffer::default();
+            self.outputs.clear(slot);
             front.closed(slot);
         }
     }
 }
 
-/// Adds a connection to those that are read in the next turn.
-fn list(ready: &mut VecDeque<u32>, connection: &mut Connection, slot: u32) {
-    if !std::mem::replace(&mut connection.is_listed, true) {
-        ready.push_back(slot);
+/// Keeps the session of a connection alive that this server does not read: its unread bytes may be
+/// pings. A client that has closed its side sends none.
+fn hear_unread(now: Now, front: &mut Front, slot: u32, connection: &mut Connection) {
+    if !connection.is_closed_by_peer && connection.phase.reads_requests() && front.is_open(slot) {
+        connection.times.active_ms = now.mono_ms;
+        front.heard(now, slot);
     }
 }

@@ -1,11 +1,13 @@
 //! A reactor as other threads see it.
 
 use crate::dispatch::services::Services;
+use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Poll, Token};
 use oxkeeper_replica::front::{Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
+use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::request::Now;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -35,6 +37,8 @@ pub struct ReactorHandle {
     /// Locked by the reactor during each turn.
     pub front: Mutex<Front>,
     pub wakeup: Arc<Wakeup>,
+    /// The same for all reactors.
+    pub limits: Arc<Limits>,
     /// 0 between two turns.
     turn_began_ms: AtomicU64,
     /// Weak, since the reactor holds the dispatcher, which holds this handle.
@@ -53,14 +57,19 @@ impl ReactorHandle {
     ) -> io::Result<Self> {
         let wakeup = Wakeup::of_poll(poll.registry(), WAKE)?;
         let shared = Arc::new(FrontShared::default());
-        let schemes = services.schemes.clone();
+        let (schemes, limits) = (services.schemes.clone(), options.limits.clone());
         let mut front =
             Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());
         front.audit = services.audit.is_some().then(Default::default);
+        front.use_clock(clock::now_us);
+        if let Some(latency_ms) = services.config.operator.slow_request_ms {
+            front.note_slower_than(latency_ms.into());
+        }
         Ok(Self {
             shared,
             front: Mutex::new(front),
             wakeup,
+            limits,
             turn_began_ms: AtomicU64::new(0),
             reactor: OnceLock::new(),
         })

@@ -22,8 +22,15 @@ impl Reactor {
                 continue;
             }
             let peer = accepted.peer;
-            if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err() {
-                warn!("Too many connections at once: the one from {} is closed", JavaAddress(peer));
+            if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err()
+                && let Some(more) = self.crowd_gate.pass(now.mono_ms)
+            {
+                warn!(
+                    "Too many connections at once: the one from {} is closed, since its reactor is \
+                     far behind. Give the server more processors, or set \
+                     connection_throttle_tokens{more}",
+                    JavaAddress(peer)
+                );
             }
         }
         self.ports.plain.iter_mut().for_each(|port| port.accept_at(now.mono_ms));
@@ -68,12 +75,13 @@ impl Reactor {
         let at = slot as usize;
         if at >= self.connections.len() {
             self.connections.resize_with(at + 1, || None);
-            self.outputs.buffers.resize_with(at + 1, WriteBuffer::default);
-            self.outputs.is_dirty.resize(at + 1, false);
+            self.outputs.outlets.resize_with(at + 1, Default::default);
+            self.ready.arrivals.resize_with(at + 1, Default::default);
         }
-        self.outputs.buffers[at] = WriteBuffer::default();
+        self.outputs.clear(slot);
+        self.ready.arrivals[at] = Default::default();
         let connection = self.connections[at].insert(connection);
-        list(&mut self.ready, connection, slot);
+        self.ready.list(connection, slot);
         self.deadlines.add(
             now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms),
             connection.id(slot),

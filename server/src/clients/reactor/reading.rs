@@ -1,28 +1,107 @@
 //! How a reactor reads its connections: their first bytes, and then requests.
 
+use super::ready::Stamping;
 use super::*;
+use oxkeeper_replica::core::Input;
+use oxkeeper_replica::front::SLICE_US;
+use oxkeeper_tree::Tree;
+use std::cell::Cell;
+
+/// The time of a turn for the light and for the heavy connections, microseconds.
+const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
+/// So many light connections are read even on a slow machine, so that their writes share a batch.
+const LEAST_READ: usize = 16;
+/// What a write costs the core besides its bytes, in bytes.
+const WRITE_BYTES: u64 = 256;
 
 impl Reactor {
-    /// Reads each listed connection once. Those that are listed again wait for the next turn.
+    /// Gives listed connections one slice each. Those that are listed again, or for which the time
+    /// does not suffice, wait for the next turn.
     pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: TreeOfTurn<'_>) {
-        for _ in 0..self.ready.len() {
-            let Some(slot) = self.ready.pop_front() else { break };
-            let Some(mut connection) = self.connections[slot as usize].take() else { continue };
-            connection.is_listed = false;
-            let is_alive = self.read(now, front, slot, &mut connection, &mut tree);
-            tree.let_writers_in();
-            if connection.phase == Phase::Handshake {
-                self.begin_handshake(front, slot, *connection);
-                continue;
-            }
-            self.connections[slot as usize] = Some(connection);
-            if !is_alive {
-                tree.release();
-                self.close(front, slot);
+        let counts = [self.ready.queues[0].len(), self.ready.queues[1].len()];
+        let mut is_behind = false;
+        for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
+            self.stopwatch.start();
+            let until_us = self.stopwatch.now_us + READING_US[queue];
+            let mut has_met_heavy = queue == 1;
+            for served in 0..count {
+                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= LEAST_READ) {
+                    is_behind = true;
+                    break;
+                }
+                let Some(slot) = self.ready.queues[queue].pop_front() else { break };
+                has_met_heavy |= self.give_slice(now, front, slot, &mut tree);
             }
         }
         drop(tree);
         self.resume();
+        if is_behind {
+            self.hear_listed(now, front);
+        }
+    }
+
+    /// Keeps the sessions of those alive that have bytes to read and wait for their turn.
+    #[inline(never)]
+    fn hear_listed(&mut self, now: Now, front: &mut Front) {
+        for &slot in self.ready.queues.iter().flatten() {
+            if let Some(connection) = self.connections[slot as usize].as_deref_mut()
+                && connection.is_readable
+                && !connection.is_blocked
+            {
+                hear_unread(now, front, slot, connection);
+            }
+        }
+    }
+
+    /// Serves one connection, and returns whether it has used up its slice.
+    fn give_slice(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        slot: u32,
+        tree: &mut TreeOfTurn<'_>,
+    ) -> bool {
+        let Some(mut connection) = self.connections[slot as usize].take() else { return false };
+        (connection.is_listed, connection.is_heavy) = (false, false);
+        front.begin_slice(self.stopwatch.now_us);
+        let submitted = front.submissions.len();
+        let is_alive = self.read(now, front, slot, &mut connection, tree);
+        tree.let_writers_in();
+        let lap_us = self.stopwatch.lap();
+        front.count_time(slot, lap_us);
+        if front.submissions.len() > submitted {
+            let size = |input: &Input| match input {
+                Input::Write(write) => WRITE_BYTES + write.body.len() as u64,
+                _ => 1,
+            };
+            self.writers.push((slot, front.submissions[submitted..].iter().map(size).sum()));
+        }
+        let is_heavy = front.is_slice_over() || lap_us >= SLICE_US;
+        if is_heavy {
+            connection.is_heavy = true;
+            // What it has left causes no event.
+            self.ready.list(&mut connection, slot);
+            if lap_us >= SLICE_US / 2 {
+                let at_ms = self.stopwatch.now_us / 1000;
+                self.last_heavy = Some((front.session(slot), connection.peer, at_ms));
+            }
+        }
+        if self.outputs.pending_bytes(slot) >= sending::LONG_OUTPUT_BYTES {
+            self.outputs.outlets[slot as usize]
+                .output
+                .settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
+            self.outputs.balance(front);
+        }
+        if connection.phase == Phase::Handshake {
+            self.begin_handshake(front, slot, *connection);
+            return is_heavy;
+        }
+        self.connections[slot as usize] = Some(connection);
+        if !is_alive {
+            tree.release();
+            self.close(front, slot);
+        }
+        is_heavy
     }
 
     /// Reads one connection. Returns false if it has to be closed.
@@ -35,23 +114,25 @@ impl Reactor {
         tree: &mut TreeOfTurn<'_>,
     ) -> bool {
         if connection.phase == Phase::Lingering {
-            return self.discard_input(connection);
+            return self.discard_input(connection, slot);
         }
         let is_full = self.outputs.is_full(slot);
         if !is_full && front.has_backlog(slot) {
             let tree = tree.get(|tree| {
                 if self.has_inbox_items() {
-                    front.drain(now, tree, &mut self.outputs);
+                    drain_in_slice(now, front, tree, &mut self.outputs, &mut self.stopwatch);
                 }
             });
             front.answer_backlog(now, tree, slot, &mut self.outputs);
+            self.note_for_review(now, slot);
             return true;
         }
         if connection.is_closed_by_peer && front.is_waiting(slot) {
             return false;
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
-        let is_held_back = is_full || connection.is_paused || self.services.is_leaving();
+        let is_paused = connection.is_paused || front.is_paused(slot);
+        let is_held_back = is_full || is_paused || self.services.is_leaving();
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }
@@ -77,6 +158,8 @@ impl Reactor {
     ) -> bool {
         let Connection { stream, input, is_closed_by_peer, .. } = connection;
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
+        let arrival = Cell::new(self.ready.arrivals[slot as usize]);
+        let stream = &mut Stamping { stream, arrival: &arrival, now_ms: now.mono_ms };
         let mut flow = Flow::Continue;
         let max_frame = self.services.config.jute_max_buffer_bytes as usize;
         let long_frame = max_frame / 5 * 4;
@@ -84,19 +167,25 @@ impl Reactor {
             input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
                 let tree = tree.get(|tree| {
                     if dispatcher.reactors[self.index].has_inbox_items() {
-                        front.drain(now, tree, outputs);
+                        drain_in_slice(now, front, tree, outputs, &mut self.stopwatch);
                     }
                 });
                 if frame.len() >= long_frame {
                     front.note_long_request(slot, frame);
                 }
-                let out = &mut outputs.buffers[slot as usize];
-                flow = front.frame(now, tree, slot, frame, out.tail());
+                let out = &mut outputs.outlets[slot as usize].output;
+                let frame = (frame, arrival.get().read_ms);
+                flow = front.frame_with_gaps(now, tree, slot, frame, out.tail());
+                if !front.gaps.is_empty() {
+                    out.splice(front.gaps.drain(..), &mut outputs.ledger);
+                }
                 // One read may bring thousands of requests with answers of a megabyte each.
-                let continues =
-                    flow == Flow::Continue && out.pending_bytes() <= PENDING_LIMIT_BYTES;
+                let continues = flow == Flow::Continue
+                    && out.pending_bytes() <= outputs.allowance_bytes
+                    && !front.is_slice_over();
                 if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
+        self.ready.arrivals[slot as usize] = arrival.get();
         if !matches!(
             outcome,
             Ok(ReadOutcome::WouldBlock | ReadOutcome::Stopped | ReadOutcome::More)
@@ -105,17 +194,20 @@ impl Reactor {
         }
         match flow {
             Flow::Continue => {}
-            Flow::Pause => connection.is_paused = true,
+            Flow::Pause => {
+                connection.is_paused = true;
+                self.note_for_review(now, slot);
+            }
             Flow::Drop => return false,
             Flow::Close => connection.phase = connection.phase.ended(),
         }
         match outcome {
             Ok(ReadOutcome::WouldBlock) if connection.stream.has_more() => {
-                list(&mut self.ready, connection, slot)
+                self.ready.list(connection, slot)
             }
             Ok(ReadOutcome::WouldBlock) => connection.is_readable = false,
             Ok(ReadOutcome::Stopped) => {}
-            Ok(ReadOutcome::More) => list(&mut self.ready, connection, slot),
+            Ok(ReadOutcome::More) => self.ready.list(connection, slot),
             Ok(ReadOutcome::Closed) => {
                 info!(
                     "Unable to read additional data from client, it probably closed the socket: \
@@ -147,8 +239,7 @@ impl Reactor {
             }
         }
         // A write has no reply yet.
-        let is_idle =
-            self.outputs.buffers[slot as usize].pending_bytes() == 0 && !connection.is_readable;
+        let is_idle = self.outputs.pending_bytes(slot) == 0 && !connection.is_readable;
         if !is_idle || connection.phase.is_ending() {
             self.outputs.mark(slot);
         }
@@ -157,13 +248,14 @@ impl Reactor {
 
     /// Discards what a lingering connection receives. Returns false when the peer has closed its
     /// side.
-    fn discard_input(&mut self, connection: &mut Connection) -> bool {
-        loop {
-            match connection.stream.read(&mut self.scratch) {
-                Ok(0) => return false,
-                Ok(_) => {}
-                Err(error) => return error.kind() == io::ErrorKind::WouldBlock,
+    fn discard_input(&mut self, connection: &mut Connection, slot: u32) -> bool {
+        match connection.stream.read(&mut self.scratch) {
+            Ok(0) => false,
+            Ok(_) => {
+                self.ready.list(connection, slot);
+                true
             }
+            Err(error) => error.kind() == io::ErrorKind::WouldBlock,
         }
     }
 
@@ -261,6 +353,21 @@ impl Reactor {
         };
         handshakes.begin(accepted, received, &self.recorder);
     }
+}
+
+/// Has the front handle its inbox before a connection's requests. That time is not the
+/// connection's, so its slice begins anew.
+#[inline(never)]
+fn drain_in_slice(
+    now: Now,
+    front: &mut Front,
+    tree: &Tree,
+    outputs: &mut Outputs,
+    stopwatch: &mut Stopwatch,
+) {
+    front.drain(now, tree, outputs);
+    stopwatch.start();
+    front.begin_slice(stopwatch.now_us);
 }
 
 /// How reading a connection continues after its first bytes.

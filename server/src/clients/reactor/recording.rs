@@ -1,6 +1,7 @@
-//! How the statistics of a front become metrics.
+//! How the statistics of a front become metrics, and lines about slow requests.
 
 use super::*;
+use oxkeeper_replica::front::{SlowRequest, Wait};
 
 impl Reactor {
     /// Moves the statistics of the front to the metrics.
@@ -36,19 +37,60 @@ impl Reactor {
         }
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
+            if stats.slowest.is_some() {
+                self.log_slow_request(stats);
+            }
         }
+    }
+
+    /// Logs the slowest request of a turn with what is known of the cause.
+    #[cold]
+    fn log_slow_request(&mut self, stats: &mut FrontStats) {
+        let Some(slowest) = stats.slowest.take() else { return };
+        let SlowRequest { op, path, session, peer, latency_ms, wait, others } = slowest;
+        let now_ms = clock::now_ms();
+        self.slow_gate.leave_out(others);
+        let Some(more) = self.slow_gate.pass(now_ms) else { return };
+        let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
+        let sync_ms = self.services.slow_sync.delayed(now_ms, latency_ms);
+        let behind =
+            if op.is_read() { ", and it waited behind a write of its session" } else { "" };
+        let cause = match (wait, sync_ms, heavy) {
+            (Wait::Commit, Some(sync_ms), _) => {
+                format!("a sync of the log took {sync_ms} ms{behind}")
+            }
+            (Wait::Commit, None, _) => format!(
+                "no sync of the log took long; {} requests are in work{behind}",
+                self.dispatcher.core().in_flight()
+            ),
+            (Wait::RateLimit, ..) => "a rate limit delayed it".to_owned(),
+            (Wait::Room, ..) => {
+                "it waited for memory, since unsent replies exceed oxkeeper.maxUnsentBytes"
+                    .to_owned()
+            }
+            (Wait::Nothing, ..) => "it took that long to answer".to_owned(),
+            (Wait::Turn, _, Some((other, address, _))) if other != session => format!(
+                "its reactor was busy, last with session {other} from {}",
+                JavaAddress(address)
+            ),
+            (Wait::Turn, _, Some(_)) => {
+                "it waited behind costly requests of its session".to_owned()
+            }
+            (Wait::Turn, _, None) => {
+                "it waited for its turn, or until its client had taken earlier replies".to_owned()
+            }
+        };
+        let path = if path.is_empty() { path } else { format!(", path {path}") };
+        warn!(
+            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, client {}{path}{more}",
+            op.short_name(),
+            JavaAddress(peer)
+        );
     }
 
     fn record_answered(&self, now: Now, stats: &mut FrontStats) {
         let recorder = &self.recorder;
         recorder.add(Counter::ResponseBytes, take(&mut stats.response_bytes));
-        // One line for each turn: the slowest request stands for all.
-        if let Some(limit_ms) = self.services.config.operator.slow_request_ms
-            && let Some(slowest) = stats.answered.iter().max_by_key(|run| run.latency_ms)
-            && slowest.latency_ms > u64::from(limit_ms)
-        {
-            self.dispatcher.log_slow_request(slowest.op, slowest.latency_ms);
-        }
         for AnsweredRun { op, latency_ms, count } in stats.answered.drain(..) {
             let kind = if op.is_read() { RequestKind::Read } else { RequestKind::Update };
             recorder.requests_done(kind, latency_ms as i64, count);

@@ -1,6 +1,23 @@
-//! How a reactor sends the output of its connections.
+//! How a reactor sends the output of its connections. Short output goes first. Long output waits in
+//! a queue, of which each turn sends a part: the kernel needs seconds to copy the replies of a herd.
 
+use super::reviewing::Stall;
 use super::*;
+use oxkeeper_net::Sent;
+use oxkeeper_replica::limits::unsent::Pressure;
+
+/// Output of this length is queued.
+pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
+/// The time of a turn for new output, and that for the queue, microseconds.
+const SENDING_US: u64 = 3000;
+/// So many connections get their short output in each turn, even on a slow machine.
+const LEAST_SENT: usize = 16;
+/// Bytes that are sent on one connection before the next one.
+const SHARE_BYTES: usize = 1 << 20;
+/// Bytes that are encrypted at a time while memory is plentiful, and otherwise: one record. What
+/// the socket does not take of them is the connection's own, and no longer shared.
+const SEALED_BYTES: usize = 256 << 10;
+const LEAST_SEALED_BYTES: usize = 16 << 10;
 
 impl Reactor {
     /// Sends new output, and ends the connections that were waiting for that.
@@ -30,13 +47,9 @@ impl Reactor {
                 }
             }
         }
-        // Sending may end a connection, but gives none new output.
-        for at in 0..self.outputs.dirty.len() {
-            let slot = self.outputs.dirty[at];
-            self.outputs.is_dirty[slot as usize] = false;
-            self.send_output(now, front, slot);
+        if !self.outputs.dirty.is_empty() {
+            self.send_new(now, front);
         }
-        self.outputs.dirty.clear();
         while self.lingering.len() > MOST_LINGERING {
             let Some(oldest) = self.lingering.pop_front() else { break };
             if self.find(oldest).is_some() {
@@ -45,39 +58,107 @@ impl Reactor {
         }
     }
 
-    fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
-        if front.is_held(slot) {
-            return self.hold_output(front, slot);
+    fn send_new(&mut self, now: Now, front: &mut Front) {
+        self.stopwatch.start();
+        let until_us = self.stopwatch.now_us + SENDING_US;
+        // Sending may end a connection, but gives none new output.
+        for at in 0..self.outputs.dirty.len() {
+            let slot = self.outputs.dirty[at];
+            self.outputs.outlets[slot as usize].is_dirty = false;
+            let Some(connection) = self.connections[slot as usize].as_deref() else { continue };
+            let (is_blocked, pending) = (connection.is_blocked, self.outputs.pending_bytes(slot));
+            let has_time = at < LEAST_SENT || self.stopwatch.now_us < until_us;
+            if front.is_held(slot) {
+                self.hold_output(now, front, slot);
+            } else if is_blocked {
+                self.leave_output(now, front, slot, 0);
+            } else if pending == 0 || (pending < LONG_OUTPUT_BYTES && has_time) {
+                self.send_output(now, front, slot);
+            } else {
+                self.outputs.enqueue(slot);
+                self.leave_output(now, front, slot, 0);
+            }
         }
-        let Some(connection) = self.connections[slot as usize]
-            .as_deref_mut()
-            .filter(|connection| !connection.is_blocked)
-        else {
-            return;
+        self.outputs.dirty.clear();
+    }
+
+    /// Sends queued output for some milliseconds.
+    #[inline(never)]
+    pub(super) fn send_queued(&mut self, now: Now, front: &mut Front) {
+        self.stopwatch.start();
+        let until_us = self.stopwatch.now_us + SENDING_US;
+        // A deadline of the lease is for the next turn, which looks at it before it sends.
+        while self.stopwatch.now_us < until_us
+            && !front.is_lease_due(|| self.stopwatch.now_us / 1000)
+            && let Some(slot) = self.outputs.queue.pop_front()
+        {
+            self.outputs.outlets[slot as usize].is_queued = false;
+            if front.is_held(slot) {
+                self.hold_output(now, front, slot);
+            } else {
+                self.send_output(now, front, slot);
+                self.outputs.balance(front);
+            }
+        }
+    }
+
+    /// Counts the output that a connection has left after `sent_bytes`, and has it reviewed.
+    #[inline(never)]
+    fn leave_output(&mut self, now: Now, front: &mut Front, slot: u32, sent_bytes: usize) {
+        let Some(connection) = self.connections[slot as usize].as_deref() else { return };
+        let outlet = &mut self.outputs.outlets[slot as usize];
+        outlet.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
+        outlet.stall.get_or_insert_with(|| Box::new(Stall::new(now.mono_ms)));
+        front.count_output(slot, sent_bytes, outlet.output.pending_bytes());
+        self.note_for_review(now, slot);
+    }
+
+    fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
+        let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
+        let outlet = &mut self.outputs.outlets[slot as usize];
+        let (pending, sealed) = (outlet.output.pending_bytes(), connection.stream.sealed_bytes());
+        let was_full = pending > self.outputs.allowance_bytes;
+        let at_once = match (connection.stream.is_protected(), front.pressure) {
+            (false, _) => SHARE_BYTES,
+            (true, Pressure::Low) => SEALED_BYTES,
+            (true, _) => LEAST_SEALED_BYTES,
         };
-        let buffer = &mut self.outputs.buffers[slot as usize];
-        let pending = buffer.pending_bytes();
-        let was_full = pending > PENDING_LIMIT_BYTES;
-        let flushed = buffer.flush(&mut connection.stream);
-        if buffer.pending_bytes() < pending {
+        let ledger = &mut self.outputs.ledger;
+        let sent = outlet.output.send(&mut connection.stream, at_once, SHARE_BYTES, ledger);
+        let sent_bytes = pending - outlet.output.pending_bytes();
+        let has_taken = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
+        if has_taken {
             connection.times.active_ms = now.mono_ms;
-            if was_full {
+            if was_full || (outlet.stall.is_some() && front.is_paused(slot)) {
                 // Its pings have not been read for as long.
                 front.heard(now, slot);
             }
         }
-        let is_alive = match (flushed, connection.phase) {
-            (Ok(FlushOutcome::Done), Phase::Answer) => {
+        if pending > 0 {
+            front.count_time(slot, self.stopwatch.lap());
+        }
+        connection.is_blocked = matches!(sent, Ok(Sent::WouldBlock));
+        if sent_bytes == pending {
+            outlet.stall = None;
+            front.count_output(slot, sent_bytes, 0);
+        } else if let Some(stall) = &mut outlet.stall {
+            stall.tried(now.mono_ms, has_taken, sent_bytes);
+        }
+        let is_alive = match (sent, connection.phase) {
+            (Ok(Sent::All), Phase::Answer) => {
                 connection.phase = Phase::Lingering;
                 connection.admission = None;
                 self.lingering.push_back(connection.id(slot));
                 front.hide(slot);
-                list(&mut self.ready, connection, slot);
+                self.ready.list(connection, slot);
                 connection.stream.shutdown_write().is_ok()
             }
-            (Ok(FlushOutcome::Done), phase) => phase != Phase::Closing,
-            (Ok(FlushOutcome::WouldBlock), phase) => {
-                connection.is_blocked = true;
+            (Ok(Sent::All), phase) => phase != Phase::Closing,
+            (Ok(Sent::Part), _) => {
+                self.outputs.enqueue(slot);
+                true
+            }
+            (Ok(Sent::WouldBlock), phase) => {
                 if phase.is_ending() {
                     let limit_ms =
                         u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
@@ -94,19 +175,24 @@ impl Reactor {
             (Err(_), _) => false,
         };
         if !is_alive {
-            self.close(front, slot);
-        } else if was_full || connection.is_readable || front.has_backlog(slot) {
-            list(&mut self.ready, connection, slot);
+            return self.close(front, slot);
+        }
+        if (connection.is_readable || front.has_backlog(slot)) && !self.outputs.is_full(slot) {
+            self.ready.list(connection, slot);
+        }
+        if sent_bytes < pending {
+            self.leave_output(now, front, slot, sent_bytes);
         }
     }
 
     /// Sends nothing on a connection that the member's lease does not cover. It is still read,
     /// which keeps its session alive.
     #[cold]
-    fn hold_output(&mut self, front: &mut Front, slot: u32) {
+    fn hold_output(&mut self, now: Now, front: &mut Front, slot: u32) {
+        self.leave_output(now, front, slot, 0);
         match self.connections[slot as usize].as_deref_mut() {
             Some(connection) if connection.phase.is_ending() => self.close(front, slot),
-            Some(connection) if connection.is_readable => list(&mut self.ready, connection, slot),
+            Some(connection) if connection.is_readable => self.ready.list(connection, slot),
             _ => {}
         }
     }

@@ -2,6 +2,7 @@
 //! on the way of a single write.
 
 use super::Reactor;
+use crate::clients::deadlines::earlier;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::system::locks::unpoisoned;
 use oxkeeper_replica::front::Front;
@@ -32,16 +33,21 @@ impl Reactor {
         self.drain(now, &mut front);
         // The replies go last: the next requests of their clients may wake the thread at once.
         self.record(now, &mut front);
+        self.stopwatch.is_borrowed = true;
         self.send_outputs(now, &mut front);
+        self.stopwatch.is_borrowed = false;
+        self.outputs.balance(&mut front);
         self.may_sleep_on(&front)
     }
 
     /// Returns whether the thread can go on sleeping.
     fn may_sleep_on(&self, front: &Front) -> bool {
-        let has_earlier_deadline = self
-            .deadlines
-            .next_ms()
+        let own_ms = earlier(self.deadlines.next_ms(), self.reviews.next_ms);
+        let has_earlier_deadline = earlier(own_ms, front.next_timer_ms())
             .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));
-        self.ready.is_empty() && front.submissions.is_empty() && !has_earlier_deadline
+        self.ready.is_empty()
+            && self.outputs.queue.is_empty()
+            && front.submissions.is_empty()
+            && !has_earlier_deadline
     }
 }

@@ -1,0 +1,72 @@
+//! The metrics of the budget for unsent bytes and of the rate limits, for `/metrics`.
+
+use oxkeeper_monitor::metrics::prometheus::{Family, Sample};
+use oxkeeper_replica::limits::Limits;
+use oxkeeper_replica::limits::rates::Limit;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Returns the metrics. Those of rules are there only while there are rules.
+pub fn families(limits: &Limits) -> Vec<Family> {
+    let family = |name: &str, kind, help: &str, samples| Family {
+        name: name.to_owned(),
+        kind,
+        help: help.to_owned(),
+        samples,
+    };
+    let plain = |value: f64| vec![Sample { suffix: "", labels: Vec::new(), value }];
+    let rules = limits.rates.rules();
+    let by_rule = |value: fn(&Limit) -> f64| {
+        let sample = |limit: &Limit| {
+            let mode = if limit.rule.only_counts { "count" } else { "delay" };
+            let labels = vec![("rule", limit.rule.subject.to_string()), ("mode", mode.to_owned())];
+            Sample { suffix: "", labels, value: value(limit) }
+        };
+        rules.iter().map(|limit| sample(limit)).collect()
+    };
+    let mut families = vec![
+        family(
+            "oxkeeper_unsent_bytes",
+            "gauge",
+            "Memory of the replies, parked reads and events that wait for clients.",
+            plain(limits.unsent.used_bytes() as f64),
+        ),
+        family(
+            "oxkeeper_unsent_limit_bytes",
+            "gauge",
+            "The budget for oxkeeper_unsent_bytes.",
+            plain(limits.unsent.most_bytes() as f64),
+        ),
+        family(
+            "oxkeeper_unsent_closed_connections_total",
+            "counter",
+            "Connections that were closed because they did not keep up while the budget was exceeded.",
+            plain(limits.unsent.closed.load(Relaxed) as f64),
+        ),
+        family(
+            "oxkeeper_rate_limits_outdated",
+            "gauge",
+            "1 while the file of rate limits is faulty, so that earlier rules are in force.",
+            plain(f64::from(u8::from(limits.rates.is_outdated.load(Relaxed)))),
+        ),
+        family(
+            "oxkeeper_rate_limit_requests_total",
+            "counter",
+            "Requests that a rule has covered.",
+            by_rule(|limit| limit.requests.load(Relaxed) as f64),
+        ),
+        family(
+            "oxkeeper_rate_limit_exceeded_total",
+            "counter",
+            "Requests that have exceeded a rate of a rule.",
+            by_rule(|limit| limit.exceeded.load(Relaxed) as f64),
+        ),
+        family(
+            "oxkeeper_rate_limit_delay_seconds_total",
+            "counter",
+            "Sum of the delays that a rule has imposed.",
+            by_rule(|limit| limit.delayed_ms.load(Relaxed) as f64 / 1e3),
+        ),
+    ];
+    families.retain(|family| !family.samples.is_empty());
+    families
+}

@@ -1,0 +1,95 @@
+//! The thread that follows the file of rate limits, and logs which rules are exceeded.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock;
+use crate::system::failure::Failure;
+use crate::system::thread_group::{Place, ThreadGroup};
+use log::{error, info, warn};
+use oxkeeper_config::rate_limits::{self, RateLimitsError};
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::limits::rates::{Limit, Rates, Rule};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Time between two looks at the file.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Least time between two lines about one rule, milliseconds.
+const REPORT_INTERVAL_MS: u64 = 60_000;
+
+/// The last line about a rule.
+struct Report {
+    limit: Arc<Limit>,
+    exceeded: u64,
+    at_ms: u64,
+}
+
+/// Starts the thread if there is a file.
+///
+/// # Errors
+/// The system has no thread for us.
+pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<(), Failure> {
+    let Some(path) = dispatcher.services.config.clients.rate_limits_file.clone() else {
+        return Ok(());
+    };
+    let dispatcher = dispatcher.clone();
+    threads.spawn(Place::Maintenance, "RateLimits", move || run(&dispatcher, &path)).map(drop)
+}
+
+fn run(dispatcher: &Dispatcher, path: &Path) {
+    let rates = &dispatcher.reactors[0].limits.rates;
+    let mut handled = Ok(dispatcher.services.config.clients.rate_limits.clone());
+    adopt(rates, path, &handled);
+    let (mut last, mut reports) = (handled.clone(), Vec::new());
+    while !dispatcher.services.is_stopping() {
+        std::thread::park_timeout(INTERVAL);
+        let read = rate_limits::read(path);
+        // An editor may be writing the file, so a change counts when it is read twice.
+        if read != handled && read == last {
+            handled = read.clone();
+            adopt(rates, path, &handled);
+            dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+        }
+        last = read;
+        report(rates, &mut reports);
+    }
+}
+
+fn adopt(rates: &Rates, path: &Path, read: &Result<Vec<Rule>, RateLimitsError>) {
+    rates.is_outdated.store(read.is_err(), Relaxed);
+    match read {
+        Ok(rules) => {
+            rates.replace(rules);
+            info!("Rate limits from {}: {} in force", path.display(), rules.len());
+        }
+        Err(error) => error!("{error}. The earlier rate limits stay in force"),
+    }
+}
+
+fn report(rates: &Rates, reports: &mut Vec<Report>) {
+    let (rules, now_ms) = (rates.rules(), clock::now_ms());
+    reports.retain(|report| rules.iter().any(|limit| Arc::ptr_eq(limit, &report.limit)));
+    for limit in rules.iter() {
+        let exceeded = limit.exceeded.load(Relaxed);
+        let at = reports.iter().position(|report| Arc::ptr_eq(limit, &report.limit));
+        let (before, due_ms) =
+            at.map_or((0, 0), |at| (reports[at].exceeded, reports[at].at_ms + REPORT_INTERVAL_MS));
+        if exceeded == before || now_ms < due_ms {
+            continue;
+        }
+        let (consequence, remedy) = match limit.rule.only_counts {
+            true => ("were only counted", "Remove mode=count to delay such requests"),
+            false => ("were delayed", "Raise the rate if the load is wanted"),
+        };
+        warn!(
+            "The rate limit for {} is exceeded: {} requests {consequence}, the last one of session \
+             {}. {remedy}",
+            limit.rule.subject,
+            exceeded - before,
+            SessionId(limit.last_session.load(Relaxed))
+        );
+        at.map(|at| reports.swap_remove(at));
+        reports.push(Report { limit: limit.clone(), exceeded, at_ms: now_ms });
+    }
+}

@@ -1,0 +1,63 @@
+//! The connections that a reactor has to read, and since when their requests wait.
+
+use crate::clients::connection::Connection;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::io::{self, Read};
+
+/// Two queues, so that a client with a few cheap requests does not wait behind all that keep the
+/// reactor busy. Each turn serves both.
+#[derive(Default)]
+pub struct Ready {
+    /// By [`Connection::is_heavy`].
+    pub queues: [VecDeque<u32>; 2],
+    /// By slot.
+    pub arrivals: Vec<Arrival>,
+}
+
+impl Ready {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.queues[0].is_empty() && self.queues[1].is_empty()
+    }
+
+    /// Adds a connection to those that are read in the next turn.
+    #[inline]
+    pub fn list(&mut self, connection: &mut Connection, slot: u32) {
+        if !std::mem::replace(&mut connection.is_listed, true) {
+            self.queues[usize::from(connection.is_heavy)].push_back(slot);
+        }
+    }
+}
+
+/// When the unanswered bytes of a connection arrived, as far as the reactor can know it.
+/// Milliseconds of the monotonic clock.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    /// Of those that were read last. Some of them may be kept for a later slice.
+    pub read_ms: u64,
+    /// The first event since then; `u64::MAX` without one.
+    pub event_ms: u64,
+}
+
+impl Default for Arrival {
+    fn default() -> Self {
+        Self { read_ms: 0, event_ms: u64::MAX }
+    }
+}
+
+/// A stream that updates an [`Arrival`] when it is read.
+pub struct Stamping<'a, S> {
+    pub stream: &'a mut S,
+    pub arrival: &'a Cell<Arrival>,
+    pub now_ms: u64,
+}
+
+impl<S: Read> Read for Stamping<'_, S> {
+    #[inline]
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read_ms = self.arrival.get().event_ms.min(self.now_ms);
+        self.arrival.set(Arrival { read_ms, ..Arrival::default() });
+        self.stream.read(into)
+    }
+}

@@ -1,0 +1,60 @@
+//! Measures the processor time that a reactor spends for each connection.
+//!
+//! The thread's own clock takes a system call, so short times are measured by the monotonic clock.
+//! A long one may include a wait for a lock or for a processor, which is no client's fault. The
+//! thread's clock then says how much of it was work.
+
+use crate::system::clock;
+use rustix::time::{ClockId, clock_gettime};
+
+/// A longer lap is checked against the thread's clock, microseconds.
+const TRUSTED_US: u64 = 300;
+/// The thread's clock is read at a start if the last reading is older than this, microseconds.
+const MARK_INTERVAL_US: u64 = 2000;
+
+#[derive(Default)]
+pub struct Stopwatch {
+    /// The last reading of the monotonic clock.
+    pub now_us: u64,
+    /// Whether another thread stands in for the reactor. Its clock says nothing about ours.
+    pub is_borrowed: bool,
+    /// When the thread's clock was read last.
+    marked_us: u64,
+    /// That reading, plus the laps since then.
+    accounted_us: u64,
+}
+
+impl Stopwatch {
+    /// Begins a lap.
+    #[inline]
+    pub fn start(&mut self) {
+        self.now_us = clock::now_us();
+        if self.now_us - self.marked_us > MARK_INTERVAL_US && !self.is_borrowed {
+            self.mark();
+        }
+    }
+
+    /// Returns the processor time of a lap in microseconds, and begins the next one.
+    #[inline]
+    pub fn lap(&mut self) -> u64 {
+        let begun_us = std::mem::replace(&mut self.now_us, clock::now_us());
+        let lap_us = self.now_us - begun_us;
+        if self.is_borrowed {
+            lap_us.min(TRUSTED_US)
+        } else if lap_us > TRUSTED_US {
+            lap_us.min(self.mark())
+        } else {
+            self.accounted_us += lap_us;
+            lap_us
+        }
+    }
+
+    /// Reads the thread's clock, and returns the time that no lap has counted.
+    #[inline(never)]
+    fn mark(&mut self) -> u64 {
+        let time = clock_gettime(ClockId::ThreadCPUTime);
+        let used_us = time.tv_sec.cast_unsigned() * 1_000_000 + time.tv_nsec.cast_unsigned() / 1000;
+        self.marked_us = self.now_us;
+        used_us.saturating_sub(std::mem::replace(&mut self.accounted_us, used_us))
+    }
+}
