@@ -609,6 +609,8 @@ fn a_path_loses_its_comment_only_if_the_shorter_one_exists() {
 /// A value that the row allows.
 fn example(row: &OptionRow) -> &'static str {
     match row.kind {
+        _ if row.name == "oxkeeper.maxUnsentBytes" => "8000000",
+        _ if row.name == "oxkeeper.rateLimitsFile" => "/dev/null",
         Kind::Int { .. } | Kind::JavaInt { .. } if row.kind.parse("64").is_some() => "64",
         Kind::Int { .. } | Kind::JavaInt { .. } => "3",
         Kind::ZeroOrInt { .. } => "0",
