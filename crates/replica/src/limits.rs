@@ -1,6 +1,6 @@
 //! Limits that protect the server's memory from many clients: a throttle for connect requests, and
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
-//! its connections. [`unsent`] has the budget for replies, and [`rates`] the operator's rate limits.
+//! its connections. [`unsent`] has the budget for replies, and [`rates`] the rate limits.
 
 pub mod rates;
 pub mod unsent;

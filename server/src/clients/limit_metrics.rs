@@ -39,7 +39,7 @@ pub fn families(limits: &Limits) -> Vec<Family> {
         family(
             "oxkeeper_unsent_closed_connections_total",
             "counter",
-            "Connections that were closed because they did not keep up while the budget was exceeded.",
+            "Connections that were closed for not keeping up while the budget was exceeded.",
             plain(limits.unsent.closed.load(Relaxed) as f64),
         ),
         family(

@@ -82,7 +82,8 @@ impl Reactor {
         };
         let path = if path.is_empty() { path } else { format!(", path {path}") };
         warn!(
-            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, client {}{path}{more}",
+            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, \
+             client {}{path}{more}",
             op.short_name(),
             JavaAddress(peer)
         );

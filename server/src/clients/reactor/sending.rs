@@ -1,5 +1,5 @@
 //! How a reactor sends the output of its connections. Short output goes first. Long output waits in
-//! a queue, of which each turn sends a part: the kernel needs seconds to copy the replies of a herd.
+//! a queue, of which each turn sends a part: the kernel needs seconds to copy a herd's replies.
 
 use super::reviewing::Stall;
 use super::*;
