@@ -19,10 +19,10 @@ use crate::peers::links::Links;
 use crate::system::clock;
 use crate::system::locks::{TreeGuard, assert_without_tree, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
-use log::{error, warn};
+use log::error;
 use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
 use oxkeeper_net::Queue;
-use oxkeeper_proto::{OpCode, Zxid, path};
+use oxkeeper_proto::{Zxid, path};
 use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, Input};
 use oxkeeper_replica::effects::Effects as _;
@@ -452,22 +452,6 @@ impl Dispatcher {
                 recorder.observe_for(SummarySet::WritePerNamespace, name, bytes as i64)
             });
         }
-    }
-
-    /// Logs a slow request with what is known of the cause.
-    pub fn log_slow_request(&self, op: OpCode, latency_ms: u64) {
-        let cause = match self.services.slow_sync.delayed(clock::now_ms(), latency_ms) {
-            Some(sync_ms) => {
-                let waited =
-                    if op.is_read() { ", and it waited behind a write of its session" } else { "" };
-                format!("a sync of the log took {sync_ms} ms{waited}")
-            }
-            None => format!(
-                "no sync of the log took long; {} requests are in work",
-                self.core().in_flight()
-            ),
-        };
-        warn!("Slow request: {} took {latency_ms} ms: {cause}", op.short_name());
     }
 
     /// Describes the state for a thread dump, without waiting for a lock.

@@ -26,6 +26,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("TlsHandshake", "makes TLS handshakes of clients"),
     ("SaslLogin", "lets clients log in with Kerberos"),
     ("CertReload", "reads changed certificates"),
+    ("RateLimits", "reads changed rate limits"),
     ("SyncThread:0", "writes and syncs the transaction log, applies what is committed"),
     ("Snapshot Thread", "writes snapshots"),
     ("snapshot-read", "reads a snapshot back"),

@@ -130,6 +130,7 @@ pub fn start_reactors(
     threads.spawn(Place::Maintenance, "SessionTracker", move || maintenance.run())?;
     let services = dispatcher.services.clone();
     threads.spawn(Place::Maintenance, "Resources", move || limits::watch_resources(&services))?;
+    crate::clients::rate_limits::start(threads, dispatcher)?;
     let handshakes = client_tls
         .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
         .transpose()?;

@@ -155,6 +155,7 @@ impl Views {
         let mut families =
             services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
         families.extend(prometheus::health(&health::check(dispatcher), &self.version));
+        families.extend(crate::clients::limit_metrics::families(&dispatcher.reactors[0].limits));
         if dispatcher.links.is_some() {
             families.extend(prometheus::elections(&dispatcher.core().counts()));
         }
