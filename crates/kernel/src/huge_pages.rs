@@ -17,6 +17,9 @@ const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 /// Smaller processes keep their small pages.
 const FROM_BYTES: usize = 128 << 20;
+/// Threads wait for the copy of a huge page. Where small pages have 16 or 64 KiB, huge ones have 32
+/// or 512 MiB, and that pause would be too long.
+const LARGEST_BLOCK_BYTES: usize = 4 << 20;
 const INTERVAL: Duration = Duration::from_secs(2);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
@@ -66,13 +69,14 @@ fn pause(end: &Receiver<()>, time: Duration) -> bool {
     end.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
 }
 
-/// Returns the size of a huge page, if the system allows them.
+/// Returns the size of a huge page, if the system allows them and they are not too large.
 fn block_bytes() -> Option<usize> {
     if fs::read_to_string(SETTING).ok()?.contains("[never]") {
         return None;
     }
     let bytes: usize = fs::read_to_string(SIZE).ok()?.trim().parse().ok()?;
-    (bytes.is_power_of_two() && bytes > page_size()).then_some(bytes)
+    (bytes.is_power_of_two() && bytes > page_size() && bytes <= LARGEST_BLOCK_BYTES)
+        .then_some(bytes)
 }
 
 fn resident_bytes() -> io::Result<usize> {

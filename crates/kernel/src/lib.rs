@@ -11,6 +11,8 @@ use std::os::fd::AsRawFd;
 
 /// Since Linux 6.1. `libc` defines it for glibc only.
 const MADV_COLLAPSE: libc::c_int = 25;
+/// `libc` does not define it for all targets.
+const F_SETSIG: libc::c_int = 10;
 
 /// Moves a range of this process's memory into huge pages. Its content does not change. Threads
 /// that use the memory meanwhile wait for the copy of one huge page at most. The range should begin
@@ -45,8 +47,13 @@ pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
 /// Whether this is the only open handle of a file in the whole system. Also `false` if that is
 /// unknown: the file belongs to another user, or its file system has no leases.
 pub fn is_open_here_only(file: &File) -> bool {
-    // SAFETY: the calls take a descriptor, which `file` keeps open, and a number.
+    // SAFETY: the calls take a descriptor, which `file` keeps open, and numbers.
     unsafe {
+        // If somebody opens the file while the lease is held, the system sends a signal. By
+        // default that is SIGIO, which ends the process. SIGURG is ignored.
+        if libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG) != 0 {
+            return false;
+        }
         // The system grants a write lease only to the single opener of a file.
         let is_granted = libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK) == 0;
         if is_granted {
@@ -137,6 +144,19 @@ mod tests {
     #[test]
     fn no_memory_is_an_error() {
         assert!(collapse(HUGE, HUGE).is_err());
+    }
+
+    #[test]
+    fn a_broken_lease_does_not_end_the_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let file = File::create(&path).unwrap();
+        std::thread::scope(|scope| {
+            let opener = scope.spawn(|| (0..20_000).for_each(|_| drop(File::open(&path).unwrap())));
+            while !opener.is_finished() {
+                is_open_here_only(&file);
+            }
+        });
     }
 
     #[test]
