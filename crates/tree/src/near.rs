@@ -1,9 +1,10 @@
 //! Remembers the parent of the node that was found last. Most requests of a client concern children
-//! of one node, and a search that begins there skips the path's other names.
+//! of one node, and a search that begins there skips the path's other names. Other searches begin at
+//! the last ancestor that they share with it.
 
 use crate::plan::NodeId;
 use crate::slots::NONE;
-use crate::tree::{Node, Tree};
+use crate::tree::{Node, ROOT, Tree};
 use oxkeeper_proto::path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +14,9 @@ pub struct Near {
     /// The parent's path, without a slash behind it.
     path: String,
     slot: u32,
-    /// The parent is in its slot while the tree has this number.
+    /// The nodes from below the root to the parent: where each one's path ends, and its slot.
+    way: Vec<(u32, u32)>,
+    /// They are in their slots while the tree has this number.
     era: u64,
 }
 
@@ -29,6 +32,13 @@ pub(crate) fn next_era() -> u64 {
 pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     let at = path::last_slash(path.as_bytes())?;
     Some((&path[..at], &path[at + 1..]))
+}
+
+/// Returns the length of the common beginning.
+fn shared_length(a: &[u8], b: &[u8]) -> usize {
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let at = 8 * words.take_while(|(a, b)| a == b).count();
+    at + a[at..].iter().zip(&b[at..]).take_while(|(a, b)| a == b).count()
 }
 
 impl Tree {
@@ -74,8 +84,7 @@ impl Tree {
     fn find_far(&self, path: &str, near: &mut Near) -> Option<u32> {
         let (above, name) = split(path)?;
         // "/" names the root, but no path begins with it and another slash.
-        let parent = if above == "/" { None } else { self.find(above) }?;
-        self.remember(above, parent, near);
+        let parent = if above == "/" { None } else { self.descend(above, near) }?;
         self.find_child(parent, name.as_bytes())
     }
 
@@ -87,18 +96,36 @@ impl Tree {
         if near.era == self.era && near.path == path {
             return Some(near.slot);
         }
-        let slot = self.find(path)?;
-        self.remember(path, slot, near);
-        Some(slot)
+        self.descend(path, near)
     }
 
-    fn remember(&self, path: &str, slot: u32, near: &mut Near) {
-        // Without an extra, the node could go and the era stay.
-        if self.slots.get(slot).extra != NONE {
-            (near.slot, near.era) = (slot, self.era);
-            near.path.clear();
-            near.path.push_str(path);
-        }
+    /// Finds a node from the nearest remembered ancestor on, and remembers the nodes on the way.
+    fn descend(&self, path: &str, near: &mut Near) -> Option<u32> {
+        let bytes = path.as_bytes();
+        let shared =
+            if near.era == self.era { shared_length(bytes, near.path.as_bytes()) } else { 0 };
+        let is_on_the_way = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
+        while near.way.pop_if(|(end, _)| !is_on_the_way(*end as usize)).is_some() {}
+        let last =
+            |near: &Near| near.way.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at));
+        let (start, mut slot) = last(near);
+        let mut names = bytes[start..].split(|byte| *byte == b'/');
+        let mut end = start;
+        let is_found = names.next() == Some(&[])
+            && names.all(|name| {
+                let Some(child) = self.find_child(slot, name) else { return false };
+                (slot, end) = (child, end + 1 + name.len());
+                // Without an extra, the node could go and the era stay.
+                if self.slots.get(child).extra != NONE {
+                    near.way.push((end as u32, child));
+                }
+                true
+            });
+        let (end, parent) = last(near);
+        (near.slot, near.era) = (parent, self.era);
+        near.path.truncate(start);
+        near.path.push_str(&path[start..end]);
+        is_found.then_some(slot)
     }
 
     /// Works like [`Tree::find_near`], for a change.
@@ -171,8 +198,16 @@ mod tests {
     fn the_same_paths_name_a_node_as_without_a_remembered_parent() {
         let mut tree = Tree::new(TreeOptions::default());
         create(&mut tree, "/a");
-        create(&mut tree, "/a/b");
+        let deep =
+            ["/a/b", "/a/bb", "/a/b/çççç", "/a/b/çççç/d", "/a/bb/d", "/a/b/çççé", "/a/b/çççé/e"];
+        deep.iter().for_each(|path| create(&mut tree, path));
         let paths = [
+            "/a/b/çççç/d",
+            "/a/b/çççç/d/e",
+            "/a/b/çççé/d",
+            "/a/b/çççé/e",
+            "/a/bb/d",
+            "/a/bbb/d",
             "",
             "/",
             "//",
@@ -199,6 +234,8 @@ mod tests {
                     tree.find(path),
                     "{path:?} after {before:?}"
                 );
+                assert_eq!(tree.find_parent(before, &mut near), tree.find(before), "{path:?}");
+                assert_eq!(tree.find_near(path, &mut near), tree.find(path), "{before:?}");
             }
         }
     }
