@@ -2,13 +2,17 @@
 //!
 //! Nodes refer to an ACL by its place in the table.
 
-use oxkeeper_proto::collections::HashMap;
+use crate::id_table::IdTable;
+use oxkeeper_proto::collections::Seeded;
 use oxkeeper_proto::{AclEntry, AclList, acl};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 /// Place and id of the ACL that allows everything to everybody.
 pub(crate) const OPEN: u32 = 0;
 const OPEN_ID: i64 = -1;
+/// The most ACLs that the end of a view frees. Each later release frees one more.
+const FREED_AT_THAW: usize = 4096;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
@@ -26,20 +30,17 @@ pub(crate) struct Acls {
     /// `None` marks a free place.
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
-    by_list: HashMap<AclList, u32>,
+    /// Places by the hash of their lists. Each node may have an ACL of its own, so the table must
+    /// grow in parts.
+    by_list: IdTable,
+    hasher: Seeded,
     /// Place of the last acquired ACL. Most nodes have the same one as the node before.
     recent: u32,
     last_id: i64,
     known: u32,
-    frozen: Option<Frozen>,
-}
-
-/// Protects the table while a view reads it.
-#[derive(Clone, Debug)]
-struct Frozen {
-    /// Places below this one do not change.
-    below: u32,
-    /// Places among them that are no longer used, and are freed at the end of the view.
+    /// While a view reads the table, places below this one do not change.
+    frozen: Option<u32>,
+    /// Places that have lost their last use during a view, and are not freed yet.
     unused: Vec<u32>,
 }
 
@@ -49,11 +50,13 @@ impl Default for Acls {
         Self {
             entries: vec![Some(open)],
             free: Vec::new(),
-            by_list: HashMap::default(),
+            by_list: IdTable::default(),
+            hasher: Seeded::default(),
             recent: OPEN,
             last_id: 0,
             known: 0,
             frozen: None,
+            unused: Vec::new(),
         }
     }
 }
@@ -85,15 +88,29 @@ impl Acls {
 
     /// Works like [`Acls::acquire`], for a shared list.
     pub fn acquire_list(&mut self, list: AclList) -> u32 {
-        if let Some(place) = self.by_list.get(&list).copied() {
+        let hash = self.hasher.hash_one(&list);
+        if let Some(place) = self.find(hash, &list) {
             self.add_use(place);
             return place;
         }
         self.last_id = self.last_id.wrapping_add(1);
-        let place =
-            self.put(Entry { id: self.last_id, list: list.clone(), is_known: true, uses: 1 });
-        self.by_list.insert(list, place);
+        let place = self.put(Entry { id: self.last_id, list, is_known: true, uses: 1 });
+        self.index(hash, place);
         place
+    }
+
+    fn find(&self, hash: u64, list: &AclList) -> Option<u32> {
+        self.by_list.find(hash, |place| self.list(place) == list)
+    }
+
+    /// Enters a place whose list has none yet.
+    fn index(&mut self, hash: u64, place: u32) {
+        let Self { by_list, entries, hasher, .. } = self;
+        let hash_of = |place: u32| {
+            hasher.hash_one(&entries[place as usize].as_ref().expect("it is in the table").list)
+        };
+        let vacancy = by_list.vacancy_for_new(hash, hash_of);
+        by_list.fill(vacancy, place);
     }
 
     pub fn add_use(&mut self, place: u32) {
@@ -110,9 +127,13 @@ impl Acls {
         let entry = self.entries[place as usize].as_mut().expect("a used ACL is in the table");
         entry.uses -= 1;
         if entry.uses == 0 {
-            match &mut self.frozen {
-                Some(frozen) if place < frozen.below => frozen.unused.push(place),
-                _ => self.drop_unused(place),
+            match self.frozen {
+                Some(below) if place < below => self.unused.push(place),
+                Some(_) => self.drop_unused(place),
+                None => {
+                    self.drop_unused(place);
+                    self.drop_some_unused(1);
+                }
             }
         }
     }
@@ -139,8 +160,9 @@ impl Acls {
                 self.recent = OPEN;
             }
             self.known -= u32::from(entry.is_known);
-            if self.by_list.get(&entry.list) == Some(&place) {
-                self.by_list.remove(&entry.list);
+            let hash = self.hasher.hash_one(&entry.list);
+            if self.by_list.find(hash, |other| other == place).is_some() {
+                self.by_list.remove(hash, place);
             }
             self.free.push(place);
         }
@@ -155,12 +177,18 @@ impl Acls {
     /// places.
     pub fn freeze(&mut self) -> u32 {
         let below = self.entries.len() as u32;
-        self.frozen = Some(Frozen { below, unused: Vec::new() });
+        self.frozen = Some(below);
         below
     }
 
     pub fn thaw(&mut self) {
-        for place in self.frozen.take().map(|f| f.unused).unwrap_or_default() {
+        self.frozen = None;
+        self.drop_some_unused(FREED_AT_THAW);
+    }
+
+    fn drop_some_unused(&mut self, most: usize) {
+        for _ in 0..most {
+            let Some(place) = self.unused.pop() else { return };
             self.drop_unused(place);
         }
     }
@@ -173,8 +201,12 @@ impl Acls {
     /// Adds an entry from the table of a snapshot, without a use. Two ids may have the same list.
     pub fn load(&mut self, id: i64, list: AclList) -> u32 {
         self.last_id = self.last_id.max(id);
-        let place = self.put(Entry { id, list: list.clone(), is_known: true, uses: 0 });
-        self.by_list.insert(list, place);
+        let hash = self.hasher.hash_one(&list);
+        if let Some(earlier) = self.find(hash, &list) {
+            self.by_list.remove(hash, earlier);
+        }
+        let place = self.put(Entry { id, list, is_known: true, uses: 0 });
+        self.index(hash, place);
         self.recent = OPEN;
         place
     }

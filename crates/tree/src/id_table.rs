@@ -63,11 +63,13 @@ struct Segment {
     /// Position of the tag's 16 bits in the hash.
     tags_from: u8,
     live: u16,
+    /// Those leading bits.
+    prefix: u32,
 }
 
 impl Segment {
     fn new(depth: u8, tags_from: u8) -> Self {
-        Self { buckets: Box::new([EMPTY_BUCKET; BUCKETS]), depth, tags_from, live: 0 }
+        Self { buckets: Box::new([EMPTY_BUCKET; BUCKETS]), depth, tags_from, live: 0, prefix: 0 }
     }
 
     /// Returns the tag of a hash. Its last bit is always set, so that it is not [`EMPTY`].
@@ -290,12 +292,57 @@ impl IdTable {
                 halves[half_of(tag)].place(home(hash), home(hash), tag, bucket.ids[place]);
             }
         }
-        let [lower, upper] = halves;
+        let [mut lower, mut upper] = halves;
+        (lower.prefix, upper.prefix) = (old.prefix << 1, old.prefix << 1 | 1);
         self.segments[number] = lower;
         let span = 1usize << (self.depth - depth);
         let first = ((hash >> 1) >> (63 - self.depth)) as usize / span * span;
         self.directory[first + span / 2..first + span].fill(self.segments.len() as u32);
         self.segments.push(upper);
+    }
+}
+
+/// Shrinking.
+impl IdTable {
+    pub fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
+    /// Undoes the splits of a segment as long as both halves together are less than half full. To
+    /// shrink the whole table, call this for each number from the last one down: only segments with
+    /// higher numbers than this one get a new number.
+    pub fn merge(&mut self, mut number: usize, hash_of: impl Fn(u32) -> u64) {
+        while let Some(&Segment { depth, prefix, live, .. }) =
+            self.segments.get(number).filter(|segment| segment.depth > 0)
+        {
+            let other = self.directory[((prefix ^ 1) as usize) << (self.depth - depth)] as usize;
+            if self.segments[other].depth != depth
+                || live + self.segments[other].live > MOST_LIVE / 2
+            {
+                return;
+            }
+            let mut merged = Segment { prefix: prefix >> 1, ..Segment::new(depth - 1, depth - 1) };
+            for bucket in [number, other].iter().flat_map(|half| &*self.segments[*half].buckets) {
+                for (_, id) in bucket.tags.iter().zip(bucket.ids).filter(|(tag, _)| **tag != EMPTY)
+                {
+                    let hash = hash_of(id);
+                    merged.place(home(hash), home(hash), merged.tag(hash), id);
+                }
+            }
+            let gone = number.max(other);
+            number = number.min(other);
+            self.segments[number] = merged;
+            self.segments.swap_remove(gone);
+            self.enter(number);
+            self.enter(gone);
+        }
+    }
+
+    /// Points the directory at the segment with this number, if there is one.
+    fn enter(&mut self, number: usize) {
+        let Some(segment) = self.segments.get(number) else { return };
+        let shift = self.depth - segment.depth;
+        self.directory[(segment.prefix as usize) << shift..][..1 << shift].fill(number as u32);
     }
 }
 
@@ -377,6 +424,7 @@ impl TableBuilder {
             table.segments.extend(part.segments);
             late.extend(part.late);
         }
+        table.segments.iter_mut().zip(0..).for_each(|(segment, prefix)| segment.prefix = prefix);
         for entry in late {
             let vacancy = table
                 .vacancy(entry.hash(), |other| is_same(other, entry.id), &hash_of)
@@ -454,6 +502,29 @@ mod tests {
                     table.find(hash_of(id), |found| found == id),
                     (id >= count).then_some(id)
                 );
+            }
+        }
+    }
+
+    #[test]
+    fn a_table_shrinks_with_its_ids_and_grows_again() {
+        let mut builder = TableBuilder::default();
+        (0..20_000).for_each(|id| builder.push(hash_of(id), id));
+        let mut table = builder.build(|a, b| a == b, hash_of, |work| work()).expect("all differ");
+        for (first, end) in [(20_000, 60_000), (60_000, 90_000)] {
+            for id in first..end {
+                let vacancy = table.vacancy_for_new(hash_of(id), hash_of);
+                table.fill(vacancy, id);
+            }
+            for id in (0..end).filter(|id| id % 100 != 0 && (*id >= first || first == 20_000)) {
+                table.remove(hash_of(id), id);
+            }
+            assert!(table.segment_count() > 50);
+            (0..table.segment_count()).rev().for_each(|number| table.merge(number, hash_of));
+            assert!(table.segment_count() <= 8, "{}", table.segment_count());
+            for id in 0..end {
+                let expected = (id % 100 == 0).then_some(id);
+                assert_eq!(table.find(hash_of(id), |found| found == id), expected);
             }
         }
     }

@@ -24,6 +24,7 @@ mod owners;
 mod plan;
 pub mod quota;
 mod reports;
+mod shrinking;
 mod slab;
 mod slots;
 pub mod snapshot;
@@ -41,5 +42,6 @@ pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner}
 pub use plan::{ChildKey, Known, NodeId, Plan, compare_plans};
 pub use quota::{QuotaStatus, StatsTrack};
 pub use reports::EphemeralCursor;
+pub use shrinking::Shrinking;
 pub use tree::{Node, Tree, TreeOptions};
 pub use view::{KeptAside, View, ViewInUse};

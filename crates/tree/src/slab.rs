@@ -1,7 +1,7 @@
 //! Storage that grows by segments, so that an insert does not copy existing items.
 
 const SHIFT: u32 = 12;
-const SEGMENT: usize = 1 << SHIFT;
+pub(crate) const SEGMENT: usize = 1 << SHIFT;
 
 /// Items by number. Only the first segment grows by doubling, so that a small slab stays small.
 #[derive(Clone, Debug)]
@@ -35,6 +35,31 @@ impl<T> Slab<T> {
         assert!(number < u32::MAX - 1, "the slab is full");
         self.length = number + 1;
         number
+    }
+
+    /// Frees the memory of a full segment if none of its items is in use. They can then be read
+    /// only by [`Slab::try_get`], until [`Slab::put`] has brought the segment back.
+    pub fn release(&mut self, segment: usize, is_unused: impl Fn(&T) -> bool) {
+        let items = &mut self.segments[segment];
+        if items.len() == SEGMENT && items.iter().all(is_unused) {
+            *items = Vec::new();
+        }
+    }
+
+    /// Replaces an item. If its segment was released, the others become copies of `unused`.
+    #[inline]
+    pub fn put(&mut self, number: u32, item: T, unused: impl FnMut() -> T) {
+        let items = &mut self.segments[(number >> SHIFT) as usize];
+        if items.is_empty() {
+            items.resize_with(SEGMENT, unused);
+        }
+        items[number as usize & (SEGMENT - 1)] = item;
+    }
+
+    /// Returns an item unless its segment was released.
+    #[inline]
+    pub fn try_get(&self, number: u32) -> Option<&T> {
+        self.segments[(number >> SHIFT) as usize].get(number as usize & (SEGMENT - 1))
     }
 
     #[inline]

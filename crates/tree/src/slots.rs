@@ -8,7 +8,7 @@ use crate::children::ChildNames;
 use crate::contents::{Changed, Content, Contents, NOWHERE, NewContent};
 use crate::digest::NodeDigest;
 use crate::free_slots::FreeSlots;
-use crate::slab::Slab;
+use crate::slab::{SEGMENT, Slab};
 
 /// Stands for "no slot", as the parent of the root.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -30,6 +30,18 @@ pub(crate) struct Record {
     /// Number of the [`Extra`], or `NONE`.
     pub extra: u32,
 }
+
+/// An empty slot.
+const VACANT: Record = Record {
+    czxid: 0,
+    ctime: 0,
+    content: NOWHERE,
+    parent: NONE,
+    name: 0,
+    digest: NodeDigest(0),
+    acl: 0,
+    extra: NONE,
+};
 
 impl Record {
     #[inline]
@@ -59,6 +71,24 @@ pub(crate) struct Extra {
     pub bytes_below: u64,
 }
 
+/// Marks a free [`Extra`] in the place of its parent's number.
+const FREE: u32 = NONE - 1;
+
+impl Extra {
+    fn free() -> Self {
+        let children = ChildNames::default();
+        Self {
+            pzxid: 0,
+            cversion: 0,
+            aversion: 0,
+            children,
+            above: FREE,
+            descendants: 0,
+            bytes_below: 0,
+        }
+    }
+}
+
 /// All nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
@@ -77,7 +107,7 @@ impl Slots {
 
     #[inline]
     pub fn get(&self, slot: u32) -> &Record {
-        self.records.get(slot)
+        self.records.try_get(slot).unwrap_or(&VACANT)
     }
 
     #[inline]
@@ -114,18 +144,10 @@ impl Slots {
         let parent = self.get(slot).parent;
         let above = if parent == NONE { NONE } else { self.get(parent).extra };
         let record = self.records.get_mut(slot);
-        let new = Extra {
-            pzxid: record.czxid,
-            cversion: 0,
-            aversion: 0,
-            children: ChildNames::default(),
-            above,
-            descendants: 0,
-            bytes_below: 0,
-        };
+        let new = Extra { pzxid: record.czxid, above, ..Extra::free() };
         record.extra = match self.free_extras.pop() {
             Some(number) => {
-                *self.extras.get_mut(number) = new;
+                self.extras.put(number, new, Extra::free);
                 number
             }
             None => self.extras.push(new),
@@ -205,7 +227,7 @@ impl Slots {
         if slot == self.records.len() {
             self.records.push(record);
         } else {
-            *self.records.get_mut(slot) = record;
+            self.records.put(slot, record, || VACANT);
         }
     }
 
@@ -228,9 +250,43 @@ impl Slots {
         self.contents.free(std::mem::replace(&mut record.content, NOWHERE));
         let extra = std::mem::replace(&mut record.extra, NONE);
         if extra != NONE {
-            self.extras.get_mut(extra).children = ChildNames::default();
+            *self.extras.get_mut(extra) = Extra::free();
             self.free_extras.push(extra);
         }
         self.free.insert(slot);
+    }
+}
+
+/// Steps that give memory back ([`crate::Shrinking`]). Each returns false behind its last part.
+impl Slots {
+    /// Moves the contents of a segment's nodes out of sparse pages, and frees the segment if it has
+    /// no node.
+    pub fn shrink_records(&mut self, segment: usize) -> bool {
+        let (first, length) = (segment * SEGMENT, self.len() as usize);
+        if first >= length {
+            return false;
+        }
+        for slot in first as u32..length.min(first + SEGMENT) as u32 {
+            if !self.get(slot).is_vacant() {
+                let record = self.records.get_mut(slot);
+                record.content = self.contents.leave_sparse_page(record.content);
+            }
+        }
+        self.records.release(segment, Record::is_vacant);
+        true
+    }
+
+    /// Frees a segment of extras if none is in use.
+    pub fn shrink_extras(&mut self, segment: usize) -> bool {
+        let exists = segment * SEGMENT < self.extras.len() as usize;
+        if exists {
+            self.extras.release(segment, |extra| extra.above == FREE);
+        }
+        exists
+    }
+
+    /// See [`Contents::leave_sparse_block`].
+    pub fn shrink_block(&mut self, block: usize) -> bool {
+        self.contents.leave_sparse_block(block)
     }
 }

@@ -249,6 +249,11 @@ impl Tree {
         self.fuzzy_until = (zxid > self.last_zxid).then_some((zxid, digest));
     }
 
+    /// Returns whether a view is being read, for which the tree saves what changes.
+    pub fn has_view(&self) -> bool {
+        self.view.is_some()
+    }
+
     /// Returns the number of nodes. As in Java, the root counts twice.
     pub fn node_count(&self) -> usize {
         self.nodes + 1
@@ -364,8 +369,8 @@ impl Tree {
             return (path.is_empty() || path == "/").then_some(ROOT);
         }
         let mut slot = ROOT;
-        for name in path.strip_prefix('/')?.split('/') {
-            slot = self.find_child(slot, name.as_bytes())?;
+        for name in path.as_bytes().strip_prefix(b"/")?.split(|byte| *byte == b'/') {
+            slot = self.find_child(slot, name)?;
         }
         Some(slot)
     }
@@ -510,6 +515,11 @@ impl Tree {
         }
         self.slots.free(slot);
         self.nodes -= 1;
+    }
+
+    /// See [`IdTable::merge`].
+    pub(crate) fn merge_segment(&mut self, number: usize) {
+        self.table.merge(number, hash_of_slot(&self.slots, &self.hasher));
     }
 
     /// Drops the removed names of a chunk, and gives the other children their new positions.

@@ -11,7 +11,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::{
-    Change, ChangeSink, Near, NoopSink, Tree, TreeOptions, View, digest, snapshot,
+    Change, ChangeSink, Near, NoopSink, Shrinking, Tree, TreeOptions, View, digest, snapshot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -472,7 +472,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
     let mut model = Model::new();
     let mut tree = Tree::new(OPTIONS);
     let mut view: Option<(View, Vec<u8>, (Model, i64))> = None;
-    let mut views = 0;
+    let (mut views, mut shrinking) = (0, Shrinking::FIRST);
     for step in 1..=steps {
         let header = TxnHeader {
             client_id: 1 + r.u64(..5) as i64,
@@ -506,6 +506,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
         let root_data = |m: &Model| m.nodes[""].data.as_ref().map_or(0, Vec::len) as i64;
         // Java counts the data of the root only once in a running server.
         assert_eq!(tree.approximate_data_size(), model.size(), "root {}", root_data(&model));
+        shrinking = tree.shrink(shrinking).unwrap_or(Shrinking::FIRST);
         if step % 97 == 0 {
             model.compare(&tree);
         }

@@ -1,0 +1,52 @@
+//! Moves contents together after mass deletions. A single cell keeps its page in memory, and a
+//! single page its block, so deleting most of the nodes may free nothing by itself.
+
+use super::{ALLOCATED, ALONE, Contents, NULL, PAGE_BYTES, place, size_bytes};
+use bytes::BytesMut;
+
+/// A block with fewer pages in use is given up. It has room for twice as many.
+const LEAST_PAGES_IN_BLOCK: usize = 256;
+
+impl Contents {
+    /// Moves a content to the page that is being filled, if its own is less than half full. Returns
+    /// its address afterwards.
+    pub fn leave_sparse_page(&mut self, at: u32) -> u32 {
+        if at <= NULL || at >= ALLOCATED {
+            return at;
+        }
+        let (number, start) = place(at);
+        let (size, used) = (usize::from(self.pages[number].size), self.pages[number].used);
+        let length = size_bytes(size);
+        let is_being_filled = self.sizes[size].open.last() == Some(&(number as u32));
+        if is_being_filled || usize::from(used) * length >= PAGE_BYTES / 2 {
+            return at;
+        }
+        let Some(new) = self.allocate_cell(size) else { return at };
+        let (cell, (to, to_start)) =
+            (self.bytes[number][start..start + length].to_vec(), place(new));
+        self.bytes[to][to_start..to_start + length].copy_from_slice(&cell);
+        self.free(at);
+        new
+    }
+
+    /// Gives each page of a block an allocation of its own, if less than half of the block is in
+    /// use. No address changes. Returns false if no page is in this block or a later one.
+    pub fn leave_sparse_block(&mut self, block: usize) -> bool {
+        let (mut inside, mut has_later) = (Vec::new(), false);
+        for (number, page) in self.pages.iter().enumerate().filter(|(_, p)| p.block != ALONE) {
+            has_later |= usize::from(page.block) >= block;
+            if usize::from(page.block) == block {
+                inside.push(number);
+            }
+        }
+        if inside.len() < LEAST_PAGES_IN_BLOCK {
+            for number in inside {
+                let mut alone = BytesMut::with_capacity(PAGE_BYTES);
+                alone.extend_from_slice(&self.bytes[number]);
+                let old = std::mem::replace(&mut self.bytes[number], alone);
+                self.blocks.give_back(old, std::mem::replace(&mut self.pages[number].block, ALONE));
+            }
+        }
+        has_later
+    }
+}

@@ -1,0 +1,48 @@
+//! Gives the memory of deleted nodes back, in short steps between which transactions go on.
+//!
+//! Nodes keep their slots, since plans and views refer to them. So a segment of 4,096 slots stays
+//! while one of them is in use. Everything else shrinks with the number of nodes.
+
+use crate::tree::Tree;
+
+/// Segments of the hash table that one step looks at.
+const SEGMENTS_IN_STEP: usize = 16;
+
+/// How far the shrinking of a tree has come. Any value is harmless for any tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shrinking(Step);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Records(usize),
+    Extras(usize),
+    Block(usize),
+    /// The segments below this number are left.
+    Table(usize),
+}
+
+impl Shrinking {
+    /// The first step.
+    pub const FIRST: Self = Self(Step::Records(0));
+}
+
+impl Tree {
+    /// Takes one step, which copies 16 MiB at most and changes nothing that can be read. Returns
+    /// the next step; `None` at the end.
+    pub fn shrink(&mut self, Shrinking(step): Shrinking) -> Option<Shrinking> {
+        Some(Shrinking(match step {
+            Step::Records(at) if self.slots.shrink_records(at) => Step::Records(at + 1),
+            Step::Records(_) => Step::Extras(0),
+            Step::Extras(at) if self.slots.shrink_extras(at) => Step::Extras(at + 1),
+            Step::Extras(_) => Step::Block(0),
+            Step::Block(at) if self.slots.shrink_block(at) => Step::Block(at + 1),
+            Step::Block(_) => Step::Table(self.table.segment_count()),
+            Step::Table(0) => return None,
+            Step::Table(end) => {
+                let first = end.saturating_sub(SEGMENTS_IN_STEP);
+                (first..end).rev().for_each(|number| self.merge_segment(number));
+                Step::Table(first)
+            }
+        }))
+    }
+}
