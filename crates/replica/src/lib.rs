@@ -14,6 +14,7 @@
 pub mod apply;
 pub mod audit;
 mod blocks;
+pub mod commits;
 pub mod core;
 pub mod effects;
 pub mod frame;
@@ -26,5 +27,6 @@ mod outcome;
 mod overlay;
 pub mod prepare;
 pub mod read;
+mod refusals;
 pub mod request;
 pub mod sessions;

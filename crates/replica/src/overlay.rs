@@ -6,6 +6,7 @@
 //! its front, which ends the chains there without further work.
 
 use crate::prepare::OverQuota;
+use crate::refusals::Reason;
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::records::StatPersisted;
@@ -166,6 +167,8 @@ pub struct Overlay {
     pub removed: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
+    /// Why the present write was refused, if ZooKeeper would have carried it out.
+    pub(crate) refusal: Option<Reason>,
     /// Ephemeral nodes of other sessions that the present transaction deletes: the session, and the
     /// bytes that its budget regains.
     pub freed: Vec<(SessionId, usize)>,
@@ -200,6 +203,7 @@ impl Overlay {
             queued: 0,
             removed: 0,
             over_quota: Vec::new(),
+            refusal: None,
             freed: Vec::new(),
             near: RefCell::default(),
         }
@@ -383,6 +387,19 @@ impl Overlay {
     pub fn reset(&mut self, tree: &Tree) {
         let (queued, removed) = (self.queued, self.removed + self.changes.len() as u64);
         *self = Self { queued, removed, ..Self::new(tree) };
+    }
+
+    /// Frees the room that a large transaction has left, if nothing is pending.
+    pub fn shrink(&mut self) {
+        if self.changes.is_empty() {
+            (self.changes, self.heads) = (VecDeque::new(), vec![0; FEWEST_HEADS]);
+            self.names.shrink_to_fit();
+        }
+    }
+
+    /// Returns the number of pending creations of nodes for this session.
+    pub fn creations_for(&self, session: SessionId) -> usize {
+        self.owned.get(&session.0).map_or(0, VecDeque::len)
     }
 
     /// Returns the nodes that this session owns and whose creation is pending.

@@ -2,8 +2,8 @@
 //! of the checks is part of the protocol, since it decides which error a client gets.
 
 use crate::overlay::{Overlay, PendingOwner, Record};
+use crate::refusals::Reason;
 use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
-use log::warn;
 use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
@@ -21,7 +21,6 @@ use oxkeeper_tree::{
 };
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// Names of the two nodes of a quota: its limits, and the present usage of the subtree.
@@ -88,8 +87,11 @@ pub struct Preparation<'a> {
 
 /// Bytes that an ephemeral node takes in the transaction which closes its session.
 pub fn ephemeral_cost(path: &str) -> usize {
-    path.len() + 4
+    path.len() + LENGTH_BYTES
 }
+
+/// Bytes of the length before each path in that transaction.
+pub(crate) const LENGTH_BYTES: usize = 4;
 
 impl Preparation<'_> {
     /// Writes the transaction of a request.
@@ -136,7 +138,7 @@ impl Preparation<'_> {
             .filter(|_| is_valid || !name.contains('\0'))
             .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
-        let acl = self.fix_acl(acl.as_deref())?;
+        let acl = self.fix_acl(acl.as_deref(), Reason::AclOfCreate)?;
         // Changed in its place, since it is large.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
@@ -161,7 +163,7 @@ impl Preparation<'_> {
         let data_length = data.map_or(0, <[u8]>::len);
         self.check_quota(&name, data_length as i64, 1)?;
         if *name == *QUOTA_LIMITS_OF_THE_ROOT {
-            return Err(ErrorCode::BAD_ARGUMENTS);
+            return Err(self.refuse(Reason::QuotaOfRoot));
         }
         let ephemeral = create_flags::is_ephemeral(flags)
             && matches!(op, CreateKind::Create | CreateKind::Create2);
@@ -169,12 +171,11 @@ impl Preparation<'_> {
             // The id may look like the owner of a container or TTL node. The node would then
             // outlive its session, or be unreadable for Java's servers.
             if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
-                return Err(ErrorCode::BAD_ARGUMENTS);
+                return Err(self.refuse(Reason::SessionLikeOwner));
             }
             // Java has no such limit, and then cannot read the transaction that closes the session.
-            let cost = ephemeral_cost(&name);
-            *self.ephemeral_budget =
-                self.ephemeral_budget.checked_sub(cost).ok_or(ErrorCode::QUOTA_EXCEEDED)?;
+            let left = self.ephemeral_budget.checked_sub(ephemeral_cost(&name));
+            *self.ephemeral_budget = left.ok_or_else(|| self.refuse(Reason::Ephemerals))?;
         }
         // The operation decides the kind of node, as it does when the transaction is applied. Java
         // computes its digest from the flag, which is wrong where the two differ.
@@ -218,25 +219,27 @@ impl Preparation<'_> {
         Ok(())
     }
 
+    /// `too_long` is the reason for an ACL that does not fit into a transaction.
     #[inline]
-    fn fix_acl(&self, acl: Option<&[Acl<'_>]>) -> Result<acl::AclList, ErrorCode> {
+    fn fix_acl(
+        &mut self,
+        acl: Option<&[Acl<'_>]>,
+        too_long: Reason,
+    ) -> Result<acl::AclList, ErrorCode> {
         match self.schemes.fix_acl(acl, self.identities) {
-            Err(ErrorCode::BAD_ARGUMENTS) => {
-                Err(self
-                    .refuse_length("its ACL, with the connection's identities in place of auth,"))
-            }
+            Err(ErrorCode::BAD_ARGUMENTS) => Err(self.refuse(too_long)),
             fixed => fixed,
         }
     }
 
+    /// Notes a refusal that ZooKeeper does not make, and returns its error.
     #[cold]
-    fn refuse_length(&self, what: &str) -> ErrorCode {
-        let (session, limit) = (self.session, self.schemes.max_length_bytes());
-        warn!(
-            "A request of session {session} is refused: {what} would have more than {limit} bytes \
-             (jute.maxbuffer and its extra size)"
-        );
-        ErrorCode::BAD_ARGUMENTS
+    fn refuse(&mut self, reason: Reason) -> ErrorCode {
+        self.overlay.refusal = Some(reason);
+        match reason {
+            Reason::Ephemerals => ErrorCode::QUOTA_EXCEEDED,
+            _ => ErrorCode::BAD_ARGUMENTS,
+        }
     }
 
     /// Counts a new child of a node. Returns the counter for the transaction.
@@ -255,15 +258,18 @@ impl Preparation<'_> {
         counter
     }
 
-    fn check_ttl(&self, op: CreateKind, flags: i32, ttl: i64) -> Result<(), ErrorCode> {
+    fn check_ttl(&mut self, op: CreateKind, flags: i32, ttl: i64) -> Result<(), ErrorCode> {
         if create_flags::is_ttl(flags) {
             if !self.options.extended_types {
                 return Err(ErrorCode::UNIMPLEMENTED);
             }
             return ttl_owner(ttl).map(|_| ()).ok_or(ErrorCode::BAD_ARGUMENTS);
         }
+        if ttl >= 0 {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
         // A createTTL without a TTL flag ends a Java server, and again whenever it reads its log.
-        if op == CreateKind::Ttl || ttl >= 0 { Err(ErrorCode::BAD_ARGUMENTS) } else { Ok(()) }
+        if op == CreateKind::Ttl { Err(self.refuse(Reason::TtlWithoutFlag)) } else { Ok(()) }
     }
 
     fn delete(&mut self, request: &DeleteRequest<'_>) -> Result<(), ErrorCode> {
@@ -346,7 +352,7 @@ impl Preparation<'_> {
         let version = check_version(node.stat.version, request.version)?;
         // A Java server that has to update an unreadable usage ends, and again at every start.
         if is_quota_usage(name) && StatsTrack::of_data(request.data).is_err() {
-            return Err(ErrorCode::BAD_ARGUMENTS);
+            return Err(self.refuse(Reason::QuotaUsage));
         }
         let (id, before) = (node.node, node.before());
         let digest = self.change_data(name, node, request.data, version);
@@ -360,7 +366,7 @@ impl Preparation<'_> {
 
     fn set_acl(&mut self, request: &SetAclRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
-        let acl = self.fix_acl(request.acl.as_deref())?;
+        let acl = self.fix_acl(request.acl.as_deref(), Reason::AclOfSetAcl)?;
         let mut node = self.record(name)?;
         self.permit(&node, perms::ADMIN)?;
         let version = check_version(node.stat.aversion, request.version)?;
@@ -486,7 +492,7 @@ impl Preparation<'_> {
             // wait for the end.
             if self.out.len() > self.schemes.max_length_bytes() {
                 *self.ephemeral_budget = budget;
-                return Err(self.refuse_length("the transaction of its multi"));
+                return Err(self.refuse(Reason::Transaction));
             }
         }
         if failed {
@@ -497,8 +503,9 @@ impl Preparation<'_> {
     }
 
     /// Writes the transaction that closes a session and deletes its ephemeral nodes, also those
-    /// that are not applied yet. Older servers expect no list of them.
-    pub fn close_session(&mut self, session: SessionId, lists_nodes: bool) {
+    /// that are not applied yet. It lists as many as fit into `list_bytes`. Older servers expect no
+    /// list, for which there is `None`.
+    pub fn close_session(&mut self, session: SessionId, list_bytes: Option<usize>) {
         let paths = self.ephemerals(session);
         for name in &paths {
             let Some((parent_path, _)) = path::split(name) else { continue };
@@ -509,17 +516,20 @@ impl Preparation<'_> {
             let (Some(node), Some(parent)) = (node, parent) else { continue };
             self.remove(parent_path, parent, name, &node);
         }
-        if lists_nodes {
-            CloseSessionTxn {
-                paths2_delete: Some(paths.into_iter().map(|p| Some(Cow::Owned(p))).collect()),
-            }
-            .write(self.out);
-        }
+        let Some(mut left_bytes) = list_bytes else { return };
+        // A session has more than fits if it got its nodes under another leader or other options.
+        // No server could read a transaction with all of them. The list matters only for a replay
+        // over a fuzzy snapshot: each server deletes the session's other nodes, too.
+        let listed = paths.into_iter().map_while(|path| {
+            left_bytes = left_bytes.checked_sub(ephemeral_cost(&path))?;
+            Some(Some(Cow::Owned(path)))
+        });
+        CloseSessionTxn { paths2_delete: Some(listed.collect()) }.write(self.out);
     }
 
     /// Returns the ephemeral nodes that a session has once all proposals are applied.
     fn ephemerals(&self, session: SessionId) -> Vec<String> {
-        let committed = self.tree.ephemerals(session).map(|path| path.to_string());
+        let committed = self.tree.ephemerals(session);
         if mutant!(PendingEphemeralsOverlooked) {
             return committed.collect();
         }
@@ -530,9 +540,11 @@ impl Preparation<'_> {
             PendingOwner::Deleted => false,
             PendingOwner::Session(owner) => owner == session,
         };
-        let mut all: BTreeSet<String> = committed.filter(is_still_owned).collect();
+        let mut all: Vec<String> = committed.filter(is_still_owned).collect();
         all.extend(self.overlay.owned_by(session).map(str::to_owned));
-        all.into_iter().collect()
+        all.sort_unstable();
+        all.dedup();
+        all
     }
 
     #[inline]

@@ -77,8 +77,8 @@ pub struct Session {
     pub timeout_ms: i32,
     /// Timeout of its last connection with this server, milliseconds.
     pub resumed_ms: i32,
-    /// When it expires if it is not heard from, milliseconds of the monotonic clock.
-    pub deadline_ms: u64,
+    /// When it expires if it is not heard from, on the tracker's own clock.
+    deadline: i64,
     /// Whether it is being closed, so that no more writes are accepted.
     pub closing: bool,
     /// The present owner. It stays after its connection has ended, until the client resumes the
@@ -104,13 +104,20 @@ impl Session {
 pub struct SessionTracker {
     tick_ms: u64,
     sessions: HashMap<SessionId, Session>,
-    buckets: BTreeMap<u64, BTreeSet<SessionId>>,
+    buckets: BTreeMap<i64, BTreeSet<SessionId>>,
+    /// The sum of all pauses of this server.
+    paused_ms: u64,
 }
 
 impl SessionTracker {
     /// Creates an empty tracker with buckets of `tick_ms`.
     pub fn new(tick_ms: u64) -> Self {
-        Self { tick_ms: tick_ms.max(1), sessions: HashMap::default(), buckets: BTreeMap::new() }
+        Self {
+            tick_ms: tick_ms.max(1),
+            sessions: HashMap::default(),
+            buckets: BTreeMap::new(),
+            paused_ms: 0,
+        }
     }
 
     /// Computes when a session expires that was heard from now.
@@ -120,22 +127,22 @@ impl SessionTracker {
 
     /// Adds a session, or replaces it.
     pub fn open(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, owner: Option<Owner>) {
-        let deadline_ms = self.deadline(now_ms, timeout_ms);
+        let deadline = self.on_own_clock(self.deadline(now_ms, timeout_ms));
         let mut whereabouts = Whereabouts::default();
         whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
         let session = Session {
             timeout_ms,
             resumed_ms: timeout_ms,
-            deadline_ms,
+            deadline,
             closing: false,
             owner,
             has_left: false,
             whereabouts,
         };
         if let Some(old) = self.sessions.insert(id, session) {
-            self.leave_bucket(id, old.deadline_ms);
+            self.leave_bucket(id, old.deadline);
         }
-        self.buckets.entry(deadline_ms).or_default().insert(id);
+        self.buckets.entry(deadline).or_default().insert(id);
     }
 
     /// Postpones the deadline of a session that was heard from. Returns false if it is unknown or
@@ -153,13 +160,14 @@ impl SessionTracker {
         learner: Option<Sid>,
     ) -> bool {
         let deadline_ms = self.deadline(now_ms, timeout_ms);
+        let deadline = self.on_own_clock(deadline_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return false };
         if session.closing {
             return false;
         }
         session.whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), learner);
         // Reports of two connections may arrive in either order, so the deadline never moves back.
-        if deadline_ms > session.deadline_ms {
+        if deadline > session.deadline {
             self.move_to(id, deadline_ms);
         }
         true
@@ -217,71 +225,55 @@ impl SessionTracker {
     pub fn set_closing(&mut self, id: SessionId) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.closing = true;
-            let deadline_ms = session.deadline_ms;
-            self.leave_bucket(id, deadline_ms);
+            let deadline = session.deadline;
+            self.leave_bucket(id, deadline);
         }
     }
 
     /// Restores a session whose closing has failed for lack of disk space. It expires again in the
     /// next bucket.
     pub fn reopen(&mut self, now_ms: u64, id: SessionId) {
-        let tick_ms = self.tick_ms;
         if let Some(session) = self.sessions.get_mut(&id) {
             session.closing = false;
-            session.deadline_ms = deadline(tick_ms, now_ms, 0);
-            let deadline_ms = session.deadline_ms;
-            self.buckets.entry(deadline_ms).or_default().insert(id);
+            self.move_to(id, self.deadline(now_ms, 0));
         }
     }
 
     /// Removes a session.
     pub fn remove(&mut self, id: SessionId) -> Option<Session> {
         let session = self.sessions.remove(&id)?;
-        self.leave_bucket(id, session.deadline_ms);
+        self.leave_bucket(id, session.deadline);
         Some(session)
     }
 
-    /// Sets a later deadline, also for a session that [`Self::expired`] has returned.
+    /// Sets a later deadline, also for a session that [`Self::next_expired`] has returned.
     pub fn defer(&mut self, id: SessionId, deadline_ms: u64) {
         self.move_to(id, deadline_ms);
     }
 
-    /// Returns the sessions that have expired, with their timeouts. They stay tracked, but do not
-    /// expire again.
-    pub fn expired(&mut self, now_ms: u64) -> Vec<(SessionId, i32)> {
-        let mut expired = Vec::new();
-        while let Some(bucket) = self.buckets.first_entry() {
-            if *bucket.key() > now_ms {
-                break;
-            }
-            expired
-                .extend(bucket.remove().into_iter().map(|id| (id, self.sessions[&id].timeout_ms)));
+    /// Takes a session that has expired, and returns it with its timeout. It stays tracked, but
+    /// does not expire again.
+    pub fn next_expired(&mut self, now_ms: u64) -> Option<(SessionId, i32)> {
+        let now = self.on_own_clock(now_ms);
+        let mut bucket = self.buckets.first_entry().filter(|bucket| *bucket.key() <= now)?;
+        let id = bucket.get_mut().pop_first().expect("no bucket is empty");
+        if bucket.get().is_empty() {
+            bucket.remove();
         }
-        expired
+        Some((id, self.sessions[&id].timeout_ms))
     }
 
     /// Postpones all deadlines by a pause of this server, during which it heard from no client.
     /// Rounding up to ticks would keep sessions alive for ever if the server paused again and
     /// again.
     pub fn postpone(&mut self, ms: u64) {
-        for (deadline_ms, ids) in std::mem::take(&mut self.buckets) {
-            let mut later_ms = deadline_ms + ms;
-            if mutant!(PostponedByTicks) {
-                later_ms = later_ms.next_multiple_of(self.tick_ms);
-            }
-            for id in &ids {
-                self.sessions
-                    .get_mut(id)
-                    .expect("buckets contain tracked sessions only")
-                    .deadline_ms = later_ms;
-            }
-            self.buckets.entry(later_ms).or_default().extend(ids);
-        }
+        self.paused_ms +=
+            if mutant!(PostponedByTicks) { ms.next_multiple_of(self.tick_ms) } else { ms };
     }
 
     /// Returns when the next bucket expires, milliseconds of the monotonic clock.
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.buckets.keys().next().copied()
+        self.buckets().next().map(|(deadline_ms, _)| deadline_ms)
     }
 
     /// Returns the number of sessions.
@@ -296,21 +288,30 @@ impl SessionTracker {
 
     /// Returns the buckets by deadline, for `dump`.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, &BTreeSet<SessionId>)> {
-        self.buckets.iter().map(|(deadline_ms, ids)| (*deadline_ms, ids))
+        self.buckets
+            .iter()
+            .map(|(deadline, ids)| (self.paused_ms.wrapping_add_signed(*deadline), ids))
+    }
+
+    /// Converts a time to the clock of the deadlines, which stands still during pauses. So a pause
+    /// moves all of them without touching any.
+    fn on_own_clock(&self, mono_ms: u64) -> i64 {
+        mono_ms.cast_signed() - self.paused_ms.cast_signed()
     }
 
     fn move_to(&mut self, id: SessionId, deadline_ms: u64) {
+        let deadline = self.on_own_clock(deadline_ms);
         let Some(session) = self.sessions.get_mut(&id) else { return };
-        let old = std::mem::replace(&mut session.deadline_ms, deadline_ms);
+        let old = std::mem::replace(&mut session.deadline, deadline);
         self.leave_bucket(id, old);
-        self.buckets.entry(deadline_ms).or_default().insert(id);
+        self.buckets.entry(deadline).or_default().insert(id);
     }
 
-    fn leave_bucket(&mut self, id: SessionId, deadline_ms: u64) {
-        if let Some(bucket) = self.buckets.get_mut(&deadline_ms) {
+    fn leave_bucket(&mut self, id: SessionId, deadline: i64) {
+        if let Some(bucket) = self.buckets.get_mut(&deadline) {
             bucket.remove(&id);
             if bucket.is_empty() {
-                self.buckets.remove(&deadline_ms);
+                self.buckets.remove(&deadline);
             }
         }
     }
@@ -325,6 +326,12 @@ pub fn deadline(tick_ms: u64, now_ms: u64, timeout_ms: i32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl SessionTracker {
+        fn expired(&mut self, now_ms: u64) -> Vec<(SessionId, i32)> {
+            std::iter::from_fn(|| self.next_expired(now_ms)).collect()
+        }
+    }
 
     #[test]
     fn a_session_lives_its_timeout_and_at_most_a_tick_more() {

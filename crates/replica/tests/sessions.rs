@@ -9,7 +9,7 @@ use ensemble::{Ensemble, TICK_MS, close, create, get, ping, set};
 use oxkeeper_proto::records::{ErrorTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId};
-use oxkeeper_replica::core::LocalSessions;
+use oxkeeper_replica::core::{LocalSessions, Slices};
 use oxkeeper_zab::{Packet, PacketKind};
 
 /// Returns the header of the transaction in a packet.
@@ -200,6 +200,43 @@ fn pauses_shorter_than_the_timeout_end_no_session() {
         .filter(|client| world.members[leader].tree.session_timeout_ms(client.session).is_none())
         .count();
     assert_eq!(lost, 0);
+}
+
+#[test]
+fn a_report_that_is_entered_in_slices_keeps_all_its_sessions_alive() {
+    let mut world = Ensemble::new([0, 700, 1300]);
+    world.set_slices(Slices { slice: 4, ..Slices::USUAL });
+    let (leader, [follower, _]) = (world.leader(), world.followers());
+    let clients: Vec<_> = (0..60).map(|_| world.client(follower, 4000)).collect();
+    let (silent, pinging) = clients.split_first().expect("there are some");
+    for _ in 0..5 {
+        pinging.iter().for_each(|client| world.send(*client, &ping()));
+        world.pass(3900);
+    }
+    let tree = &world.members[leader].tree;
+    assert_eq!((tree.session_count(), tree.session_timeout_ms(silent.session)), (59, None));
+}
+
+#[test]
+fn a_follower_forwards_no_more_heavy_writes_than_its_window() {
+    let mut world = Ensemble::new([0; 3]);
+    let (leader, followers) = (world.leader(), world.followers());
+    let owners: Vec<_> = (0..10).map(|_| world.client(followers[0], 40_000)).collect();
+    let bystander = world.client(followers[0], 40_000);
+    for (number, owner) in owners.iter().enumerate() {
+        world.send(*owner, &create(1, &format!("/{number}"), 1));
+    }
+    // Each close weighs 3.
+    world.set_slices(Slices { heavy: 3, slice: 100, window: 6 });
+    followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    let logged = world.members[leader].logged.len();
+    owners.iter().for_each(|owner| world.send(*owner, &close(2)));
+    world.send(bystander, &create(1, "/light", 0));
+    world.pass(100);
+    assert_eq!(world.members[leader].logged.len() - logged, 2 + 1);
+    followers.into_iter().for_each(|at| world.release_log(at));
+    world.pass(500);
+    assert_eq!(world.members[leader].tree.session_count(), 1);
 }
 
 /// The quorum stalls while the session is opened.

@@ -45,12 +45,12 @@ impl Core {
 
     /// Handles what has waited, once the role has ended or goes on after all.
     pub(super) fn release_held(&mut self, now: Now, tree: &Tree) {
-        if self.held.is_empty() || self.zab.is_handing_over() {
+        if self.zab.is_handing_over() {
             return;
         }
         for held in std::mem::take(&mut self.held) {
             match held {
-                Held::Own(input) => self.handle(now, tree, input),
+                Held::Own(input) => self.handle_in_turn(now, tree, input),
                 // The learner sends its requests to the next leader. This one must not carry them
                 // out, too.
                 Held::Learner(request) if matches!(self.role, Role::Leading) => {

@@ -1,5 +1,6 @@
 //! Entries of the queue in which requests wait for their commits. All answers leave it in order.
 
+use super::turns::Share;
 use crate::apply::Origin;
 use crate::request::{ConnId, Identities, Write};
 use bytes::Bytes;
@@ -44,6 +45,8 @@ pub(super) struct InFlight {
     pub opens: Option<SessionId>,
     /// Session that this transaction closes.
     pub closes: Option<SessionId>,
+    /// What a heavy request or an expiry takes of its window.
+    pub share: Option<Box<Share>>,
 }
 
 impl InFlight {
@@ -61,6 +64,7 @@ impl InFlight {
             plan: None,
             opens: None,
             closes: None,
+            share: None,
         }
     }
 
@@ -84,6 +88,7 @@ impl InFlight {
             plan,
             opens: None,
             closes: None,
+            share: None,
         }
     }
 

@@ -11,6 +11,9 @@ use oxkeeper_zab::Input as Zab;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, PeerStep};
 use std::fmt;
 
+/// Checking so many bytes of a packet is one unit of [`Core::work`].
+const CHECKED_BYTES: usize = 128;
+
 /// Why a transaction is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Unfit {
@@ -37,12 +40,17 @@ impl Core {
     /// Passes a packet to the peer. If it contains an unfit transaction, the link is closed
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
+        self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
         let unfit = transaction(&packet)
             .and_then(|payload| check(packet.zxid, payload, &self.options.prepare).err());
         let Some(unfit) = unfit else {
             return self.zab.handle(now_ms, Zab::Packet { link, packet });
         };
-        warn!("Closing a link: its transaction {} is refused, since {unfit}", packet.zxid);
+        warn!(
+            "Closing a link: its transaction {} is refused, since {unfit}. Check that the leader \
+             runs a supported version, with the same extendedTypesEnabled as this server",
+            packet.zxid
+        );
         self.outputs.push_back(Output::Peer(PeerStep::Close { link }));
         self.zab.handle(now_ms, Zab::LinkDown { link });
     }

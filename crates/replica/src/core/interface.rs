@@ -115,7 +115,8 @@ pub enum Input {
         /// The tree's digest minus the announced one.
         by: u64,
     },
-    /// [`Core::next_timer_ms`](super::Core::next_timer_ms) is due. Harmless at any other time.
+    /// [`Core::next_timer_ms`](super::Core::next_timer_ms) is due. Harmless at any other time. It
+    /// does one slice of the work that waits, so the next one may be due at once.
     Tick,
     /// A container or TTL node may be due for deletion.
     Reap {
@@ -196,6 +197,22 @@ pub enum Input {
     },
 }
 
+impl Input {
+    /// Returns whether a front submits such inputs.
+    #[inline]
+    pub fn is_of_front(&self) -> bool {
+        matches!(
+            self,
+            Self::OpenSession { .. }
+                | Self::ReopenSession { .. }
+                | Self::Write(_)
+                | Self::Touch { .. }
+                | Self::Detach { .. }
+                | Self::StillOpen { .. }
+        )
+    }
+}
+
 /// Something to do, in the order of the outputs.
 #[derive(Debug)]
 pub enum Output {
@@ -242,6 +259,8 @@ pub struct CoreCounts {
     pub kept: u64,
     /// Requests that were handed on to another leader.
     pub handed_on: u64,
+    /// Inputs of clients that have waited for their turn.
+    pub delayed: u64,
     /// Changes of nodes prepared.
     pub changes_queued: u64,
     /// Changes of nodes applied or rolled back.

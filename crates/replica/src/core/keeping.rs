@@ -248,6 +248,7 @@ impl Core {
     fn forget_term(&mut self) {
         self.sessions = SessionTracker::new(self.options.tick_ms);
         self.ended = Ended::default();
+        self.expiry = Default::default();
         self.ephemeral_budgets.clear();
         // The next leader may know these sessions. Their clients lose their connections and ask
         // again.
@@ -336,6 +337,14 @@ impl Core {
         if is_first && matches!(self.role, Role::Leading | Role::Learning(_)) {
             self.ask_if_open(connection);
         }
+    }
+
+    /// Returns the writes of a connection that wait for its front's answer.
+    pub(super) fn held_writes(&self, connection: ConnId) -> impl Iterator<Item = &Write> {
+        self.keeping.held.get(&connection).into_iter().flatten().filter_map(|held| match held {
+            Held::Write { write, .. } => Some(write),
+            Held::Dropped | Held::Answer(_) => None,
+        })
     }
 
     fn ask_if_open(&mut self, connection: ConnId) {
@@ -488,7 +497,10 @@ impl Core {
     }
 
     /// Holds a request in flight that the last leader has not carried out, and never will.
-    fn hold_again(&mut self, entry: InFlight) {
+    fn hold_again(&mut self, mut entry: InFlight) {
+        // The front's answer may have to wait for room in the window, which this entry must not
+        // take meanwhile.
+        entry.share = None;
         if let Awaits::Returned(connection) = entry.awaits {
             let outcome = Outcome::EarlierWritesApplied { connection };
             return self.add_commit(Commit { outcome, origin: None, close: None });

@@ -4,6 +4,7 @@
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session, next_commits};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::prepare::Preparation;
+use crate::refusals::Reason;
 use crate::request::{
     BadMulti, ConnId, MultiRequest, Now, SpareWrites, Write, WriteRequest, read_multi_into,
 };
@@ -127,11 +128,7 @@ impl Core {
         let Some(request) = self.hold_back_learner(request) else { return };
         match request {
             LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
-            LearnerRequest::Touch(learner, sessions) => {
-                for (session, timeout_ms) in sessions {
-                    self.sessions.touch_through(now.mono_ms, session, timeout_ms, Some(learner));
-                }
-            }
+            LearnerRequest::Touch(learner, sessions) => self.take_report(now, learner, sessions),
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
                 let lives = self.sessions.touch_through(
                     now.mono_ms,
@@ -255,6 +252,7 @@ impl Core {
 impl Core {
     pub(super) fn open_session(&mut self, now: Now, connection: ConnId, timeout_ms: i32) {
         if self.is_disk_full {
+            self.log_refusal(now, SessionId::NONE, Reason::DiskFull);
             return self.close(connection);
         }
         let session = draw_session(&mut self.next_session, |id| self.sessions.get(id).is_some());
@@ -321,7 +319,7 @@ impl Core {
         }
     }
 
-    fn close_session(
+    pub(super) fn close_session(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -339,9 +337,9 @@ impl Core {
             time: now.wall_ms,
             kind: OpCode::CLOSE_SESSION.0,
         });
-        let (mut budget, lists_nodes) = (0, self.options.close_session_txn);
+        let (mut budget, list_bytes) = (0, self.list_bytes());
         self.preparation(now, tree, zxid, session, &[], &mut budget)
-            .close_session(session, lists_nodes);
+            .close_session(session, list_bytes);
         let payload = self.finish_encoding(usize::MAX).expect("without a limit");
         self.propose(
             now,
@@ -349,33 +347,6 @@ impl Core {
             payload,
             InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) },
         );
-    }
-
-    /// Ends the sessions whose time is up, unless a member's lease still covers them
-    /// (`told-before-expiry`).
-    pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
-        for (session, timeout_ms) in self.sessions.expired(now.mono_ms) {
-            if self.is_disk_full {
-                self.sessions.reopen(now.mono_ms, session);
-                continue;
-            }
-            let earliest_ms = self
-                .sessions
-                .get(session)
-                .map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
-            if earliest_ms > now.mono_ms {
-                // A member may still be answering the client. Its next report may decide that
-                // before its lease has run out.
-                self.sessions.defer(
-                    session,
-                    earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)),
-                );
-                continue;
-            }
-            self.counts.expired += 1;
-            info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
-            self.close_session(now, tree, session, 0, None);
-        }
     }
 }
 
@@ -403,6 +374,7 @@ impl Core {
         };
         if self.is_disk_full && op != OpCode::SYNC {
             let close = op == OpCode::CLOSE_SESSION;
+            self.log_refusal(now, session, Reason::DiskFull);
             self.answer(ErrorCode::SYSTEM_ERROR, origin);
             if close {
                 self.close(connection);
@@ -476,6 +448,9 @@ impl Core {
             self.overlay.roll_back();
             encode_error(now, session, cxid, zxid, error)
         });
+        if let Some(reason) = self.overlay.refusal.take() {
+            self.log_refusal(now, session, reason);
+        }
         if let Ok(WriteRequest::Multi(writes)) = request {
             self.spare_writes.give_back(writes);
         }
@@ -505,10 +480,11 @@ impl Core {
         let mut budget = budget_before;
         self.preparation(now, tree, zxid, session, identities, &mut budget).write(request)?;
         // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
-        let payload = self
-            .finish_encoding(self.options.max_length as usize)
-            .ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        if budget != budget_before {
+        let Some(payload) = self.finish_encoding(self.options.max_length as usize) else {
+            self.overlay.refusal = Some(Reason::Transaction);
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        };
+        if budget != budget_before && self.options.close_session_txn {
             self.set_ephemeral_budget(session, budget);
         }
         for (owner, cost) in self.overlay.freed.drain(..) {
@@ -517,6 +493,11 @@ impl Core {
             }
         }
         Ok(payload)
+    }
+
+    /// Tells the operator of a refusal that ZooKeeper does not make.
+    pub(super) fn log_refusal(&mut self, now: Now, session: SessionId, reason: Reason) {
+        self.refusals.log(now.mono_ms, session, reason, self.options.max_length);
     }
 
     fn preparation<'a>(

@@ -2,9 +2,11 @@
 //! closed without a transaction, expire here, and end with the server's role. If upgrading is
 //! enabled, the first ephemeral node makes a session global.
 
+use super::expiry::EXPIRY_WORK;
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::Origin;
 use crate::inbox::Item;
+use crate::refusals::Reason;
 use crate::request::{ConnId, Now, creates_ephemeral};
 use crate::sessions::Owner;
 use log::info;
@@ -80,6 +82,7 @@ impl Core {
         if self.options.local_sessions == LocalSessions::Upgraded {
             if self.is_disk_full {
                 // The upgrade would need a transaction, so the session stays local.
+                self.log_refusal(now, session, Reason::DiskFull);
                 self.answer(ErrorCode::SYSTEM_ERROR, origin);
                 return None;
             }
@@ -139,8 +142,11 @@ impl Core {
         self.answer(ErrorCode::OK, origin);
     }
 
+    /// Ends a slice of the local sessions whose time is up.
     pub(super) fn expire_local(&mut self, now: Now) {
-        for (session, timeout_ms) in self.local.expired(now.mono_ms) {
+        let through_ms = now.mono_ms.min(self.heard_through_ms);
+        for _ in 0..self.slices.slice.div_ceil(EXPIRY_WORK) {
+            let Some((session, timeout_ms)) = self.local.next_expired(through_ms) else { return };
             self.counts.expired += 1;
             info!("Expiring local session {session}, timeout of {timeout_ms}ms exceeded");
             if let Some(connection) =

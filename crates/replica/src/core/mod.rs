@@ -16,6 +16,8 @@
 //! | `keeping` | clients and requests between two leaders |
 //! | `reading` | a member without a leader: only reads are served |
 //! | `handing_over` | a leader that ends its role as planned |
+//! | `turns` | heavy writes, which wait for their turn |
+//! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
 //! | `returning` | clients that resume their sessions |
 //! | `cxids` | the numbers by which members recognise the transactions of their clients |
@@ -26,6 +28,7 @@
 mod clients;
 mod cxids;
 mod encoder;
+mod expiry;
 mod handing_over;
 mod in_flight;
 mod incoming;
@@ -36,21 +39,26 @@ mod learning;
 mod local;
 mod reading;
 mod returning;
+mod turns;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
+pub use turns::Slices;
 
 use self::clients::Clients;
 use self::cxids::Cxids;
 use self::encoder::Encoder;
+use self::expiry::Expiry;
 use self::handing_over::Held;
 use self::in_flight::{Awaits, InFlight};
 use self::keeping::Keeping;
 use self::leading::LearnerRequest;
 use self::learning::Learning;
+use self::turns::Turns;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
 use crate::overlay::Overlay;
-use crate::prepare::{OverQuota, ephemeral_cost, refusal};
+use crate::prepare::{LENGTH_BYTES, OverQuota, refusal};
+use crate::refusals::Refusals;
 use crate::request::{ConnId, Now, SpareWrites, Write};
 use crate::sessions::{Ended, Session, SessionTracker};
 use bytes::Bytes;
@@ -107,6 +115,14 @@ pub struct Core {
     /// Requests that wait for the end of a hand-over. The back-pressure on connections bounds them,
     /// too.
     held: Vec<Held>,
+    slices: Slices,
+    turns: Turns,
+    expiry: Expiry,
+    /// See [`Core::set_heard_through`].
+    heard_through_ms: u64,
+    /// The part of [`Core::work`] that changes no znodes.
+    work: u64,
+    refusals: Refusals,
     /// Clients whose session is unknown. They get this answer when a quorum has confirmed this
     /// leader.
     denials: VecDeque<leading::Denial>,
@@ -170,6 +186,12 @@ impl Core {
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
+            slices: Slices::USUAL,
+            turns: Turns::default(),
+            expiry: Expiry::default(),
+            heard_through_ms: u64::MAX,
+            work: 0,
+            refusals: Refusals::default(),
             denials: VecDeque::new(),
             postponed_until_ms: 0,
             ephemeral_budgets: HashMap::default(),
@@ -192,6 +214,21 @@ impl Core {
     /// ignores the option.
     pub fn check_acls_eagerly(&mut self, on: bool) {
         self.checks_eagerly = on;
+    }
+
+    /// Replaces [`Slices::USUAL`]. With small slices, the short writes of a test take the ways of
+    /// heavy ones.
+    pub fn set_slices(&mut self, slices: Slices) {
+        self.slices = slices;
+    }
+
+    /// Frees the room that a burst of writes has left.
+    pub fn shrink(&mut self, tree: &Tree) {
+        self.forget_applied(tree);
+        self.overlay.shrink();
+        self.in_flight.shrink_to_fit();
+        self.outputs.shrink_to_fit();
+        self.spare.shrink_to_fit();
     }
 }
 
@@ -225,7 +262,7 @@ impl Core {
 
     /// Returns the number of requests without an answer.
     pub fn in_flight(&self) -> usize {
-        self.in_flight.len()
+        self.in_flight.len() + self.turns.count
     }
 
     /// Returns when the first of those requests arrived, if a client of this server waits for it,
@@ -268,15 +305,33 @@ impl Core {
 impl Core {
     /// Returns when [`Input::Tick`] is due, milliseconds of the monotonic clock.
     pub fn next_timer_ms(&self) -> Option<u64> {
-        let expiry =
-            matches!(self.role, Role::Leading).then(|| self.sessions.next_expiry_ms()).flatten();
-        expiry
+        self.next_work_ms()
             .into_iter()
-            .chain(self.local.next_expiry_ms())
             .chain(self.read_only_at_ms)
             .chain(self.next_end_ms())
             .chain(self.zab.next_timer_ms())
             .min()
+    }
+
+    /// Returns when [`Input::Tick`] is due for sessions that expire or for writes that wait for
+    /// their turn. Any input may make that a time in the past.
+    pub fn next_work_ms(&self) -> Option<u64> {
+        self.next_expiry_ms().into_iter().chain(self.next_turn_ms()).min()
+    }
+
+    /// Returns whether a tick has to go on with work that was begun.
+    #[inline]
+    pub fn has_work_left(&self, now_ms: u64) -> bool {
+        self.next_turn_ms().is_some()
+            || (self.expiry.is_on && self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms))
+    }
+
+    /// Returns a count of the work since the start, of which a changed znode is about one. A caller
+    /// with many inputs uses it to release the core in time.
+    #[inline]
+    pub fn work(&self) -> u64 {
+        // A create or delete changes the parent, too.
+        self.work + self.overlay.queued / 2
     }
 
     /// Returns the next thing to do.
@@ -293,15 +348,37 @@ impl Core {
 
     /// Handles something that has happened. `tree` is the committed state.
     pub fn handle(&mut self, now: Now, tree: &Tree, input: Input) {
+        if self.may_have_to_wait(&input) {
+            self.admit(now, tree, input);
+        } else {
+            self.handle_in_turn(now, tree, input);
+        }
+        if self.turns.count > 0 {
+            self.end_turns(now, tree);
+        }
+    }
+
+    #[inline]
+    fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
+        if !self.zab.is_handing_over() {
+            self.dispatch(now, tree, input);
+        } else if let Some(input) = self.hold_back(input) {
+            self.dispatch(now, tree, input);
+        }
+        self.finish_input(now, tree);
+    }
+
+    #[inline]
+    fn finish_input(&mut self, now: Now, tree: &Tree) {
+        self.poll_zab(now, tree);
+        if !self.held.is_empty() {
+            self.release_held(now, tree);
+        }
+    }
+
+    fn dispatch(&mut self, now: Now, tree: &Tree, input: Input) {
         use oxkeeper_zab::Input as Zab;
         let at = now.mono_ms;
-        let input = match self.zab.is_handing_over() {
-            true => match self.hold_back(input) {
-                Some(input) => input,
-                None => return,
-            },
-            false => input,
-        };
         match input {
             Input::OpenSession { connection, timeout_ms } => {
                 self.open_by_role(now, tree, connection, timeout_ms)
@@ -323,7 +400,10 @@ impl Core {
                 }
             }
             Input::StillOpen { connection } => self.still_open(now, tree, connection),
-            Input::LogSynced { through } => self.log_synced(now, through),
+            Input::LogSynced { through } => {
+                self.turns.spent = 0;
+                self.log_synced(now, through);
+            }
             Input::LogRefused { from } => self.withdraw(now, tree, from),
             Input::SpaceIsBack => {
                 if self.is_disk_full {
@@ -333,13 +413,14 @@ impl Core {
             }
             Input::Applied { through } => self.overlay.applied(through),
             Input::Tick => {
-                if matches!(self.role, Role::Leading) && !self.zab.is_handing_over() {
-                    self.expire(now, tree);
-                }
+                self.expire(now, tree);
                 self.expire_local(now);
                 self.zab.handle(at, Zab::Tick);
                 self.poll_zab(now, tree);
                 self.end_waiting(now);
+                // What has waited for the end of a hand-over is older than what waits for its turn.
+                self.finish_input(now, tree);
+                self.take_turns(now, tree);
             }
             Input::Stalled { since_ms } => self.postpone_expiry(now, since_ms),
             Input::Reap { path, max_never_used_ms } => {
@@ -366,8 +447,6 @@ impl Core {
                 self.zab.handle(at, Zab::HandOver { departure, to })
             }
         }
-        self.poll_zab(now, tree);
-        self.release_held(now, tree);
     }
 }
 
@@ -676,14 +755,11 @@ impl Core {
     fn count_ephemerals(&mut self, tree: &Tree) {
         self.ephemeral_budgets.clear();
         self.crowded.clear();
-        for (session, _) in tree.sessions() {
-            let used: usize = tree.ephemerals(session).map(|p| ephemeral_cost(&p)).sum();
-            if used > 0 {
-                self.set_ephemeral_budget(
-                    session,
-                    self.full_ephemeral_budget().saturating_sub(used),
-                );
-            }
+        let Some(most) = self.list_bytes() else { return };
+        for (session, _) in tree.ephemeral_owners() {
+            let (count, path_bytes) = tree.ephemerals_of(session);
+            let used = path_bytes + count * LENGTH_BYTES;
+            self.set_ephemeral_budget(session, most.saturating_sub(used));
         }
     }
 
@@ -694,11 +770,19 @@ impl Core {
         }
     }
 
-    /// Bytes of ephemeral paths that fit into the transaction which closes a session, beside its
-    /// header, count and digest.
+    /// Bytes of ephemeral paths that a session may have.
+    #[inline]
     fn full_ephemeral_budget(&self) -> usize {
-        (self.options.max_length as usize)
-            .saturating_sub(txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH)
+        self.list_bytes().unwrap_or(usize::MAX)
+    }
+
+    /// Bytes of ephemeral paths that fit into the transaction which closes a session, beside its
+    /// header, count and digest. `None` if it lists no paths.
+    #[inline]
+    fn list_bytes(&self) -> Option<usize> {
+        let around = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
+        let bytes = (self.options.max_length as usize).saturating_sub(around);
+        self.options.close_session_txn.then_some(bytes)
     }
 }
 

@@ -8,7 +8,7 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Zxid};
 use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, Slices};
 use oxkeeper_replica::front::{Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
 use oxkeeper_replica::prepare::PrepareOptions;
@@ -188,6 +188,11 @@ impl Ensemble {
             let now = self.now(at);
             self.members[at].core.keep_clients(now, 100 * TICK_MS);
         }
+    }
+
+    /// Sets how much all members do at a time.
+    pub fn set_slices(&mut self, slices: Slices) {
+        self.members.iter_mut().for_each(|member| member.core.set_slices(slices));
     }
 
     /// Ends a member for good. The others notice it by their links.

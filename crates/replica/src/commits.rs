@@ -1,0 +1,75 @@
+//! The commits that wait to be applied. They leave in slices, so that the tree is never held for
+//! long, however much was committed at once.
+
+use crate::apply::{Commit, Outcome};
+use oxkeeper_proto::{OpCode, SessionId, txn};
+use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
+
+/// So many bytes of a write take as long as one znode.
+pub(crate) const BYTES_PER_ZNODE: usize = 2048;
+
+/// Commits in their order.
+#[derive(Debug, Default)]
+pub struct Commits(VecDeque<Commit>);
+
+impl Commits {
+    /// Returns whether none waits.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Takes new commits, and leaves memory for the next ones.
+    #[inline]
+    pub fn append(&mut self, new: &mut Vec<Commit>) {
+        if self.0.is_empty() { self.swap(new) } else { self.0.extend(new.drain(..)) }
+    }
+
+    /// Moves the first commits to the empty `slice`: until they change `znodes` znodes, and at
+    /// least one.
+    #[inline]
+    pub fn take(&mut self, tree: &Tree, znodes: usize, slice: &mut Vec<Commit>) {
+        let mut work = 0;
+        let is_last = |commit| {
+            work += weight(tree, commit);
+            work >= znodes
+        };
+        match if self.0.len() > 1 { self.0.iter().position(is_last) } else { None } {
+            Some(last) => slice.extend(self.0.drain(..=last)),
+            None => self.swap(slice),
+        }
+    }
+
+    #[inline]
+    fn swap(&mut self, other: &mut Vec<Commit>) {
+        let own = std::mem::replace(&mut self.0, std::mem::take(other).into());
+        *other = own.into();
+    }
+
+    /// Frees the room that a burst has left.
+    pub fn shrink(&mut self) {
+        self.0.shrink_to_fit();
+    }
+}
+
+/// Estimates the work of a commit in znodes, without decoding it.
+#[inline]
+fn weight(tree: &Tree, commit: &Commit) -> usize {
+    let own = 1 + commit.origin.as_ref().map_or(0, |origin| origin.before.len());
+    let Outcome::Txn { payload, .. } = &commit.outcome else { return own };
+    // The header begins with the session and ends with the type. A multi goes on with its length.
+    let Some(head) = payload.first_chunk::<{ txn::HEADER_LENGTH + 4 }>() else {
+        return own + payload.first_chunk().map_or(0, |id| ephemerals(tree, id));
+    };
+    let int = |at: usize| i32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+    own + payload.len() / BYTES_PER_ZNODE
+        + match OpCode(int(txn::HEADER_LENGTH - 4)) {
+            OpCode::MULTI => int(txn::HEADER_LENGTH).unsigned_abs() as usize,
+            OpCode::CLOSE_SESSION => head.first_chunk().map_or(0, |id| ephemerals(tree, id)),
+            _ => 0,
+        }
+}
+
+fn ephemerals(tree: &Tree, session: &[u8; 8]) -> usize {
+    tree.ephemerals_of(SessionId(i64::from_be_bytes(*session))).0
+}

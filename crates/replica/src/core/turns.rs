@@ -1,0 +1,257 @@
+//! Heavy writes take turns, so that neither the core nor a reactor is held for long, and light
+//! writes of other clients do not wait behind all of them.
+//!
+//! Work is counted in znodes. A write is *heavy* if it changes many: a large `multi`, or the close
+//! of a session with ephemerals. It waits in a queue of its connection if a slice of such work was
+//! done since the last tick or sync of the log, or if the *window* of unanswered heavy writes is
+//! full. The window also bounds the pending changes, and what a learner can send its leader at
+//! once. Each [`Input::Tick`] takes one slice, from one connection after the other.
+//!
+//! To the rest of the core, a write that has waited is one that its front has read late. Two rules
+//! keep that true:
+//!
+//! - Everything else that its connection submits waits behind it, including the connection's end.
+//! - When the role ends, all that waits meets the next role at once, like new requests.
+//!
+//! Requests of learners never wait here. A learner relies on their order across its connections,
+//! and on a `sync` flushing all that it has sent before.
+
+use super::{Core, Input, Role};
+use crate::commits::BYTES_PER_ZNODE;
+use crate::request::{ConnId, Now, Write};
+use oxkeeper_proto::OpCode;
+use oxkeeper_proto::collections::HashMap;
+use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// How much is done at a time, in znodes. One takes about a microsecond in each stage of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Slices {
+    /// A write of this weight is heavy.
+    pub heavy: usize,
+    /// The work of one hold of the core or the tree. The last transaction may exceed it.
+    pub slice: usize,
+    /// The weight of unanswered heavy writes at which further ones wait. Expiries have a window of
+    /// their own, of the same size.
+    pub window: usize,
+}
+
+impl Slices {
+    /// Those of a server.
+    pub const USUAL: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
+}
+
+/// Length of the shortest part of a `multi`, bytes.
+const PART_BYTES: usize = 19;
+
+/// The weight of the transactions in flight that count against a limit.
+#[derive(Default)]
+pub(super) struct Window(Arc<AtomicUsize>);
+
+/// The weight of one of them. It leaves the window when the request is answered or dropped, of
+/// which there are many ways.
+pub(super) struct Share {
+    window: Arc<AtomicUsize>,
+    weight: usize,
+}
+
+impl Window {
+    pub fn weight(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn take(&self, weight: usize) -> Box<Share> {
+        self.0.fetch_add(weight, Ordering::Relaxed);
+        Box::new(Share { window: self.0.clone(), weight })
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.window.fetch_sub(self.weight, Ordering::Relaxed);
+    }
+}
+
+/// The inputs that wait. The back-pressure on the connections bounds them.
+#[derive(Default)]
+pub(super) struct Turns {
+    waiting: HashMap<ConnId, VecDeque<Input>>,
+    /// The keys of `waiting`; the first has the next turn.
+    order: VecDeque<ConnId>,
+    /// Number of all inputs that wait.
+    pub count: usize,
+    /// Since when some do, milliseconds of the monotonic clock.
+    since_ms: u64,
+    /// Weight of the heavy writes since the last tick or sync of the log.
+    pub spent: usize,
+    window: Window,
+}
+
+impl Turns {
+    /// Takes the next input of the connection whose turn it is.
+    fn next(&mut self) -> Option<Input> {
+        let connection = self.order.pop_front()?;
+        let inputs = self.waiting.get_mut(&connection).expect("each key has its queue");
+        let input = inputs.pop_front();
+        if inputs.is_empty() {
+            self.waiting.remove(&connection);
+        } else {
+            self.order.push_back(connection);
+        }
+        self.count -= 1;
+        input
+    }
+}
+
+impl Core {
+    /// Returns whether an input has to be looked at by [`Core::admit`]. Most are seen at a glance
+    /// to be light.
+    #[inline]
+    pub(super) fn may_have_to_wait(&self, input: &Input) -> bool {
+        match input {
+            Input::Write(write) => {
+                self.turns.count > 0
+                    || write.op == OpCode::CLOSE_SESSION
+                    || write.body.len()
+                        >= self.slices.heavy
+                            * if write.op == OpCode::MULTI { PART_BYTES } else { BYTES_PER_ZNODE }
+            }
+            Input::StillOpen { .. } => true,
+            Input::Detach { .. } => self.turns.count > 0,
+            _ => false,
+        }
+    }
+
+    /// Handles an input of a connection now, or lets it wait for its turn.
+    pub(super) fn admit(&mut self, now: Now, tree: &Tree, input: Input) {
+        let (Input::Write(Write { connection, .. })
+        | Input::StillOpen { connection }
+        | Input::Detach { connection, .. }) = input
+        else {
+            unreachable!("{input:?} never waits")
+        };
+        let turns = &self.turns;
+        if turns.count == 0 || !turns.waiting.contains_key(&connection) {
+            let weight = self.weight(tree, &input);
+            if weight < self.slices.heavy || !self.takes_writes() {
+                return self.handle_in_turn(now, tree, input);
+            }
+            if turns.count == 0 && turns.spent < self.slices.slice && self.has_room() {
+                return self.handle_heavy(now, tree, input, weight);
+            }
+        }
+        let turns = &mut self.turns;
+        if turns.count == 0 {
+            turns.since_ms = now.mono_ms;
+        }
+        let inputs = turns.waiting.entry(connection).or_default();
+        if inputs.is_empty() {
+            turns.order.push_back(connection);
+        }
+        inputs.push_back(input);
+        turns.count += 1;
+        self.counts.delayed += 1;
+    }
+
+    /// Handles one slice of the inputs that wait.
+    pub(super) fn take_turns(&mut self, now: Now, tree: &Tree) {
+        self.turns.spent = 0;
+        while self.turns.spent < self.slices.slice && self.next_turn_ms().is_some() {
+            let Some(input) = self.turns.next() else { return };
+            let weight = self.weight(tree, &input);
+            self.handle_heavy(now, tree, input, weight);
+        }
+    }
+
+    /// Returns a time in the past if an input that waits can be handled.
+    #[inline]
+    pub(super) fn next_turn_ms(&self) -> Option<u64> {
+        (self.turns.count > 0 && self.has_room()).then_some(self.turns.since_ms)
+    }
+
+    /// Lets all inputs that wait meet the next role, if theirs has ended. A front's answer that a
+    /// connection is open is dropped that way: it must not count under another leader.
+    pub(super) fn end_turns(&mut self, now: Now, tree: &Tree) {
+        while !self.takes_writes()
+            && let Some(input) = self.turns.next()
+        {
+            self.handle_in_turn(now, tree, input);
+        }
+    }
+
+    fn takes_writes(&self) -> bool {
+        matches!(self.role, Role::Leading | Role::Learning(_))
+    }
+
+    fn has_room(&self) -> bool {
+        self.turns.window.weight() < self.slices.window && !self.zab.is_handing_over()
+    }
+
+    fn handle_heavy(&mut self, now: Now, tree: &Tree, input: Input, weight: usize) {
+        self.turns.spent += weight;
+        self.forget_applied(tree);
+        let before = self.in_flight.len();
+        self.dispatch(now, tree, input);
+        if self.in_flight.len() > before
+            && let Some(last) = self.in_flight.back_mut()
+        {
+            last.share = Some(self.turns.window.take(weight));
+        }
+        self.finish_input(now, tree);
+    }
+
+    /// Drops the pending changes that the tree has by now. [`Input::Applied`] may come only after
+    /// several transactions, which is too late for large ones.
+    pub(super) fn forget_applied(&mut self, tree: &Tree) {
+        if matches!(self.role, Role::Leading) {
+            self.overlay.applied(tree.last_zxid());
+        }
+    }
+
+    fn weight(&self, tree: &Tree, input: &Input) -> usize {
+        let of_write = |write: &Write| match write.op {
+            OpCode::MULTI => 1 + count_parts(&write.body) + write.body.len() / BYTES_PER_ZNODE,
+            // The request has a few bytes, so a front lets many of them into one turn.
+            OpCode::CLOSE_SESSION => 1 + 2 * self.ephemeral_count(tree, write.session),
+            _ => 1 + write.body.len() / BYTES_PER_ZNODE,
+        };
+        match input {
+            Input::Write(write) => of_write(write),
+            Input::StillOpen { connection } => self.held_writes(*connection).map(of_write).sum(),
+            _ => 1,
+        }
+    }
+}
+
+/// Counts the parts of a `multi` by their lengths, without decoding them. A body that cannot be
+/// read is refused later, so any number will do for it.
+fn count_parts(mut body: &[u8]) -> usize {
+    /// Skips `before` bytes, and then a string or buffer.
+    fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
+        let (length, rest) = bytes.get(before..)?.split_first_chunk()?;
+        rest.get(i32::from_be_bytes(*length).max(0) as usize..)
+    }
+    /// A part has its type, whether it is the last, an error code, and then its path.
+    fn skip_part(bytes: &[u8]) -> Option<&[u8]> {
+        let (op, rest) = (OpCode(i32::from_be_bytes(*bytes.first_chunk()?)), skip(bytes, 9)?);
+        if op == OpCode::DELETE || op == OpCode::CHECK {
+            return rest.get(4..);
+        }
+        let rest = skip(rest, 0)?;
+        if op == OpCode::SET_DATA {
+            return rest.get(4..);
+        }
+        let (entries, mut rest) = rest.split_first_chunk()?;
+        for _ in 0..i32::from_be_bytes(*entries) {
+            rest = skip(skip(rest, 4)?, 0)?;
+        }
+        rest.get(if op == OpCode::CREATE_TTL { 12 } else { 4 }..)
+    }
+    let mut count = 0;
+    while let Some(rest) = skip_part(body) {
+        (body, count) = (rest, count + 1);
+    }
+    count
+}

@@ -1,0 +1,130 @@
+//! Writes that ZooKeeper would carry out and Oxkeeper refuses. The client gets only an error code,
+//! so the log tells the operator the cause and the remedy, at a bounded rate.
+
+use log::warn;
+use oxkeeper_proto::SessionId;
+
+/// Each reason is logged once for each of so many sessions in an interval.
+const MOST_SESSIONS: usize = 5;
+const INTERVAL_MS: u64 = 10_000;
+
+/// Why a write is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The paths of the session's ephemerals would not fit into the transaction that closes it.
+    Ephemerals,
+    /// The ACL of a new znode would not fit into a transaction.
+    AclOfCreate,
+    /// The same for `setACL`.
+    AclOfSetAcl,
+    /// The transaction would be too long.
+    Transaction,
+    /// The id of the session has the form of a container's or a TTL node's owner.
+    SessionLikeOwner,
+    /// `createTTL` without the flag of a TTL node.
+    TtlWithoutFlag,
+    /// A quota for the root.
+    QuotaOfRoot,
+    /// The usage of a quota would be unreadable.
+    QuotaUsage,
+    /// The disk is full.
+    DiskFull,
+}
+
+impl Reason {
+    const COUNT: usize = Self::DiskFull as usize + 1;
+
+    fn text(self, limit_bytes: i32) -> String {
+        let limit = format!("more than {limit_bytes} bytes (jute.maxbuffer and its extra size)");
+        match self {
+            Self::Ephemerals => format!(
+                "the paths of its ephemeral znodes would take {limit} in the transaction that \
+                 closes it, so it gets QuotaExceeded. Spread the znodes over more sessions, or, on \
+                 all servers, raise jute.maxbuffer or set closeSessionTxn.enabled=false"
+            ),
+            Self::AclOfCreate | Self::AclOfSetAcl => format!(
+                "its ACL, with the connection's identities in place of auth, would have {limit}. \
+                 Use fewer entries or identities, or raise jute.maxbuffer on all servers"
+            ),
+            Self::Transaction => format!(
+                "its transaction would have {limit}. Split the request, or raise jute.maxbuffer \
+                 on all servers"
+            ),
+            Self::SessionLikeOwner => "an ephemeral znode with this session's id would be taken \
+                 for a container or TTL node. Give the server that opened the session a myid below \
+                 255, or below 128 with emulate353TTLNodes"
+                .to_owned(),
+            Self::TtlWithoutFlag => "its createTTL has the flags of another kind of znode, on \
+                 which ZooKeeper would end. Use the mode PERSISTENT_WITH_TTL or \
+                 PERSISTENT_SEQUENTIAL_WITH_TTL"
+                .to_owned(),
+            Self::QuotaOfRoot => "it sets a quota on the root, with which ZooKeeper could not \
+                 start. Set quotas on the znodes below the root"
+                .to_owned(),
+            Self::QuotaUsage => "it writes a zookeeper_stats znode that ZooKeeper could not \
+                 read. Leave the znode to the server, or write count=NUMBER,bytes=NUMBER"
+                .to_owned(),
+            Self::DiskFull => "the disk of the transaction log is full. Make room there, and the \
+                 server goes on by itself"
+                .to_owned(),
+        }
+    }
+}
+
+/// What was logged for one reason in the present interval.
+#[derive(Default)]
+struct Logged {
+    until_ms: u64,
+    sessions: Vec<SessionId>,
+    /// Refusals since the last line.
+    left_out: u64,
+}
+
+/// The log of refusals.
+#[derive(Default)]
+pub struct Refusals([Logged; Reason::COUNT]);
+
+impl Refusals {
+    /// Logs a refusal, unless this or too many other sessions were named for it recently.
+    #[cold]
+    pub fn log(&mut self, now_ms: u64, session: SessionId, reason: Reason, limit_bytes: i32) {
+        let Some(left_out) = self.admit(now_ms, session, reason) else { return };
+        let more = match left_out {
+            0 => String::new(),
+            count => format!(" ({count} more since the last such line)"),
+        };
+        warn!("A request of session {session} is refused: {}{more}", reason.text(limit_bytes));
+    }
+
+    /// Returns the number of refusals that were left out, if this one gets a line.
+    fn admit(&mut self, now_ms: u64, session: SessionId, reason: Reason) -> Option<u64> {
+        let logged = &mut self.0[reason as usize];
+        if now_ms >= logged.until_ms {
+            logged.until_ms = now_ms + INTERVAL_MS;
+            logged.sessions.clear();
+        }
+        if logged.sessions.len() == MOST_SESSIONS || logged.sessions.contains(&session) {
+            logged.left_out += 1;
+            return None;
+        }
+        logged.sessions.push(session);
+        Some(std::mem::take(&mut logged.left_out))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_sessions_are_named_once_in_an_interval_and_the_rest_is_counted() {
+        let mut refusals = Refusals::default();
+        let mut admit = |now_ms, id, reason| refusals.admit(now_ms, SessionId(id), reason);
+        let lines: Vec<_> =
+            [1, 1, 1, 2, 3, 4, 5, 6, 1].map(|id| admit(7, id, Reason::Ephemerals)).into();
+        assert_eq!(lines, [Some(0), None, None, Some(2), Some(0), Some(0), Some(0), None, None]);
+        assert_eq!(admit(8, 1, Reason::DiskFull), Some(0), "each reason has its own lines");
+        assert_eq!(admit(6 + INTERVAL_MS, 6, Reason::Ephemerals), None);
+        assert_eq!(admit(7 + INTERVAL_MS, 1, Reason::Ephemerals), Some(3));
+    }
+}
