@@ -128,16 +128,12 @@ fn epoch_everywhere(ensemble: &Ensemble) -> i64 {
 }
 
 /// Behaves like an idle client of ZooKeeper, which pings after a third of its timeout and gives up
-/// after `patience`. The last ping is sent after the work is done.
-fn stay_connected(
-    mut connection: Connection,
-    patience: Duration,
-    is_done: &AtomicBool,
-) -> Result<(), ReceiveError> {
+/// after another one. The last ping is sent after the work is done.
+fn stay_connected(mut connection: Connection, is_done: &AtomicBool) -> Result<(), ReceiveError> {
     loop {
         let is_last = is_done.load(Ordering::Relaxed);
         connection.send(&request::ping().frame(-2));
-        connection.receive(patience)?;
+        connection.receive(THIRD)?;
         if is_last {
             return Ok(());
         }
@@ -148,23 +144,13 @@ fn stay_connected(
 /// Runs `work` beside a stream of small writes and an idle client on each of the members `watched`.
 /// Asserts that it succeeds, that the epoch stays, and that these clients stay connected.
 fn assert_unnoticed(ensemble: &Ensemble, watched: &[usize], work: impl FnOnce() -> bool + Send) {
-    assert_unnoticed_within(THIRD, ensemble, watched, work);
-}
-
-/// As [`assert_unnoticed`], with clients that wait this long for the answer to a ping.
-fn assert_unnoticed_within(
-    patience: Duration,
-    ensemble: &Ensemble,
-    watched: &[usize],
-    work: impl FnOnce() -> bool + Send,
-) {
     let mut writer = open(ensemble.address(LEADER));
     writer.ask(&[small_write()]);
     let (epoch, is_done) = (writer.zxid >> 32, &AtomicBool::new(false));
     let (outcome, elections, disconnected) = std::thread::scope(|scope| {
         let watch = |&index: &usize| {
             let (connection, _) = connect(ensemble.address(index), None, BYSTANDER_TIMEOUT_MS)?;
-            Some(scope.spawn(move || stay_connected(connection, patience, is_done)))
+            Some(scope.spawn(move || stay_connected(connection, is_done)))
         };
         let bystanders: Vec<_> = watched.iter().map(watch).collect();
         // A write that waits for a long reader makes later readers wait, too.
@@ -249,11 +235,7 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
             .map(|count| count.parse::<usize>().expect("a number"))
     };
     assert_eq!(ephemerals(), Some(sessions * BATCH), "no session has ended early");
-    // A server ends all of these sessions in one hold of its locks, and pings wait meanwhile. Whether
-    // that takes too long for a client depends on the processor, so only the soak demands it. CI
-    // demands that nobody is elected, and that the servers keep and answer their clients.
-    let patience = if std::env::var_os("OXKEEPER_CASES").is_some() { THIRD } else { TIMEOUT };
-    assert_unnoticed_within(patience, ensemble, &ensemble.all_members(), || {
+    assert_unnoticed(ensemble, &ensemble.all_members(), || {
         if !by_expiry {
             send_to_all(&mut owners, request::bare(op::CLOSE_SESSION).frame(2));
         }

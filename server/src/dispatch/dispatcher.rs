@@ -2,11 +2,13 @@
 //!
 //! [`Dispatcher::handle`] passes inputs to the core and carries out its outputs: transactions go to
 //! the log, packets to the links, replies to the fronts. [`Dispatcher::apply`] applies committed
-//! transactions to the tree. `locks` has the lock order.
+//! transactions to the tree. Both work in slices, between which other threads get the locks.
+//! `locks` has the lock order.
 
 mod effects;
 
 use crate::dispatch::ensemble_metrics::{AckClock, CommitRound};
+use crate::dispatch::hearing::Hearing;
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::recording::{
@@ -17,14 +19,16 @@ use crate::dispatch::status::Status;
 use crate::peers::Host;
 use crate::peers::links::Links;
 use crate::system::clock;
-use crate::system::locks::{TreeGuard, assert_without_tree, unpoisoned};
+use crate::system::holds::{self, Lock, Timed};
+use crate::system::locks::{TreeGuard, Waiters, assert_without_tree, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
 use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
-use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::core::{Core, Input};
+use oxkeeper_replica::apply::apply;
+use oxkeeper_replica::commits::Commits;
+use oxkeeper_replica::core::{Core, Input, Slices};
 use oxkeeper_replica::effects::Effects as _;
 use oxkeeper_replica::inbox::{FrontShared, Service};
 use oxkeeper_replica::meter::namespace;
@@ -35,13 +39,18 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
+    Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
 };
+use std::thread::Thread;
 
 /// A set of reactors is a word with one bit each.
 pub const MOST_REACTORS: usize = 64;
 /// Bytes from the leader that may wait for this learner's disk.
 const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
+/// The work of one hold of the core or the tree, in znodes.
+const SLICE: usize = Slices::USUAL.slice;
+
+pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 
 pub struct Dispatcher {
     pub services: Arc<Services>,
@@ -57,12 +66,17 @@ pub struct Dispatcher {
     pub is_observing: AtomicBool,
     /// Has the committed zxid recorded at once; `None` when the server stops.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
+    pub hearing: Hearing,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
     /// Threads that wait to change the tree.
     waiting_writers: AtomicUsize,
     /// Commits in order: pushed under the core, taken under the tree.
-    commits: Mutex<Vec<Commit>>,
+    commits: Mutex<Unapplied>,
+    /// Threads that wait for the core or the tree.
+    waiters: Waiters,
+    /// See [`Dispatcher::tick_on_this_thread`].
+    ticker: OnceLock<Thread>,
     /// Those of the reactors.
     fronts: Vec<Arc<FrontShared>>,
     /// When the first of a member's commits was ready; 0 without any.
@@ -70,6 +84,15 @@ pub struct Dispatcher {
     pub acks: AckClock,
     /// Locked under the tree's write lock, so it is always free.
     application: Mutex<ApplyRecorder>,
+}
+
+/// The commits that wait to be applied.
+#[derive(Default)]
+struct Unapplied {
+    commits: Commits,
+    /// A thread other than a reactor has added some, and applies until none is left. A reactor
+    /// leaves its few answers to that thread, since it would have to apply all before them.
+    is_claimed: bool,
 }
 
 /// The core with what records its work.
@@ -133,9 +156,12 @@ impl Dispatcher {
         reactors: Vec<ReactorHandle>,
         log: Arc<Queue<LogWork>>,
         links: Option<Arc<Links>>,
-        core: Core,
+        mut core: Core,
         tree: Tree,
     ) -> Arc<Self> {
+        holds::begin_if_asked();
+        let now_ms = clock::now_ms();
+        core.set_heard_through(now_ms);
         let one_of = services
             .config
             .ensemble
@@ -144,6 +170,9 @@ impl Dispatcher {
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
             acks: AckClock::new(one_of),
+            hearing: Hearing::new(reactors.len(), links.is_some(), now_ms),
+            waiters: Waiters::default(),
+            ticker: OnceLock::new(),
             core: Mutex::new(RecordedCore {
                 core,
                 preparation: PreparationRecorder::new(services.metrics.recorder()),
@@ -165,40 +194,72 @@ impl Dispatcher {
         dispatcher
     }
 
-    pub fn core(&self) -> MutexGuard<'_, RecordedCore> {
+    #[track_caller]
+    pub fn core(&self) -> CoreGuard<'_> {
         assert_without_tree();
-        unpoisoned(self.core.lock())
+        let core = self.core.try_lock().ok().unwrap_or_else(|| self.wait_for_core());
+        Timed::new(Lock::Core, core)
+    }
+
+    fn wait_for_core(&self) -> MutexGuard<'_, RecordedCore> {
+        unpoisoned(self.waiters.wait(|| self.core.lock()))
     }
 
     /// Returns the core, and when it was free: `now`, unless it has to be waited for.
-    fn core_since(&self, now: Now) -> (MutexGuard<'_, RecordedCore>, u64) {
+    #[track_caller]
+    fn core_since(&self, now: Now) -> (CoreGuard<'_>, u64) {
         assert_without_tree();
-        match self.core.try_lock() {
+        let (core, since_ms) = match self.core.try_lock() {
             Ok(core) => (core, now.mono_ms),
-            Err(_) => (self.core(), clock::now_ms()),
-        }
+            Err(_) => (self.wait_for_core(), clock::now_ms()),
+        };
+        (Timed::new(Lock::Core, core), since_ms)
     }
 
+    #[track_caller]
     pub fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
         assert_without_tree();
-        TreeGuard::new(self.tree.read().unwrap_or_else(PoisonError::into_inner))
+        let wait =
+            || self.waiters.wait(|| self.tree.read()).unwrap_or_else(PoisonError::into_inner);
+        TreeGuard::new(self.tree.try_read().ok().unwrap_or_else(wait))
     }
 
+    #[track_caller]
     pub fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
         assert_without_tree();
         self.waiting_writers.fetch_add(1, Ordering::Relaxed);
-        let tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let tree = self.waiters.wait(|| self.tree.write()).unwrap_or_else(PoisonError::into_inner);
         self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
         TreeGuard::new(tree)
     }
 
     /// Returns the tree to be changed, and when it was free: `now`, unless it has to be waited for.
+    #[track_caller]
     fn tree_for_writing_since(&self, now: Now) -> (TreeGuard<RwLockWriteGuard<'_, Tree>>, Now) {
         assert_without_tree();
         match self.tree.try_write() {
             Ok(tree) => (TreeGuard::new(tree), now),
             Err(_) => (self.tree_for_writing(), clock::later(now)),
         }
+    }
+
+    /// Lets the threads go first that wait for the core or the tree. Call this between two slices
+    /// of work, without a lock.
+    pub fn let_others_in(&self) {
+        assert_without_tree();
+        self.waiters.let_in();
+    }
+
+    /// Makes this thread the one that is unparked when the core has work left, which it has to do
+    /// by [`Input::Tick`].
+    pub fn tick_on_this_thread(&self) {
+        let _ = self.ticker.set(std::thread::current());
+    }
+
+    /// Frees the room that a burst of writes has left in the core and in the queue of commits.
+    pub fn shrink_queues(&self) {
+        self.core().shrink(&self.tree());
+        self.lock_commits().commits.shrink();
     }
 
     /// Returns the links with other servers.
@@ -214,10 +275,22 @@ impl Dispatcher {
         self.core().peer().role() == Role::Leading
     }
 
-    /// Passes inputs to the core and carries out its outputs. `now` is when the inputs were read.
+    /// Passes inputs to the core and carries out its outputs, a slice at a time. `now` is when the
+    /// inputs were read.
     pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
+        let mut inputs = inputs.into_iter();
+        while self.handle_slice(now, &mut inputs) {
+            self.let_others_in();
+        }
+    }
+
+    /// Returns whether inputs may be left.
+    fn handle_slice(&self, now: Now, inputs: &mut impl Iterator<Item = Input>) -> bool {
         let mut after = AfterUnlock::default();
-        self.handle_locked(now, inputs, &mut after);
+        let has_more = self.handle_locked(now, inputs, &mut after);
+        if after.has_work_left {
+            self.ticker.get().inspect(|ticker| ticker.unpark());
+        }
         // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
         // than our own log. Commits for learners go after the replies to our own clients.
         let links_first = after.is_urgent || !after.answers;
@@ -229,7 +302,7 @@ impl Dispatcher {
         }
         self.wake(now, after.fronts);
         if after.applies {
-            self.apply(now);
+            self.apply(now, after.is_reactor);
         }
         if !links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
@@ -238,26 +311,40 @@ impl Dispatcher {
             let through = self.tree().last_zxid();
             self.handle(self.services.now(), [Input::Applied { through }]);
         }
+        has_more
     }
 
-    /// Does the part of [`Self::handle`] that needs the core's lock.
+    /// Does the part of [`Self::handle`] that needs the core's lock. Returns whether it has
+    /// stopped at the end of a slice.
     fn handle_locked(
         &self,
         read: Now,
-        inputs: impl IntoIterator<Item = Input>,
+        inputs: &mut impl Iterator<Item = Input>,
         after: &mut AfterUnlock,
-    ) {
+    ) -> bool {
         let (mut locked, begun_ms) = self.core_since(read);
         let RecordedCore { core, preparation } = &mut *locked;
-        let (mut requests, mut count) = (0, 0);
+        let (mut requests, mut count, mut has_more) = (0, 0, false);
         {
             let tree = self.tree();
+            let end = core.work() + SLICE as u64;
             for input in inputs {
+                if count == 0 {
+                    after.is_reactor = input.is_of_front();
+                }
                 requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
                 count += 1;
                 core.handle(read, &tree, input);
+                // The inputs of a reactor stay together. Its turn bounds their number, and the core
+                // puts heavy ones aside after one slice. A sync of the log in between would begin
+                // another slice, and the turn could go on for all of them.
+                if !after.is_reactor && core.work() + count >= end {
+                    has_more = true;
+                    break;
+                }
             }
         }
+        after.has_work_left = core.has_work_left(begun_ms);
         let handled_ms = if count > TIMED_INPUTS { clock::now_ms() } else { begun_ms };
         CoreEffects::new(self, core, clock::at(read, handled_ms), &mut preparation.log_work, after)
             .carry_out();
@@ -280,20 +367,34 @@ impl Dispatcher {
                 .put_all(&mut preparation.log_work)
                 .unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
         }
+        has_more
     }
 
     /// Locks the commits that wait to be applied.
-    pub fn lock_commits(&self) -> MutexGuard<'_, Vec<Commit>> {
+    fn lock_commits(&self) -> MutexGuard<'_, Unapplied> {
         unpoisoned(self.commits.lock())
     }
 
     /// Applies the committed transactions, and passes replies and events to the fronts.
-    fn apply(&self, now: Now) {
+    fn apply(&self, mut now: Now, is_reactor: bool) {
+        while self.apply_slice(now, is_reactor) {
+            self.let_others_in();
+            now = clock::later(now);
+        }
+    }
+
+    /// Returns whether this thread has to go on.
+    fn apply_slice(&self, now: Now, is_reactor: bool) -> bool {
         let services = &*self.services;
         let (mut tree, now) = self.tree_for_writing_since(now);
         let mut application = unpoisoned(self.application.lock());
         let ApplyRecorder { recorder, paths, written, commits } = &mut *application;
-        std::mem::swap(commits, &mut self.lock_commits());
+        let has_more = {
+            let mut waiting = self.lock_commits();
+            waiting.commits.take(&tree, SLICE, commits);
+            waiting.is_claimed &= !waiting.commits.is_empty();
+            !(waiting.commits.is_empty() || is_reactor && waiting.is_claimed)
+        };
         let now = if commits.len() as u64 > TIMED_INPUTS { clock::later(now) } else { now };
         paths.note_one_of(services.busy_paths.one_of());
         let status = services.status.get();
@@ -359,6 +460,7 @@ impl Dispatcher {
             };
             self.handle(services.now(), effects.digest_mismatches.iter().map(diverged));
         }
+        has_more
     }
 
     /// Records how long followers took to acknowledge a timed proposal.
@@ -475,6 +577,8 @@ impl Host for Dispatcher {
     }
 
     fn next_timer_ms(&self) -> Option<u64> {
+        // The thread of the peers asks once in each round, before it polls.
+        self.hearing.peers_begin_round(clock::now_ms());
         self.core().next_timer_ms()
     }
 

@@ -8,6 +8,7 @@ pub mod dispatcher;
 pub mod ensemble_metrics;
 pub mod hand_over;
 pub mod health_notes;
+pub mod hearing;
 pub mod log_work;
 pub mod reactor_handle;
 mod recording;

@@ -1,22 +1,27 @@
-//! The thread for work that is due at certain times: it expires sessions, deletes empty containers
-//! and TTL nodes, purges old files, and looks at the server's health.
+//! The thread for work that is due at certain times: it expires sessions, prepares the heavy writes
+//! that wait for their turn, deletes empty containers and TTL nodes, returns freed memory, purges
+//! old files, and looks at the server's health. Each round does one slice of each.
 
 use crate::disk::snapshots::purge;
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
 use crate::system::pulse::Pulse;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
+use oxkeeper_tree::Search;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The longest sleep, and so the precision of everything here.
 const LONGEST_SLEEP_MS: u64 = 50;
-/// A member that has begun to serve frees the memory of its synchronisation after this time.
-const TRIM_DELAY_MS: u64 = 1000;
+/// Containers and TTL nodes that are looked at in one hold of the tree.
+const SEARCHED_AT_ONCE: usize = 8192;
+/// Those that are deleted in one hold of the core. Each has a line in the log.
+const REAPED_AT_ONCE: usize = 256;
 
 pub struct Maintenance {
     dispatcher: Arc<Dispatcher>,
@@ -25,8 +30,7 @@ pub struct Maintenance {
     /// The last purge, on a thread of its own: it may read gigabytes, and sessions must expire in
     /// time.
     purge: Option<JoinHandle<()>>,
-    was_serving: bool,
-    trim_at_ms: Option<u64>,
+    trimmer: Trimmer,
     health: HealthWatch,
 }
 
@@ -36,6 +40,8 @@ struct Reaper {
     search_interval_ms: u64,
     /// Paths to delete, in reverse order.
     due: Vec<String>,
+    /// Where the search goes on when these are deleted.
+    search: Option<Search>,
     next_search_ms: u64,
     next_deletion_ms: f64,
 }
@@ -50,6 +56,7 @@ impl Maintenance {
             options,
             search_interval_ms,
             due: Vec::new(),
+            search: None,
             next_search_ms,
             next_deletion_ms: 0.0,
         };
@@ -58,8 +65,7 @@ impl Maintenance {
             reaper,
             next_purge_ms: begun_ms,
             purge: None,
-            was_serving: true,
-            trim_at_ms: None,
+            trimmer: Trimmer::new(),
             health: HealthWatch::default(),
         }
     }
@@ -68,7 +74,8 @@ impl Maintenance {
     pub fn run(mut self) {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
-        let sleep = Duration::from_millis(LONGEST_SLEEP_MS.min(self.reaper.search_interval_ms));
+        dispatcher.tick_on_this_thread();
+        let longest_ms = LONGEST_SLEEP_MS.min(self.reaper.search_interval_ms);
         let mut pulse = Pulse::new(
             services.now().mono_ms,
             LONGEST_SLEEP_MS,
@@ -77,38 +84,53 @@ impl Maintenance {
         while !services.is_stopping() {
             let now = services.now();
             services.health.awake.wake(now.mono_ms);
-            self.trim_memory(now.mono_ms);
             if let Some(pause) = pulse.beat(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }
-            let is_expiring = {
-                let core = dispatcher.core();
-                services.health.watch_writes(&core, now.mono_ms);
-                core.sessions().next_expiry_ms().is_some_and(|at_ms| at_ms <= now.mono_ms)
-            };
-            if is_expiring {
-                dispatcher.handle(now, [Input::Tick]);
-            }
-            self.reaper.run(&dispatcher, now);
+            let sleep_ms = self.tick(now).min(longest_ms);
+            let is_reaping = self.reaper.run(&dispatcher, now);
+            let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
             self.purge_if_due(now.mono_ms);
             self.health.look(&dispatcher, now.mono_ms);
             services.health.awake.fall_asleep();
-            std::thread::park_timeout(sleep);
+            dispatcher.let_others_in();
+            if sleep_ms > 0 && !is_reaping && !is_trimming {
+                std::thread::park_timeout(Duration::from_millis(sleep_ms));
+            }
         }
         // It ends soon after the server, and holds the data directory until then.
         self.purge.take().map(JoinHandle::join);
     }
 
-    /// Returns memory to the system when the transactions of a synchronisation have been applied.
-    fn trim_memory(&mut self, now_ms: u64) {
-        let is_serving = self.dispatcher.services.status.get().is_serving();
-        if is_serving && !self.was_serving {
-            self.trim_at_ms = Some(now_ms + TRIM_DELAY_MS);
+    /// Has the core do a slice of its expiries and heavy writes. Returns how long this thread may
+    /// sleep, milliseconds.
+    fn tick(&self, now: Now) -> u64 {
+        let dispatcher = &*self.dispatcher;
+        let heard_ms = dispatcher.hearing.through_ms(now.mono_ms);
+        let (work_ms, deadline_ms) = {
+            let mut core = dispatcher.core();
+            dispatcher.services.health.watch_writes(&core, now.mono_ms);
+            core.set_heard_through(heard_ms);
+            (core.next_work_ms(), core.next_deadline_ms())
+        };
+        let mut sleep_ms = LONGEST_SLEEP_MS;
+        match deadline_ms {
+            Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
+            // The session may have been heard from since. A thread that sleeps has nothing unread,
+            // but only a round of its own proves that.
+            Some(at_ms) if at_ms > heard_ms => {
+                dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+                dispatcher.links.iter().for_each(|links| links.wakeup.wake());
+                sleep_ms = (now.mono_ms - at_ms).max(1);
+            }
+            _ => {}
         }
-        self.was_serving = is_serving;
-        if self.trim_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
-            oxkeeper_kernel::return_freed_memory();
+        // Deadlines count only up to `heard_ms`, so whatever has a time is due.
+        if work_ms.is_some() {
+            dispatcher.handle(dispatcher.services.now(), [Input::Tick]);
+            return 0;
         }
+        sleep_ms
     }
 
     fn purge_if_due(&mut self, now_ms: u64) {
@@ -135,19 +157,33 @@ impl Maintenance {
 }
 
 impl Reaper {
-    fn run(&mut self, dispatcher: &Dispatcher, now: Now) {
+    /// Takes a step of the search, or deletes the nodes whose time has come. Returns whether
+    /// another step follows at once.
+    fn run(&mut self, dispatcher: &Dispatcher, now: Now) -> bool {
         let max_never_used_ms = self.options.max_never_used_interval_ms.map_or(0, |ms| ms as i64);
-        if now.mono_ms >= self.next_search_ms && self.due.is_empty() && dispatcher.leads() {
-            self.next_search_ms = now.mono_ms + self.search_interval_ms;
-            let (first, times) = (oxkeeper_tree::Search::FIRST, (now.wall_ms, max_never_used_ms));
-            dispatcher.tree().search_reapable(first, usize::MAX, times, &mut self.due);
-            self.due.reverse();
-            self.next_deletion_ms = now.mono_ms as f64;
+        if self.due.is_empty() {
+            if self.search.is_none() && now.mono_ms >= self.next_search_ms && dispatcher.leads() {
+                self.next_search_ms = now.mono_ms + self.search_interval_ms;
+                self.search = Some(Search::FIRST);
+            }
+            if let Some(from) = self.search {
+                let times = (now.wall_ms, max_never_used_ms);
+                self.search =
+                    dispatcher.tree().search_reapable(from, SEARCHED_AT_ONCE, times, &mut self.due);
+                self.due.reverse();
+                self.next_deletion_ms = self.next_deletion_ms.max(now.mono_ms as f64);
+            }
         }
-        while self.next_deletion_ms <= now.mono_ms as f64 {
+        let mut inputs = Vec::new();
+        while self.next_deletion_ms <= now.mono_ms as f64 && inputs.len() < REAPED_AT_ONCE {
             let Some(path) = self.due.pop() else { break };
-            dispatcher.handle(now, [Input::Reap { path, max_never_used_ms }]);
+            inputs.push(Input::Reap { path, max_never_used_ms });
             self.next_deletion_ms += 60_000.0 / f64::from(self.options.max_per_minute.max(1));
         }
+        let has_more = inputs.len() == REAPED_AT_ONCE;
+        if !inputs.is_empty() {
+            dispatcher.handle(now, inputs);
+        }
+        has_more || (self.due.is_empty() && self.search.is_some())
     }
 }

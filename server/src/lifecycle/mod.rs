@@ -7,6 +7,7 @@ mod server;
 mod signals;
 mod thread_dump;
 mod threads;
+mod trimming;
 
 pub use server::serve;
 pub use thread_dump::answer_sigquit;

@@ -6,9 +6,12 @@
 //! waiting writer keeps out new readers, so all three block for good. Builds with debug assertions
 //! check this rule.
 
+use crate::system::holds::{Lock, Timed};
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 thread_local! {
     static HOLDS_TREE: Cell<bool> = const { Cell::new(false) };
@@ -26,14 +29,16 @@ pub fn assert_without_tree() {
 }
 
 /// A guard of the tree.
-pub struct TreeGuard<G>(G);
+pub struct TreeGuard<G>(Timed<G>);
 
 impl<G> TreeGuard<G> {
+    #[inline]
+    #[track_caller]
     pub fn new(guard: G) -> Self {
         if cfg!(debug_assertions) {
             HOLDS_TREE.set(true);
         }
-        Self(guard)
+        Self(Timed::new(Lock::Tree, guard))
     }
 }
 
@@ -56,6 +61,43 @@ impl<G: Deref> Deref for TreeGuard<G> {
 impl<G: DerefMut> DerefMut for TreeGuard<G> {
     fn deref_mut(&mut self) -> &mut Self::Target {
         &mut self.0
+    }
+}
+
+/// The threads that wait for locks.
+///
+/// The locks of the standard library are not fair. A thread that works in slices would take its
+/// lock again long before a waiting one has woken up, and so hold it for all of its work after all.
+#[derive(Default)]
+pub struct Waiters {
+    begun: AtomicU64,
+    ended: AtomicU64,
+}
+
+impl Waiters {
+    /// The longest wait for others, who may be waiting for yet another thread.
+    const PATIENCE: Duration = Duration::from_millis(20);
+    const INTERVAL: Duration = Duration::from_micros(20);
+
+    /// Calls `lock`, which blocks.
+    #[cold]
+    pub fn wait<G>(&self, lock: impl FnOnce() -> G) -> G {
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        let guard = lock();
+        self.ended.fetch_add(1, Ordering::Relaxed);
+        guard
+    }
+
+    /// Returns when as many threads have got their locks as are waiting now.
+    pub fn let_in(&self) {
+        let waiting = self.begun.load(Ordering::Relaxed);
+        let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;
+        if has_waiters() {
+            let since = Instant::now();
+            while has_waiters() && since.elapsed() < Self::PATIENCE {
+                std::thread::sleep(Self::INTERVAL);
+            }
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod failure;
+pub mod holds;
 pub mod locks;
 pub mod pulse;
 pub mod thread_group;

@@ -4,7 +4,7 @@
 //! This happens under the core's lock, so that each of them keeps the core's order. Whatever may
 //! take longer is left for [`AfterUnlock`].
 
-use super::Dispatcher;
+use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
 use crate::dispatch::recording::being_synchronised;
 use crate::peers::link::Link;
@@ -26,7 +26,7 @@ pub struct CoreEffects<'a> {
     dispatcher: &'a Dispatcher,
     core: &'a mut Core,
     /// Locked from the first commit on.
-    commits: Option<MutexGuard<'a, Vec<Commit>>>,
+    commits: Option<MutexGuard<'a, Unapplied>>,
     /// When the core had handled the batch.
     handled: Now,
     /// Gets the work for the log, in order.
@@ -38,6 +38,10 @@ pub struct CoreEffects<'a> {
 /// What remains to be done without the core's lock.
 #[derive(Default)]
 pub struct AfterUnlock {
+    /// The inputs are those of a reactor, whose clients wait while it works for others.
+    pub is_reactor: bool,
+    /// The core has work left for the thread that ticks.
+    pub has_work_left: bool,
     /// The transaction writer has new work.
     pub wakes_log: bool,
     /// Bytes of the transactions for it.
@@ -117,14 +121,11 @@ impl Effects for CoreEffects<'_> {
     }
 
     fn apply(&mut self, commits: &mut Vec<Commit>) {
-        self.after.applies = true;
         self.after.answers |= commits.iter().any(|commit| commit.origin.is_some());
         let waiting = self.commits.get_or_insert_with(|| self.dispatcher.lock_commits());
-        if waiting.is_empty() {
-            std::mem::swap(&mut **waiting, commits);
-        } else {
-            waiting.append(commits);
-        }
+        waiting.commits.append(commits);
+        self.after.applies |= !(self.after.is_reactor && waiting.is_claimed);
+        waiting.is_claimed |= !self.after.is_reactor;
     }
 
     fn tell_front(&mut self, front: u16, item: Item) {

@@ -1,0 +1,84 @@
+//! Returns memory to the system: after mass deletions, after many sessions have ended, and when a
+//! start or a synchronisation is over.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock;
+use oxkeeper_tree::{Shrinking, Tree};
+
+/// Interval between two looks at the size of the tree.
+const INTERVAL_MS: u64 = 1000;
+/// What a znode takes beside its path and data, and what a session takes with its connection.
+const ZNODE_BYTES: u64 = 64;
+const SESSION_BYTES: u64 = 2048;
+/// Memory is returned when the tree has lost this much, and this part of its peak.
+const LEAST_LOSS_BYTES: u64 = 4 << 20;
+const LEAST_LOSS_ONE_OF: u64 = 8;
+/// The allocator is locked while it returns memory. The next look comes no sooner than so many
+/// times as long as that took.
+const PAUSES_PER_TRIM: u64 = 20;
+
+pub struct Trimmer {
+    was_serving: bool,
+    next_look_ms: u64,
+    /// The largest size since memory was returned. `None` if that is due whatever the size.
+    peak_bytes: Option<u64>,
+    shrinking: Option<Shrinking>,
+    /// A snapshot was being written when memory was returned. It keeps copies of the deleted znodes
+    /// until it is finished.
+    awaits_snapshot: bool,
+}
+
+impl Trimmer {
+    pub fn new() -> Self {
+        Self { was_serving: false, next_look_ms: 0, peak_bytes: Some(0), shrinking: None, awaits_snapshot: false }
+    }
+
+    /// Takes a step if one is due. Returns whether another one follows at once.
+    pub fn run(&mut self, dispatcher: &Dispatcher, now_ms: u64) -> bool {
+        let is_serving = dispatcher.services.status.get().is_serving();
+        if !std::mem::replace(&mut self.was_serving, is_serving) && is_serving {
+            // The transactions of a replay or a synchronisation are applied by then.
+            (self.peak_bytes, self.next_look_ms) = (None, now_ms + INTERVAL_MS);
+        }
+        if let Some(step) = self.shrinking {
+            self.shrinking = dispatcher.tree_for_writing().shrink(step);
+            if self.shrinking.is_none() {
+                self.trim(dispatcher);
+            }
+            return self.shrinking.is_some();
+        }
+        let (bytes, has_view) = {
+            let tree = dispatcher.tree();
+            (size_bytes(&tree), tree.has_view())
+        };
+        if self.awaits_snapshot && !has_view {
+            self.awaits_snapshot = false;
+            (self.peak_bytes, self.next_look_ms) = (None, self.next_look_ms.max(now_ms + INTERVAL_MS));
+        }
+        self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
+        if now_ms >= self.next_look_ms {
+            self.next_look_ms = now_ms + INTERVAL_MS;
+            let has_lost = |peak| peak - bytes >= LEAST_LOSS_BYTES.max(peak / LEAST_LOSS_ONE_OF);
+            if self.peak_bytes.is_none_or(has_lost) {
+                (self.peak_bytes, self.shrinking) = (Some(bytes), Some(Shrinking::FIRST));
+                self.awaits_snapshot = has_view;
+            }
+        }
+        self.shrinking.is_some()
+    }
+
+    fn trim(&mut self, dispatcher: &Dispatcher) {
+        dispatcher.shrink_queues();
+        let begun_ms = clock::now_ms();
+        oxkeeper_kernel::return_freed_memory();
+        let now_ms = clock::now_ms();
+        self.next_look_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
+    }
+}
+
+/// Estimates the memory of the tree and its sessions.
+fn size_bytes(tree: &Tree) -> u64 {
+    tree.approximate_data_size().max(0).cast_unsigned()
+        + tree.node_count() as u64 * ZNODE_BYTES
+        + tree.session_count() as u64 * SESSION_BYTES
+}

@@ -1,0 +1,116 @@
+//! Measures the longest hold of the core, of the tree and of a reactor in processor time, which a
+//! busy machine does not change. That costs two system calls for each hold, so it is off unless the
+//! environment has `OXKEEPER_MEASURE_HOLDS=1`. `mntr` prints the results, and `srst` resets them.
+
+use crate::system::locks::unpoisoned;
+use rustix::time::{ClockId, clock_gettime};
+use std::ops::{Deref, DerefMut};
+use std::panic::Location;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What is held.
+#[derive(Clone, Copy)]
+pub enum Lock {
+    Core,
+    Tree,
+    /// A reactor, for one turn.
+    Turn,
+}
+
+const NAMES: [&str; 3] = ["core_hold", "tree_hold", "turn"];
+
+/// Microseconds, and the line that took the lock.
+type Hold = (u64, &'static Location<'static>);
+
+static IS_ON: AtomicBool = AtomicBool::new(false);
+static LONGEST: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
+
+/// Begins to measure if the environment asks for it.
+pub fn begin_if_asked() {
+    if std::env::var_os("OXKEEPER_MEASURE_HOLDS").is_some_and(|value| value == "1") {
+        IS_ON.store(true, Ordering::Relaxed);
+    }
+}
+
+pub fn reset() {
+    *unpoisoned(LONGEST.lock()) = [None; 3];
+}
+
+/// Returns the lines for `mntr`; none unless holds are measured.
+pub fn lines() -> String {
+    let longest = *unpoisoned(LONGEST.lock());
+    let lines = NAMES.iter().zip(longest).map(|(name, hold)| {
+        let (us, at) = hold
+            .map_or((0, "-".to_owned()), |(us, at)| (us, format!("{}:{}", at.file(), at.line())));
+        format!("zk_oxkeeper_longest_{name}_us\t{us}\nzk_oxkeeper_longest_{name}_at\t{at}\n")
+    });
+    if IS_ON.load(Ordering::Relaxed) { lines.collect() } else { String::new() }
+}
+
+#[cold]
+fn processor_us() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec.cast_unsigned() * 1_000_000 + time.tv_nsec.cast_unsigned() / 1000
+}
+
+/// Measures until it is dropped, on the same thread.
+pub struct Stopwatch(Option<(Lock, Hold)>);
+
+impl Stopwatch {
+    #[inline]
+    #[track_caller]
+    pub fn start(lock: Lock) -> Self {
+        if IS_ON.load(Ordering::Relaxed) {
+            Self(Some((lock, (processor_us(), Location::caller()))))
+        } else {
+            Self(None)
+        }
+    }
+}
+
+impl Drop for Stopwatch {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some((lock, begun)) = self.0 {
+            note(lock, begun);
+        }
+    }
+}
+
+#[cold]
+fn note(lock: Lock, (begun_us, at): Hold) {
+    let us = processor_us() - begun_us;
+    let longest = &mut unpoisoned(LONGEST.lock())[lock as usize];
+    if longest.is_none_or(|(longest_us, _)| us > longest_us) {
+        *longest = Some((us, at));
+    }
+}
+
+/// The guard of a lock, with a stopwatch.
+pub struct Timed<G> {
+    guard: G,
+    _stopwatch: Stopwatch,
+}
+
+impl<G> Timed<G> {
+    #[inline]
+    #[track_caller]
+    pub fn new(lock: Lock, guard: G) -> Self {
+        Self { guard, _stopwatch: Stopwatch::start(lock) }
+    }
+}
+
+impl<G: Deref> Deref for Timed<G> {
+    type Target = G::Target;
+
+    fn deref(&self) -> &Self::Target {
+        &self.guard
+    }
+}
+
+impl<G: DerefMut> DerefMut for Timed<G> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.guard
+    }
+}
