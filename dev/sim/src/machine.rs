@@ -8,7 +8,7 @@ use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_ledger::{place, replay, write_whole};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
-use oxkeeper_replica::core::{CoreOptions, Input, LocalSessions};
+use oxkeeper_replica::core::{CoreOptions, Input, LocalSessions, Slices};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item};
 use oxkeeper_replica::prepare::PrepareOptions;
@@ -177,6 +177,17 @@ pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
         Schemes::new(&SchemeOptions { skip_acl, ..SchemeOptions::default() })
             .expect("the defaults are good"),
     )
+}
+
+/// Returns how much a core does at a time. The simulated writes are short, so a quarter of the runs
+/// count them as heavy.
+pub fn draw_slices(seed: u64) -> Slices {
+    let mut random = Random::new(seed ^ 0x0051_1ce5);
+    if !random.one_in(4) {
+        return Slices::USUAL;
+    }
+    let mut draw = |least, most| (least + random.below(most - least + 1)) as usize;
+    Slices { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }
 }
 
 pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {

@@ -14,13 +14,13 @@ use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, last_seen, show_members};
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
-use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};
 use oxkeeper_replica::effects::Effects;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
-use oxkeeper_tree::{Search, Tree};
+use oxkeeper_tree::{Search, Shrinking, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
 };
@@ -55,6 +55,8 @@ pub struct MemberOptions {
     pub keep_clients_ms: u64,
     /// How long a leader may be silent; 0: as in ZooKeeper, without leases.
     pub silence_ms: u64,
+    /// How much the core does at a time.
+    pub slices: Slices,
 }
 
 impl MemberOptions {
@@ -143,6 +145,7 @@ pub struct Member {
     snapshot: Option<Snapshotting>,
     /// Containers and TTL nodes that are due.
     due: Vec<String>,
+    shrinking: Shrinking,
     received: Option<Received>,
     /// The epoch in LEADERINFO.
     proposed_epoch: i64,
@@ -242,6 +245,7 @@ impl Member {
         reactors.obey(peer.vitals());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         core.keep_clients(now, options.keep_clients_ms);
+        core.set_slices(options.slices);
         let mut member = Self {
             reactors,
             schemes,
@@ -254,6 +258,7 @@ impl Member {
             catches_up: false,
             snapshot: None,
             due: Vec::new(),
+            shrinking: Shrinking::FIRST,
             received: None,
             proposed_epoch: 0,
             was_cut: false,
@@ -371,6 +376,16 @@ impl Member {
     pub fn kept_and_handed_on(&self) -> (u64, u64) {
         let counts = self.core.counts();
         (counts.kept, counts.handed_on)
+    }
+
+    /// Inputs of clients that have waited for their turn.
+    pub fn delayed(&self) -> u64 {
+        self.core.counts().delayed
+    }
+
+    /// Returns whether sessions that are due wait for a later slice.
+    pub fn is_expiry_waiting(&self, now: Now) -> bool {
+        self.core.is_expiry_waiting() || self.core.has_work_left(now.mono_ms)
     }
 
     /// Handles the inbox of a front.
@@ -644,8 +659,11 @@ impl Member {
         self.store.lock().expect("one thread")
     }
 
-    /// Lets a leader search for containers and TTL nodes that are due, or remove one.
+    /// Gives some memory back, and lets a leader search for containers and TTL nodes that are due,
+    /// or remove one.
     pub fn reap(&mut self, now: Now) {
+        self.shrinking = self.tree.shrink(self.shrinking).unwrap_or(Shrinking::FIRST);
+        self.core.shrink(&self.tree);
         if !self.is_serving || self.core.peer().role() != Role::Leading {
             return;
         }

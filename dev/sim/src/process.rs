@@ -14,7 +14,8 @@ use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::apply::{Commit, apply};
-use oxkeeper_replica::core::{Core, Input};
+use oxkeeper_replica::commits::Commits;
+use oxkeeper_replica::core::{Core, Input, Slices};
 use oxkeeper_replica::effects::Effects;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
@@ -45,7 +46,8 @@ pub struct Process {
     core: Core,
     reactors: Reactors,
     waiting: Vec<Entry>,
-    commits: Vec<Commit>,
+    commits: Commits,
+    slices: Slices,
     applied: Zxid,
     snapshot: Option<Snapshotting>,
     zeros: Option<ZeroAhead>,
@@ -59,7 +61,7 @@ impl Process {
     ///
     /// # Errors
     /// The reason why the server ends.
-    pub fn start(disk: &DiskRef, now: Now) -> Result<(Self, Start), Death> {
+    pub fn start(disk: &DiskRef, now: Now, slices: Slices) -> Result<(Self, Start), Death> {
         let (store, tree, start) = machine::open(disk, &OpenOptions::default())?;
         let log_options = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
@@ -73,7 +75,8 @@ impl Process {
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
         let reactors = Reactors::new(&schemes, &core_options, false, 1000);
-        let core = Core::standalone(core_options, schemes.clone(), &tree, now);
+        let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
+        core.set_slices(slices);
         let process = Self {
             reactors,
             schemes,
@@ -83,7 +86,8 @@ impl Process {
             tree,
             core,
             waiting: Vec::new(),
-            commits: Vec::new(),
+            commits: Commits::default(),
+            slices,
             snapshot: None,
             zeros: None,
             events: Vec::new(),
@@ -133,7 +137,7 @@ impl Process {
 
     /// Notes that time has passed.
     pub fn tick(&mut self, now: Now) {
-        if self.core.sessions().next_expiry_ms().is_some_and(|at| at <= now.mono_ms) {
+        if self.core.next_work_ms().is_some_and(|at| at <= now.mono_ms) {
             self.handle(now, vec![Input::Tick]);
         }
     }
@@ -143,8 +147,9 @@ impl Process {
             self.core.handle(now, &self.tree, input);
         }
         self.carry_out();
-        if !self.commits.is_empty() {
-            let mut commits = std::mem::take(&mut self.commits);
+        while !self.commits.is_empty() {
+            let mut commits = Vec::new();
+            self.commits.take(&self.tree, self.slices.slice, &mut commits);
             let effects = apply(
                 &mut self.tree,
                 &self.reactors.shared(),

@@ -4,7 +4,7 @@
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::hearing::Hearing;
-use crate::machine::{Death, FRONTS, Seen, is_undecidable};
+use crate::machine::{Death, FRONTS, Seen, draw_slices, is_undecidable};
 use crate::oracle::Oracle;
 use crate::process::Process;
 use crate::random::Random;
@@ -231,7 +231,7 @@ impl Standalone {
     fn start(&mut self) -> bool {
         for _ in 0..MOST_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
-            match Process::start(&disk, self.now) {
+            match Process::start(&disk, self.now, draw_slices(self.seed)) {
                 Ok((process, start)) => {
                     self.oracle.recovered(&start, process.tree());
                     self.process = Some(process);

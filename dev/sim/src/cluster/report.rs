@@ -55,6 +55,8 @@ pub struct ClusterReport {
     /// another leader.
     pub kept: usize,
     pub handed_on: usize,
+    /// Requests that have waited for their turn in a core.
+    pub delayed: usize,
     /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a
     /// hand-over.
     pub experiments: [usize; 7],
@@ -98,6 +100,7 @@ impl std::ops::AddAssign for ClusterReport {
         self.read_only += other.read_only;
         self.kept += other.kept;
         self.handed_on += other.handed_on;
+        self.delayed += other.delayed;
         self.expiries += other.expiries;
         self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
@@ -110,6 +113,7 @@ impl ClusterReport {
         let (kept, handed_on) = member.kept_and_handed_on();
         self.kept += kept as usize;
         self.handed_on += handed_on as usize;
+        self.delayed += member.delayed() as usize;
     }
 
     /// Returns the names and numbers for the report.
@@ -128,6 +132,7 @@ impl ClusterReport {
             ("answers without a leader", self.read_only as u64),
             ("connections kept", self.kept as u64),
             ("requests handed on", self.handed_on as u64),
+            ("requests that waited for their turn", self.delayed as u64),
             ("quiet: pauses", self.experiments[0] as u64),
             ("quiet: standstills", self.experiments[1] as u64),
             ("quiet: bad links", self.experiments[2] as u64),

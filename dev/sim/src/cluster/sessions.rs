@@ -70,7 +70,7 @@ impl Cluster {
             return;
         }
         for (session, timeout_ms) in member.living() {
-            if member.awaits_lease(now, session) {
+            if member.awaits_lease(now, session) || member.is_expiry_waiting(now) {
                 lifetimes.prolonged(session.0, awake_ms, 0);
             }
             lifetimes.lives(

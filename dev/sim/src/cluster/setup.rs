@@ -1,6 +1,7 @@
 //! Draws an ensemble from a seed: its members, their options and their first files.
 
 use super::*;
+use oxkeeper_replica::core::Slices;
 
 fn draw_options(
     random: &mut Random,
@@ -21,6 +22,7 @@ fn draw_options(
         read_only_after_ms: random.one_in(4).then(|| random.below(3000)),
         keep_clients_ms: 0,
         silence_ms: 700,
+        slices: Slices::USUAL,
     };
     if random.one_in(6) {
         options.local_sessions =
@@ -81,6 +83,7 @@ impl Cluster {
         if Random::new(scenario.seed ^ 0x001e_a5e5).one_in(10) {
             options.silence_ms = 0;
         }
+        options.slices = machine::draw_slices(scenario.seed);
         let mut told = Told::default();
         told.is_off = options.silence_ms == 0 || has_oracle;
         let physics = Physics::draw(scenario.seed);
