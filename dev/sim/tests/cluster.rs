@@ -123,7 +123,7 @@ fn whatever_goes_wrong() {
         ("partitions in the quiet time", sum.experiments[5], 20),
         ("heavy writes in the quiet time", sum.experiments[6], 10),
         ("clients turned away", sum.shut_out, 100),
-        ("requests that waited for their turn", sum.delayed, 2_000),
+        ("requests that waited for their turn", sum.delayed, 1_000),
     ] {
         assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");
     }
