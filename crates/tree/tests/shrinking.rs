@@ -56,7 +56,8 @@ fn assert_has(tree: &Tree, stays: impl Fn(usize) -> bool) {
 fn a_tree_shrinks_whichever_nodes_stay() {
     let scattered = |number| number % 100 < 2;
     let last = |number| number >= NODES - 10;
-    let rows: [(fn(usize) -> bool, bool, usize); 3] =
+    type Stays = fn(usize) -> bool;
+    let rows: [(Stays, bool, usize); 3] =
         [(scattered, false, 20), (last, false, 6), (scattered, true, 20)];
     for (stays, is_loaded, most_percent) in rows {
         let before = MEMORY.current_usage();
