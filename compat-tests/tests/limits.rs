@@ -1,0 +1,162 @@
+//! The limits of `docs/limits.md`: input beyond one is refused, and below it memory grows linearly.
+//! Each server runs under a cap on its memory and its processor time, which end it if it needs
+//! more. With `--nocapture` the test prints the page's table of growth.
+
+use oxkeeper_compat_tests::connection::{Connection, ReceiveError};
+use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::wire::{Request, Writer, acl, multi_errors, op, request};
+use oxkeeper_testkit::TIMEOUT;
+use std::fs;
+use std::process::Command;
+
+const MARSHALLING_ERROR: i32 = -5;
+const BAD_ARGUMENTS: i32 = -8;
+const QUOTA_EXCEEDED: i32 = -125;
+const EPHEMERAL: i32 = 1;
+/// What a server may take beyond its idle size, and its processor time.
+const CAP_KIB: u64 = 512 << 10;
+const CAP_SECONDS: u64 = 60;
+
+struct Capped {
+    server: Server,
+    connection: Connection,
+}
+
+impl Capped {
+    fn start(options: &Options) -> Self {
+        let server = Server::start(Subject::Oxkeeper, options);
+        let connection = connect(server.address(), None, 60_000).expect("a session").0;
+        let capped = Self { server, connection };
+        let data = format!("--data={}", (capped.kib("VmData:") + CAP_KIB) << 10);
+        let process = capped.server.process_id().to_string();
+        let limits = ["--pid", &process, &data, &format!("--cpu={CAP_SECONDS}")];
+        assert!(Command::new("prlimit").args(limits).status().expect("prlimit runs").success());
+        capped
+    }
+
+    fn kib(&self, key: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.server.process_id()));
+        let status = status.expect("the server runs");
+        let value = status.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix("kB"));
+        value.and_then(|kib| kib.trim().parse().ok()).expect("Linux reports it")
+    }
+
+    fn processor_ms(&self) -> f64 {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.server.process_id()));
+        let ns = threads.expect("the server runs").flatten().filter_map(|thread| {
+            let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            text.split(' ').next()?.parse::<u64>().ok()
+        });
+        ns.sum::<u64>() as f64 / 1e6
+    }
+
+    fn ask(&mut self, request: &Request) -> Result<Vec<u8>, ReceiveError> {
+        self.connection.send(&request.frame(1));
+        self.connection.receive(TIMEOUT)
+    }
+
+    fn error(&mut self, request: &Request) -> i32 {
+        header(&self.ask(request).expect("a reply")).2
+    }
+
+    fn must(&mut self, request: &Request) {
+        assert_eq!(self.error(request), 0);
+    }
+
+    /// Returns the first error of a multi, or 0.
+    fn multi(&mut self, parts: impl Iterator<Item = Request>) -> i32 {
+        let reply =
+            self.ask(&request::multi(op::MULTI, &parts.collect::<Vec<_>>())).expect("a reply");
+        match header(&reply).2 {
+            0 => multi_errors(&reply).into_iter().find(|error| *error != 0).unwrap_or(0),
+            error => error,
+        }
+    }
+
+    fn fill(&mut self, count: usize, flags: i32) {
+        for first in (0..count).step_by(1000) {
+            let create = |number| request::create_flags(&format!("/{number}"), flags);
+            assert_eq!(self.multi((first..first + 1000).map(create)), 0);
+        }
+    }
+}
+
+#[test]
+fn input_beyond_a_limit_is_refused() {
+    let mut capped = Capped::start(&Options::usual());
+    // Lengths and counts that only announce gigabytes.
+    let huge = [
+        (op::CREATE, Writer::new().int(i32::MAX)),
+        (op::CREATE, Writer::new().string("/a").int(i32::MAX)),
+        (op::CREATE, Writer::new().string("/a").buffer(None).int(i32::MAX)),
+        (op::SET_WATCHES, Writer::new().long(0).int(i32::MAX)),
+    ];
+    for (op, body) in huge {
+        assert_eq!(capped.error(&Request::raw(op, "huge", body)), MARSHALLING_ERROR);
+    }
+    let long = |number| format!("/{number}{}", "n".repeat(900_000));
+    let errors = [0, 1, 2, 3].map(|n| capped.error(&request::create_flags(&long(n), EPHEMERAL)));
+    assert_eq!(errors, [0, 0, QUOTA_EXCEEDED, QUOTA_EXCEEDED]);
+    assert_eq!(
+        capped.error(&request::create("/zookeeper/quota/zookeeper_limits", "")),
+        BAD_ARGUMENTS
+    );
+    let log = capped.server.log();
+    assert_eq!(log.matches("set closeSessionTxn.enabled=false").count(), 1, "{log}");
+    assert_eq!(log.matches("Set quotas on the znodes below the root").count(), 1, "{log}");
+    capped.must(&request::bare(op::CLOSE_SESSION));
+
+    capped.connection = connect(capped.server.address(), None, 60_000).expect("a session").0;
+    capped.connection.send(&i32::MAX.to_be_bytes());
+    assert!(matches!(capped.connection.receive(TIMEOUT), Err(ReceiveError::Closed)));
+    assert!(connect(capped.server.address(), None, 60_000).is_some());
+}
+
+#[test]
+fn memory_grows_linearly() {
+    type Load = fn(&mut Capped, usize);
+    let loads: [(&str, usize, Load); 7] = [
+        ("children of one znode, created and listed", 5000, |capped, count| {
+            capped.fill(count, 0);
+            capped.must(&request::read(op::CHILDREN, "/", false));
+        }),
+        ("ephemerals of one session, created and closed", 5000, |capped, count| {
+            capped.fill(count, EPHEMERAL);
+            capped.must(&request::bare(op::CLOSE_SESSION));
+        }),
+        ("operations of one multi", 1500, |capped, count| {
+            assert_eq!(capped.multi((0..count).map(|n| request::create(&format!("/{n}"), ""))), 0);
+        }),
+        ("bytes of data, set 20 times", 100_000, |capped, bytes| {
+            let set = request::set_data("/", Some(&vec![7; bytes]), -1);
+            (0..20).for_each(|_| capped.must(&set));
+        }),
+        ("levels of a path, set 200 times", 50, |capped, levels| {
+            assert_eq!(capped.multi((1..=levels).map(|n| request::create(&"/a".repeat(n), ""))), 0);
+            let set = |n| request::set_data(&"/a".repeat(levels), Some(&vec![7; n]), -1);
+            (0..200).for_each(|n| capped.must(&set(n)));
+        }),
+        ("entries of an ACL", 2000, |capped, count| {
+            let entries: Vec<_> =
+                (0..count).map(|n| acl(31, "digest", &format!("{n}:x"))).collect();
+            capped.must(&request::create_acl("/a", &entries));
+        }),
+        ("watches of one connection", 5000, |capped, count| {
+            let paths: Vec<String> = (0..count).map(|n| format!("/absent/{n}")).collect();
+            let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+            capped.must(&request::set_watches(0, &[&[], &paths, &[]]));
+        }),
+    ];
+    for (name, usual, load) in loads {
+        let [(ms, kib), (ten_ms, ten_kib)] = [usual, 10 * usual].map(|size| {
+            let mut capped = Capped::start(&Options::usual());
+            let (ms, kib) = (capped.processor_ms(), capped.kib("VmHWM:"));
+            load(&mut capped, size);
+            (capped.processor_ms() - ms, capped.kib("VmHWM:").saturating_sub(kib))
+        });
+        println!("| {name} | {usual} | {ms:.0} ms, {kib} KiB | {ten_ms:.0} ms, {ten_kib} KiB |");
+        // Tables double, and the allocator takes memory in pieces.
+        assert!(ten_kib <= 20 * kib.max(1024), "{name}: {kib} KiB, and then {ten_kib} KiB");
+    }
+}
