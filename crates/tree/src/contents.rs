@@ -7,6 +7,8 @@
 //! A long content has an allocation of its own, which replies share until they are sent. It is
 //! never changed while one of them holds it.
 
+mod compaction;
+
 use crate::blocks::{Ahead, Blocks};
 use crate::owners;
 use crate::slab::Slab;

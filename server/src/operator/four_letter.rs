@@ -140,6 +140,9 @@ impl FourLetterWords {
                 name = command.name()
             );
         }
+        if command == Command::Mntr {
+            text.extend_from_slice(crate::system::holds::lines().as_bytes());
+        }
         // As in Java, each chunk counts as a packet, and the statistics in the answer do not
         // include it.
         self.dispatcher.services.metrics.record(|recorder| recorder.batch().packets_sent(packets));
@@ -151,6 +154,7 @@ impl FourLetterWords {
         match question.command {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();
+                crate::system::holds::reset();
                 self.dispatcher.core().forget_proposal_sizes();
             }
             Command::Crst => self.views.reset_connections(),

@@ -5,6 +5,7 @@ use crate::clients::tasks::ReactorTask;
 use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
 use crate::dispatch::reactor_handle::{ReactorHandle, RunningReactor};
 use crate::system::clock::FrequentClock;
+use crate::system::holds::{Lock, Stopwatch};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Queue;
 use oxkeeper_net::mio::{Events, Poll};
@@ -59,12 +60,15 @@ impl SharedReactor {
             {
                 let mut reactor = unpoisoned(self.reactor.lock());
                 let mut front = unpoisoned(handle.front.lock());
+                let _stopwatch = Stopwatch::start(Lock::Turn);
                 reactor.turn(now, &mut front, &events, !is_asleep, TreeOfTurn::new(dispatcher));
                 timeout = reactor.timeout(now.mono_ms);
             }
             let has_work =
                 || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
             is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
+            let is_full = events.iter().count() == EVENTS_PER_TURN;
+            dispatcher.hearing.reactor_has_heard(self.index, now.mono_ms, is_full);
             handle.note_turn(None);
         }
     }
