@@ -1,0 +1,15 @@
+//! Inquiries: an operator's questions about clients, asked on the port for clients so that its TLS
+//! and logins apply.
+//!
+//! An inquiry is a `whoAmI` request with a body: [`MARK`], then a JSON object. The reply has the
+//! same form. An operation of our own would make other servers close the connection, whereas they
+//! ignore this body and list the caller's identities, which never begin with the mark.
+//!
+//! Until the reply has come, the client sends nothing but pings. The reply to a later write could
+//! overtake it.
+
+/// The beginning of an inquiry and of its reply.
+pub const MARK: &[u8] = b"oxkeeper?";
+
+/// The longest JSON text of an inquiry.
+pub const LONGEST_BYTES: usize = 16 << 10;
